@@ -3,9 +3,11 @@
 A hypervisor can stop a machine for longer than the session, and no clock of the guest shows it. But a
 successor writes to the state topic before it writes anything else. So each process keeps a fetch
 request open at the end of that topic. When the machine continues, the response has arrived already.
+
+Between two requests, nothing would show it. So this process writes nothing before the next request is
+open, and the coordinator has confirmed the lease after that.
 """
 
-import asyncio
 import logging
 
 from clusterlink_engine.admin import partitions as logs
@@ -18,12 +20,9 @@ from clusterlink_engine.wire.protocol import fetch
 
 log = logging.getLogger(__name__)
 
-# Time for which the broker keeps a request open. Each response puts the lease in doubt for one round trip.
+# Time for which the broker keeps a request open. Each response puts the lease in doubt for two round trips.
 _WAIT_MS = 60_000
 _ANSWER_SECONDS = _WAIT_MS / 1000 + 30.0
-
-# Pause after each response, because the leader can write many records in a row.
-_PAUSE_SECONDS = 0.05
 
 
 class TakeoverWatch:
@@ -65,8 +64,8 @@ class TakeoverWatch:
                 found = await self._next(connection, fetch.FetchPartition(self._topic, topic.topic_id, 0, offset, 1))
                 error, offset = found.error, found.high_watermark
                 backoff.reset()
-                await asyncio.sleep(_PAUSE_SECONDS)
         finally:
+            self._lease.has_news = lambda: False  # Otherwise nothing could be written while no broker can be asked.
             connection.close()
 
     async def _next(self, connection: Connection, end: fetch.FetchPartition) -> fetch.FetchedPartition:
@@ -80,11 +79,11 @@ class TakeoverWatch:
             fetch.API_KEY, version, [body], flexible=True, most=fetch.largest_answer(1), timeout=_ANSWER_SECONDS
         )
         self._lease.has_news = lambda: answer.done() or connection.has_unread()
+        self._lease.doubt()  # Something may have been written before the request was open.
         try:
             view = await answer
         finally:
-            self._lease.has_news = lambda: False
-            self._lease.doubt()
+            self._lease.has_news = lambda: True
         try:
             (found,) = fetch.decode(version, view, 1).partitions
         except Exception as error:
