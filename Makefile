@@ -8,9 +8,21 @@ SIDE_BY_SIDE = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 export PYTHONDONTWRITEBYTECODE :=
 # Compiled when the engine is installed, if there is a C compiler.
 RECORD_CODE = engine/hatch_build.py engine/src/clusterlink_engine/wire/records/_splitting.c
+# The tests run with the compiled engine. MODULES=python runs them with the Python modules, and compiles nothing.
+MODULES ?= compiled
+COMPILED = build/compiled
+ENGINE_FILES = $(shell find engine/*.py engine/src -name __pycache__ -prune -o -print)
+ifeq ($(MODULES),compiled)
+ENGINE = compile
+PYTEST = PYTHONPATH="$(CURDIR)/$(COMPILED)" $(BIN)/pytest
+else ifeq ($(MODULES),python)
+PYTEST = $(BIN)/pytest
+else
+$(error MODULES is "$(MODULES)"; set it to compiled or python)
+endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check fix test test-all demo bench docs proto lock release clean
+.PHONY: help setup compile check fix test test-all demo bench docs proto lock release clean
 
 help: ## Shows this list.
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 20
@@ -29,6 +41,12 @@ setup: .venv/.ready .venv-proto/.ready ## Creates .venv/ with everything (the ot
 	.venv-proto/bin/python -m pip install --quiet --require-hashes --no-deps --only-binary :all: -r requirements/proto.txt
 	@touch $@
 
+compile: $(COMPILED)/.ready ## Compiles the data path with mypyc, if there is a C compiler (tests and benchmarks call it).
+
+$(COMPILED)/.ready: .venv/.ready $(ENGINE_FILES)
+	$(BIN)/python engine/compile_checkout.py $(COMPILED)
+	@touch $@
+
 check: setup ## Format, lint, words, types, layers.
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
@@ -40,16 +58,16 @@ fix: setup ## Formats, and corrects what the linter can correct.
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-test: setup ## Runs the tests (real Kafka, real terraform), without the slow ones.
-	$(BIN)/pytest -m "not slow" $(SIDE_BY_SIDE) $(ARGS)
+test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
+	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(ARGS)
 
-test-all: setup ## Runs all tests, the slow ones too.
-	$(BIN)/pytest $(SIDE_BY_SIDE) $(ARGS)
+test-all: setup $(ENGINE) ## Runs all tests, the slow ones too.
+	$(PYTEST) $(SIDE_BY_SIDE) $(ARGS)
 
 demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirror in about a minute.
 	$(BIN)/clusterlink demo $(ARGS)
 
-bench: setup ## Measures the engine beside MirrorMaker 2 and the machine's limits; CASE=w1 for one case (docs/explanation/benchmarks.md).
+bench: setup compile ## Measures the engine beside MirrorMaker 2 and the machine's limits; CASE=w1 for one case (docs/explanation/benchmarks.md).
 	$(BIN)/python -m benchmarks $(CASE) $(ARGS)
 
 docs: setup ## Writes the generated pages of docs/ and builds the site; every link is checked.

@@ -4,17 +4,21 @@ It does not limit the bandwidth, except by its buffers, and knows nothing about 
 has a listener that advertises the address of the proxy.
 """
 
-import asyncio
+import socket
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from mmap import MAP_PRIVATE, mmap
+from queue import Queue
+from threading import Thread
 from typing import NamedTuple
 
 from benchmarks import subprocess_jobs
 from benchmarks.clusters import wait
 from clusterlink_engine.devkit import ports
 
-_CHUNK = 1 << 18
+_CHUNK = 1 << 20
 # Limit of delayed bytes in one direction of a connection. No copier requests that much at once.
 _CHUNKS = 1024
 
@@ -28,54 +32,57 @@ def running(port: int, target: int, round_trip_seconds: float) -> Iterator[None]
 
 
 class _Delayed(NamedTuple):
-    """Delayed bytes and the time to forward them. Empty bytes mark the end."""
+    """First `size` bytes of a buffer, and the time to forward them. Size 0 marks the end."""
 
     due: float
-    data: bytes
+    buffer: memoryview
+    size: int
 
 
 def serve(port: int, target: int, round_trip_seconds: float) -> None:
     """Serve until the process ends."""
-    asyncio.run(_serve(port, target, round_trip_seconds / 2))
+    with socket.create_server(("127.0.0.1", port)) as server:
+        while True:
+            Thread(target=_connect, args=(server.accept()[0], target, round_trip_seconds / 2), daemon=True).start()
 
 
-async def _serve(port: int, target: int, delay: float) -> None:
-    async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        try:
-            far_reader, far_writer = await asyncio.open_connection("127.0.0.1", target, limit=_CHUNK)
-        except OSError:
-            writer.close()
-            return
-        await asyncio.gather(_carry(reader, far_writer, delay), _carry(far_reader, writer, delay))
-
-    server = await asyncio.start_server(connect, "127.0.0.1", port, limit=_CHUNK)
-    await server.serve_forever()
+def _connect(near: socket.socket, target: int, delay: float) -> None:
+    with near, suppress(OSError), socket.create_connection(("127.0.0.1", target)) as far, ThreadPoolExecutor(4) as pool:
+        for sender, receiver in ((near, far), (far, near)):
+            receiver.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            line = _Line(delay)
+            pool.submit(line.receive, sender)
+            pool.submit(line.forward, receiver)
 
 
-async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, delay: float) -> None:
-    line: asyncio.Queue[_Delayed] = asyncio.Queue(_CHUNKS)
-    async with asyncio.TaskGroup() as group:
-        group.create_task(_receive(reader, line, delay))
-        group.create_task(_forward(line, writer))
+class _Line:
+    """One direction of a connection. It reuses its buffers, because it shares the cores with what is measured."""
 
+    def __init__(self, delay: float) -> None:
+        self._delay = delay
+        self._delayed: Queue[_Delayed] = Queue(_CHUNKS)
+        self._free: list[memoryview] = []
 
-async def _receive(reader: asyncio.StreamReader, line: "asyncio.Queue[_Delayed]", delay: float) -> None:
-    data = b"-"
-    while data:
-        data = b""
+    def receive(self, sender: socket.socket) -> None:
+        """Receive bytes until the end."""
+        while True:
+            buffer, size = self._free.pop() if self._free else memoryview(mmap(-1, _CHUNK, MAP_PRIVATE)), 0
+            with suppress(OSError):
+                size = sender.recv_into(buffer)
+            self._delayed.put(_Delayed(time.monotonic() + self._delay, buffer, size))
+            if not size:
+                return
+
+    def forward(self, receiver: socket.socket) -> None:
+        """Forward bytes until the end, even if the receiver is gone, because `receive` must not block."""
+        while True:
+            due, buffer, size = self._delayed.get()
+            if (early := due - time.monotonic()) > 0:
+                time.sleep(early)
+            if not size:
+                break
+            with suppress(OSError):
+                receiver.sendall(buffer[:size])
+            self._free.append(buffer)
         with suppress(OSError):
-            data = await reader.read(_CHUNK)
-        await line.put(_Delayed(time.monotonic() + delay, data))
-
-
-async def _forward(line: "asyncio.Queue[_Delayed]", writer: asyncio.StreamWriter) -> None:
-    """Forward the bytes until the end, even if the receiver is gone, because the other task must not block."""
-    while True:
-        due, data = await line.get()
-        await asyncio.sleep(max(0.0, due - time.monotonic()))
-        if not data:
-            writer.close()
-            return
-        with suppress(OSError):
-            writer.write(data)
-            await writer.drain()
+            receiver.shutdown(socket.SHUT_RDWR)

@@ -9,7 +9,9 @@ from typing import NamedTuple
 
 MM2_DEFAULT, MM2_TUNED = "MirrorMaker 2, defaults", "MirrorMaker 2, tuned"
 ENGINE, CLIENT_LOOP = "engine", "confluent-kafka loop"
-ENGINE_IN_PYTHON = "engine, no compiled code"
+ENGINE_IN_PYTHON = "engine, Python modules"
+ENGINE_WITHOUT_C = "engine, without the C splitter"
+ENGINE_NEARBY = "engine, no delay"
 FETCH_ONLY, PRODUCE_ONLY = "fetch only", "produce only"
 KERNEL = "kernel only"
 DIRECT = "direct consumer"

@@ -10,7 +10,7 @@ from importlib.metadata import version
 
 from confluent_kafka import KafkaException
 
-from benchmarks import measuring
+from benchmarks import builds, measuring
 from benchmarks.clusters import Unfinished
 from benchmarks.contenders import Copier
 from benchmarks.contenders.client_loop import client_loop
@@ -53,7 +53,7 @@ class Options:
     rates: tuple[int, ...] = (10, 100, 1000)
     partitions: tuple[int, ...] = (1_000, 10_000)
     groups: int = 1_000
-    topics: int = 200
+    topics: int = 1_000
     plans: tuple[int, ...] = (1, 300, 1_000)
     mirror_maker: bool = True
 
@@ -75,6 +75,7 @@ class Options:
     def result(self, case: str, title: str, what: str) -> Result:
         """Return an empty result. `what` describes the measurement, as the end of a sentence."""
         libraries = f"confluent-kafka {version('confluent-kafka')}, Python {platform.python_version()}"
+        libraries += ", the compiled engine" if builds.has_compiled() else ", no compiled engine"
         machine = f"Java {java.find().version}, {os.cpu_count()} cores shared by all"
         setup = (
             f"{time.strftime('%Y-%m-%d')}, `make bench CASE={case}`: Kafka {self.kafka}, {libraries}, {machine}; {what}; "

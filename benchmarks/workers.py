@@ -14,7 +14,6 @@ import argparse
 import asyncio
 import multiprocessing
 import statistics
-import struct
 import sys
 import time
 from collections import Counter
@@ -29,6 +28,7 @@ from confluent_kafka.admin._listoffsets import OffsetSpec
 from confluent_kafka.cimpl import NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
+from benchmarks.prepared import Destination
 from clusterlink_engine.devkit import guard, kafka, ports
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_engine.devkit.settings import Listener
@@ -37,16 +37,11 @@ from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import choose_version
 from clusterlink_engine.wire.protocol import produce
-from clusterlink_engine.wire.protocol.primitives import read_varint, skip_tags, varint
 from clusterlink_proto import v1
 
 _SECONDS = 600.0
 _TOPIC = "measured"
 _STUB = "STUB"
-_PRODUCE, _BY_ID = 0, 13
-
-_HEAD = struct.Struct(">hhih")  # API key, version, correlation id, length of the client id
-_RESPONSE = struct.Struct(">ihqqq")  # index, error code, base offset, log append time, log start offset
 
 
 class _Stub:
@@ -58,7 +53,7 @@ class _Stub:
     def __init__(self, broker: int, records: "Synchronized[int]") -> None:
         self._broker = broker
         self._records = records
-        self._ends: Counter[tuple[bytes, int]] = Counter()
+        self._destination = Destination()
 
     async def serve(self, port: int) -> None:
         server = await asyncio.start_server(self._connected, "127.0.0.1", port, limit=1 << 24)
@@ -71,7 +66,9 @@ class _Stub:
             while True:
                 size = await reader.readexactly(4)
                 request = await reader.readexactly(int.from_bytes(size))
-                response = self._respond(request)
+                before = self._destination.records
+                response = self._destination.respond(memoryview(request))
+                self._records.value += self._destination.records - before
                 if response is None:
                     to_broker.write(size + request)
                 else:
@@ -80,38 +77,6 @@ class _Stub:
             passing.cancel()
             writer.close()
             to_broker.close()
-
-    def _respond(self, request: bytes) -> bytes | None:
-        """Return the response to a produce request (versions 9 to 13), or None to forward the request."""
-        key, version, correlation, client = _HEAD.unpack_from(request)
-        body = _HEAD.size + client + 1
-        if key != _PRODUCE or request[body]:
-            return None
-        at = body + 1 + 2 + 4  # no transactional id, acks, timeout
-        topics, at = read_varint(memoryview(request), at)
-        response = [correlation.to_bytes(4), b"\0", varint(topics)]
-        for _ in range(topics - 1):
-            length = 16
-            if version < _BY_ID:
-                length, at = read_varint(memoryview(request), at)
-                length -= 1
-                response.append(varint(length + 1))
-            topic = request[at : at + length]
-            partitions, at = read_varint(memoryview(request), at + length)
-            response += [topic, varint(partitions)]
-            for _ in range(partitions - 1):
-                index = int.from_bytes(request[at : at + 4])
-                size, at = read_varint(memoryview(request), at + 4)
-                count = (
-                    int.from_bytes(request[at + 23 : at + 27]) + 1
-                )  # after the last offset delta in the batch header
-                response.append(_RESPONSE.pack(index, 0, self._ends[topic, index], -1, 0) + b"\1\0\0")
-                self._ends[topic, index] += count
-                self._records.value += count
-                at = skip_tags(memoryview(request), at + size - 1)
-            response.append(b"\0")
-            at = skip_tags(memoryview(request), at)
-        return b"".join([*response, bytes(4), b"\0"])
 
 
 async def _pass_on(upstream: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

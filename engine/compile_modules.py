@@ -2,14 +2,16 @@
 
 `hatch_build.py` runs this program in the directory of the sources:
 
-    MYPYPATH=. python ../compile_modules.py TARGET
+    MYPYPATH=. python ../compile_modules.py TARGET WORK
 
 The extension modules go to the directory TARGET and never beside their sources: Python prefers an
 extension module to the source of the same name, so a change of the source would have no effect.
+The directory WORK gets intermediate files, with which a later run can skip the C compiler.
 """
 
+import shutil
 import sys
-import tempfile
+import sysconfig
 from pathlib import Path
 
 from mypyc.build import mypycify
@@ -17,30 +19,15 @@ from setuptools import setup
 
 _PACKAGE = "clusterlink_engine"
 
-# Folders and modules of the package. A class can only be compiled together with its subclasses.
-_MODULES = (
-    "core",
-    *(
-        f"replication/{name}.py"
-        for name in (
-            "cursor",
-            "enqueue",
-            "fetch_sizes",
-            "memory_budget",
-            "merging",
-            "probe_schedule",
-            "roles",
-            "sink",
-            "source",
-            "throttle",
-            "write_queue",
-            "write_refusal",
-        )
-    ),
-    *(f"wire/protocol/{name}.py" for name in ("fetch", "fetch_session", "primitives", "produce", "reader", "types")),
-    "wire/validation.py",
-    *(f"wire/records/{name}.py" for name in ("batch", "layout", "portions", "splitting")),
-)
+# Modules by folder of the package. A class can only be compiled together with its subclasses.
+_MODULES = {
+    "core": "*",
+    "replication": "broker_writer cursor enqueue fetch_sizes gap_writers lag lease memory_budget merging probe_schedule "
+    "roles sink source throttle write_queue write_refusal",
+    "wire": "arrivals connection frames framing output validation",
+    "wire/protocol": "*",
+    "wire/records": "batch layout portions splitting",
+}
 
 # With more optimization, compiling takes several times as long, and the engine is not measurably faster.
 _OPTIMIZATION = "1"
@@ -48,29 +35,33 @@ _OPTIMIZATION = "1"
 
 def _sources() -> list[str]:
     found: list[Path] = []
-    for name in _MODULES:
-        path = Path(_PACKAGE, name)
-        found += [path] if path.suffix else sorted(path.glob("*.py"))
+    for folder, names in _MODULES.items():
+        for name in names.split():
+            paths = sorted(Path(_PACKAGE, folder).glob(f"{name}.py"))
+            found += paths or sys.exit(f"error: {folder}/{name}.py does not exist; correct the list in {__file__}")
     return [str(path) for path in found if path.name != "__init__.py"]
 
 
-def main(target: str) -> None:
-    """Compile the modules into a directory. mypyc ends the process if it does not accept the code."""
-    with tempfile.TemporaryDirectory(prefix="clusterlink-mypyc-") as directory:
-        # The result must not depend on settings or packages of this machine. A release is built without the
-        # engine's dependencies.
-        flags = ["--config-file=", "--no-site-packages", "--ignore-missing-imports"]
-        flags += ["--namespace-packages", "--explicit-package-bases"]
-        extensions = mypycify(
-            [*flags, f"--cache-dir={directory}/cache", *_sources()],
-            opt_level=_OPTIMIZATION,
-            debug_level="0",
-            group_name=_PACKAGE,
-            target_dir=f"{directory}/c",
-        )
-        commands = ["--quiet", "build_ext", "--build-lib", target, "--build-temp", f"{directory}/objects"]
-        setup(name=_PACKAGE, ext_modules=extensions, script_args=commands)
+def main(target: Path, work: Path) -> None:
+    """Compile the modules into the directory `target`. mypyc ends the process if it does not accept the code."""
+    # The result must not depend on settings or packages of this machine. A release is built without the
+    # engine's dependencies.
+    flags = ["--config-file=", "--no-site-packages", "--ignore-missing-imports"]
+    flags += ["--namespace-packages", "--explicit-package-bases"]
+    extensions = mypycify(
+        [*flags, f"--cache-dir={work}/cache", *_sources()],
+        opt_level=_OPTIMIZATION,
+        debug_level="0",
+        group_name=_PACKAGE,
+        target_dir=f"{work}/c",
+    )
+    commands = ["--quiet", "build_ext", "--build-lib", f"{work}/modules", "--build-temp", f"{work}/objects"]
+    setup(name=_PACKAGE, ext_modules=extensions, script_args=commands)
+    for extension in extensions:  # The work directory can have others, from an earlier list of modules.
+        name = extension.name.replace(".", "/") + sysconfig.get_config_var("EXT_SUFFIX")
+        (target / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(work / "modules" / name, target / name)
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(Path(sys.argv[1]), Path(sys.argv[2]))

@@ -67,15 +67,17 @@ def compile_to(target: Path, *flags: str) -> None:
         raise CannotCompileError(next((line for line in lines if "error" in line), f"{command[0]} failed"))
 
 
-def compile_modules(target: Path) -> list[Path]:
+def compile_modules(target: Path, work: Path) -> list[Path]:
     """Compile the Python modules that every record passes into a directory, and return the extension modules.
+
+    Intermediate files go to the directory `work`.
 
     Raises:
         CannotCompileError: mypyc or the C compiler is missing, or does not accept the code.
     """
     sources = _ENGINE / "src"
     result = subprocess.run(  # noqa: S603 - a program of this project
-        [sys.executable, str(_ENGINE / "compile_modules.py"), str(target)],
+        [sys.executable, str(_ENGINE / "compile_modules.py"), str(target), str(work)],
         check=False,
         capture_output=True,
         text=True,
@@ -136,9 +138,9 @@ class CustomBuildHook(BuildHookInterface[Any]):
 
     def _compile_modules(self, build_data: dict[str, Any]) -> None:
         self._modules = tempfile.TemporaryDirectory(prefix="clusterlink-modules-")
-        directory = Path(self._modules.name)
+        directory = Path(self._modules.name, "modules")
         try:
-            modules = compile_modules(directory)
+            modules = compile_modules(directory, directory.with_name("work"))
         except CannotCompileError as error:
             self.app.abort(f"Cannot compile the modules of the engine: {error}")
         for path in modules:

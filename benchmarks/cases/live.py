@@ -2,12 +2,14 @@
 
 import math
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 
 from benchmarks import clusters as pair
 from benchmarks import live, measuring, writing
 from benchmarks.clusters import ClusterPair
 from benchmarks.contenders import Copier
+from benchmarks.contenders.engine import engine
 from benchmarks.live import Load, deleting_topics, running_copier
 from benchmarks.results import CLIENT_LOOP, DIRECT, ENGINE, Result
 from benchmarks.running import Job, Options, Rows, rounds
@@ -19,7 +21,9 @@ _RECORDS_PER_COMMIT = 2
 _COMMITS_PER_WRITER = 25
 # Brokers that have just started handle only half as many commits as they do some ten thousand
 # commits later.
-_WARM_UPS = 4
+_WARM_UPS_FOR_COMMITS = 6
+_WARM_UPS = 3
+_RESTARTED, _FRESH = "restarted destination", "new brokers"
 
 _LATENCY_RATE = 1_000
 
@@ -41,11 +45,32 @@ def commits(options: Options) -> Result:
         jobs: dict[str, Job] = {}
         for name, copier in options.copiers(loop=False).items():
             jobs[name] = partial(_commits, options, clusters, name, copier)
-        rounds(result, options.runs, jobs, warm_up=[ENGINE] * _WARM_UPS)
+        for _ in range(_WARM_UPS_FOR_COMMITS):
+            _highest_rate(options, clusters, "warm-up")
+        rounds(result, options.runs, jobs)
+        rounds(result, options.runs, {_RESTARTED: partial(_commits_after_restart, options, clusters)})
+    rounds(result, options.runs, {_FRESH: partial(_commits_on_new_brokers, options)})
     result.notes.append(
         "`written/s` are the commits that the source's broker and the writers reached; a mirror cannot be asked for more."
     )
     return result
+
+
+def _commits_after_restart(options: Options, clusters: ClusterPair) -> Rows:
+    """Measure with a warm source, and a destination that has just started."""
+    clusters.destination.nodes[0].restart()
+    return _highest_rate(options, clusters, _RESTARTED)
+
+
+def _commits_on_new_brokers(options: Options) -> Rows:
+    """Measure with a source and a destination that have just started."""
+    with pair.running(options.kafka) as clusters:
+        return _highest_rate(options, clusters, _FRESH)
+
+
+def _highest_rate(options: Options, clusters: ClusterPair, label: str) -> Rows:
+    found = _commits(replace(options, rates=(max(options.rates),)), clusters, ENGINE, engine)
+    return {f"{label}, {row}": values for row, values in found.items()}
 
 
 def _commits(options: Options, clusters: ClusterPair, name: str, copier: Copier) -> Rows:
@@ -80,7 +105,7 @@ def latency(options: Options) -> Result:
         jobs: dict[str, Job] = {}
         for name, copier in options.copiers().items():
             jobs[name] = partial(_latency, options, clusters, name, copier)
-        rounds(result, options.runs, jobs, warm_up=(ENGINE,))
+        rounds(result, options.runs, jobs, warm_up=[ENGINE] * _WARM_UPS)
     result.notes.append(
         f"The direct consumer reads the source in the same runs; {CLIENT_LOOP} and all others write the mirror."
     )

@@ -7,7 +7,8 @@ from benchmarks import delay_line
 from benchmarks.backlog import SourceTopic
 from benchmarks.cases.throughput import measure_copy
 from benchmarks.clusters import Endpoints
-from benchmarks.results import ENGINE, Result
+from benchmarks.contenders.engine import engine
+from benchmarks.results import ENGINE, ENGINE_NEARBY, Result
 from benchmarks.running import Job, Options, rounds
 from benchmarks.writing import Backlog
 from clusterlink_engine.devkit import ports
@@ -16,7 +17,7 @@ from clusterlink_engine.devkit.settings import Listener
 _LISTENER = "FAR"
 _ROUND_TRIP_SECONDS = 0.05
 _PART = 0.3
-_KEYS = ("mb_s", "copier_cpu_gb", "peak_mb", "start_s")
+_KEYS = ("mb_s", "copier_cpu_gb", "source_cpu_gb", "destination_cpu_gb", "peak_mb", "start_s")
 
 
 def far(options: Options) -> Result:
@@ -34,6 +35,7 @@ def far(options: Options) -> Result:
         jobs: dict[str, Job] = {}
         for name, copier in options.copiers().items():
             jobs[name] = partial(measure_copy, name, source_topic, copier, endpoints, _KEYS)
+        jobs[ENGINE_NEARBY] = partial(measure_copy, ENGINE_NEARBY, source_topic, engine, clusters.endpoints, _KEYS)
         with delay_line.running(port, target, _ROUND_TRIP_SECONDS):
             rounds(result, options.runs, jobs, warm_up=(ENGINE,))
     return result

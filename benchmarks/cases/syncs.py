@@ -144,7 +144,7 @@ class _Syncs:
         wait(
             lambda: active() == self._topics, "all topics are mirrored", _SECONDS, 0.5
         )  # listing them costs the engine time
-        return {f"{self._topics} topics become mirror topics, s": {"figure": time.monotonic() - began}}
+        return {f"{self._topics:,} topics become mirror topics, s": {"figure": time.monotonic() - began}}
 
     def setting(self) -> Rows:
         """Measure the seconds until the mirror has a changed topic setting."""

@@ -10,7 +10,7 @@ from benchmarks.clusters import Endpoints
 from benchmarks.contenders import Copier
 from benchmarks.contenders.engine import engine
 from benchmarks.kernel import receive_and_send
-from benchmarks.results import ENGINE, ENGINE_IN_PYTHON, FETCH_ONLY, KERNEL, PRODUCE_ONLY, Result
+from benchmarks.results import ENGINE, ENGINE_IN_PYTHON, ENGINE_WITHOUT_C, FETCH_ONLY, KERNEL, PRODUCE_ONLY, Result
 from benchmarks.running import Job, Options, Rows, rounds
 from benchmarks.writing import Backlog
 from clusterlink_engine.devkit.settings import Value
@@ -32,15 +32,15 @@ def large(options: Options) -> Result:
 def compressed(options: Options) -> Result:
     """Measure the same number of records, compressed with lz4 to less than half of their size (W2)."""
     backlog = Backlog(int(options.gigabytes * 1e9 / _RECORD_BYTES), _RECORD_BYTES, 0.42, "lz4")
-    keys = (*_BY_SIZE[:1], *_BY_COUNT)
+    keys = (*_BY_SIZE[:2], *_BY_COUNT)
     return _measure(options, "w2", "W2: records of 1 KB, lz4", backlog, keys, {"producer.compression.type": "lz4"})
 
 
 def tiny(options: Options) -> Result:
-    """Measure records in batches of one, for the engine with and without its compiled code (W3)."""
+    """Measure records in batches of one, for the engine with and without its C code (W3)."""
     backlog = Backlog(options.records, _TINY_BYTES, batch_records=1)
-    in_python = partial(engine, settings={"replication": {"record_code": "python"}})
-    more: dict[str, Copier] = {ENGINE_IN_PYTHON: in_python}
+    without_c = partial(engine, settings={"replication": {"record_code": "python"}})
+    more: dict[str, Copier] = {ENGINE_WITHOUT_C: without_c}
     return _measure(options, "w3", "W3: batches of one record", backlog, _BY_COUNT, more=more)
 
 
@@ -62,7 +62,12 @@ def _measure(
             FETCH_ONLY: lambda: select_figures(FETCH_ONLY, source_topic.fetch_only(), keys, "destination"),
             PRODUCE_ONLY: lambda: select_figures(PRODUCE_ONLY, source_topic.produce_only(), keys, "source"),
         }
-        for name, copier in {**options.copiers(tuned), **(more or {})}.items():
+        copiers: dict[str, Copier] = {
+            **options.copiers(tuned),
+            ENGINE_IN_PYTHON: partial(engine, compiled=False),
+            **(more or {}),
+        }
+        for name, copier in copiers.items():
             jobs[name] = partial(measure_copy, name, source_topic, copier, clusters.endpoints, keys)
         if "copier_cpu_gb" in keys:
             jobs[KERNEL] = lambda: {KERNEL: _kernel_figures(int(source_topic.size))}

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from benchmarks import builds
 from benchmarks.clusters import TIMEOUT, Endpoints, Topics
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_proto import v1
@@ -11,12 +12,29 @@ from clusterlink_proto import v1
 LINK = "benchmark"
 
 
+class MeasuredEngine(EngineProcess):
+    """Engine process that runs the compiled modules, or their Python sources."""
+
+    compiled = True
+
+    @property
+    def command(self) -> list[str]:
+        """Command line of the engine."""
+        return [*builds.command_prefix(compiled=self.compiled), *super().command]
+
+
 @contextmanager
 def engine(
-    endpoints: Endpoints, topics: Topics, directory: Path, settings: Mapping[str, Mapping[str, object]] | None = None
+    endpoints: Endpoints,
+    topics: Topics,
+    directory: Path,
+    settings: Mapping[str, Mapping[str, object]] | None = None,
+    *,
+    compiled: bool = True,
 ) -> Iterator[int]:
     """Return the copier; see `Copier`. `settings` are additional settings by section."""
     process = describe(endpoints, directory, settings=settings)
+    process.compiled = compiled
     with process, process.api() as api:
         mirror(api, endpoints, topics)
         yield process.pid
@@ -24,7 +42,7 @@ def engine(
 
 def describe(
     endpoints: Endpoints, directory: Path, state: str = "", settings: Mapping[str, Mapping[str, object]] | None = None
-) -> EngineProcess:
+) -> MeasuredEngine:
     """Return an engine that is not started yet.
 
     Args:
@@ -41,7 +59,7 @@ def describe(
         "state": {"topic": state or f"_state-{directory.name}"},
         **(settings or {}),
     }
-    return EngineProcess(endpoints.destination, directory, settings=sections)
+    return MeasuredEngine(endpoints.destination, directory, settings=sections)
 
 
 def mirror(api: EngineApi, endpoints: Endpoints, topics: Topics) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
+from clusterlink_proto import v1
 from tests.support import sources, topics
 from tests.support.compare import compare_compacted, compare_topics
 from tests.support.engine import EngineProcess
@@ -20,6 +21,25 @@ def test_every_kind_of_source(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     mirror_everything(source_cluster, destination_cluster, start_engine, topic_name)
+
+
+def test_every_kind_of_source_with_the_python_modules(
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    start_engine: StartEngine,
+    topic_name: str,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """They are what runs on a machine without a compiled wheel and without a C compiler."""
+    monkeypatch.delenv("PYTHONPATH", raising=False)  # `make test` has the compiled engine there.
+
+    def start(bootstrap: str) -> EngineProcess:
+        engine = start_engine(bootstrap, settings={"replication": {"record_code": "python"}})
+        with engine.api() as api:
+            assert api.engine.GetEngine(v1.GetEngineRequest(), timeout=30).modules == "python"
+        return engine
+
+    mirror_everything(source_cluster, destination_cluster, start, topic_name)
 
 
 @pytest.mark.slow

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from typing import Any
 
 import pytest
 from kafka.protocol.admin import DescribeConfigsRequest, DescribeConfigsResponse
@@ -65,6 +66,17 @@ def saying(value: str | None) -> Handler:
     return handle
 
 
+class _Overlay:
+    """View of an object in which some attributes are replaced. The methods of a compiled class cannot be replaced."""
+
+    def __init__(self, original: object, **replaced: object) -> None:
+        self._original = original
+        vars(self).update(replaced)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._original, name)
+
+
 @pytest.mark.parametrize("value", _TEXTS)
 async def test_intervals_and_retention_are_made_of_any_text(
     broker: FakeBroker, cluster: Cluster, value: str | None
@@ -82,8 +94,10 @@ async def test_intervals_and_retention_are_made_of_any_text(
         return False
 
     lost.resume()
-    object.__setattr__(lost, "update_settings", know)
-    await DeletedKeys(cluster, cluster, Throttle(Bucket()), asyncio.Lock()).search(searched, lambda _: None)
+    watched: Any = _Overlay(
+        searched, core=_Overlay(searched.core, lost_tombstones=_Overlay(lost, update_settings=know))
+    )
+    await DeletedKeys(cluster, cluster, Throttle(Bucket()), asyncio.Lock()).search(watched, lambda _: None)
     assert told == [86_400_000 if value is None else 0]
 
 

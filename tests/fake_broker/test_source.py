@@ -13,6 +13,8 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.source import Source
 from clusterlink_engine.replication.throttle import Bucket, Throttle
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.protocol.produce import Acknowledgement
+from clusterlink_engine.wire.records import record
 from tests.fake_broker.broker import FETCH, NODE, TOPIC, FakeBroker, Handler, Request, answering, frame, sending
 from tests.fake_broker.mirroring import batch, cursor, fetch_answer, source_of
 from tests.support.waiting import until
@@ -179,3 +181,27 @@ async def test_many_brokers_cannot_exceed_the_memory_limit_together(
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
     assert budget.used == 0
+
+
+async def test_only_a_few_responses_are_read_ahead(broker: FakeBroker, running: Running) -> None:
+    """A partition took a fifth of the memory as soon as its mirror was slower than its source."""
+    large = bytearray(record.messages([(0, bytes(6 << 20))]).view)
+
+    def records(partition: int, offset: int) -> bytes:
+        return good(partition, offset) if partition else offset.to_bytes(8) + large[8:]
+
+    running.budget.limit = 1 << 30
+    broker.handlers[FETCH] = source_of(records)
+    slow, other = running.cursors
+
+    def write(entry: Cursor) -> None:
+        offset = entry.core.next_offset
+        entry.next()
+        entry.acknowledged(Acknowledgement(TOPIC, entry.index, 0, offset, ""))
+
+    while other.core.log_end < 30:
+        await until(lambda: other.may_send, "the next batch of the other partition")
+        write(other)
+    assert slow.core.fetch_offset == 3
+    write(slow)
+    await until(lambda: slow.core.fetch_offset == 4, "the next fetch")

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.__main__ import CASES
+from benchmarks.cases import alone
 from benchmarks.clusters import ClusterPair, wait
 from benchmarks.contenders import mirror_maker
 from benchmarks.results import (
@@ -12,6 +13,8 @@ from benchmarks.results import (
     DIRECT,
     ENGINE,
     ENGINE_IN_PYTHON,
+    ENGINE_NEARBY,
+    ENGINE_WITHOUT_C,
     FETCH_ONLY,
     KERNEL,
     MM2_DEFAULT,
@@ -38,20 +41,25 @@ _ALL = [ENGINE, CLIENT_LOOP, MM2_TUNED, MM2_DEFAULT]
 _NO_LOOP = [ENGINE, MM2_TUNED, MM2_DEFAULT]
 
 _ROWS = {
-    "w1": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, KERNEL],
-    "w2": [FETCH_ONLY, PRODUCE_ONLY, *_ALL],
-    "w3": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON],
-    "w4": [f"10 commits/s: {row}" for row in (DIRECT, *_NO_LOOP)],
+    "w1": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON, KERNEL],
+    "w2": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON, KERNEL],
+    "w3": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON, ENGINE_WITHOUT_C],
+    "w4": [f"10 commits/s: {row}" for row in (DIRECT, *_NO_LOOP)]
+    + [f"{when}, 10 commits/s: {row}" for when in ("restarted destination", "new brokers") for row in (DIRECT, ENGINE)],
     "w5": [DIRECT, *_ALL],
     "w6": [f"20 {when}: {row}" for row in _NO_LOOP for when in ("idle", "at work")],
-    "w7": _ALL,
+    "w7": [*_ALL, ENGINE_NEARBY],
 }
+
+
+def test_the_data_path_copies_between_prepared_brokers() -> None:
+    assert alone._measure(64, ENGINE, 1.0)[f"64 KB: {ENGINE}"]["mb_s"] > 0
 
 
 @pytest.mark.kafka
 def test_a_backlog_is_measured_beside_the_limits() -> None:
     result = CASES["w1"](_TINY)
-    assert list(result.runs) == [FETCH_ONLY, PRODUCE_ONLY, ENGINE, CLIENT_LOOP, KERNEL]
+    assert list(result.runs) == [FETCH_ONLY, PRODUCE_ONLY, ENGINE, CLIENT_LOOP, ENGINE_IN_PYTHON, KERNEL]
     assert not result.failures
     for row, columns in result.runs.items():
         # So little may take less processor time than the system counts.
@@ -70,7 +78,7 @@ def test_a_case_measures_all_copiers(case: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.kafka
-@pytest.mark.parametrize("case", ["w8", "gaps", "syncs", "provider"])
+@pytest.mark.parametrize("case", ["w8", "alone", "gaps", "syncs", "provider"])
 def test_a_case_of_the_engine_runs(case: str) -> None:
     result = CASES[case](_TINY)
     assert result.runs

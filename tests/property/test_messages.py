@@ -384,7 +384,9 @@ def test_a_produce_answer_is_read_as_others_wrote_it(version: int, data: st.Data
     second = kio("Produce", version, "Response", encoded)
     for topics in (answer.responses, second.responses):
         assert [
-            (key(version, 13, topic), p.index, int(p.error_code), p.base_offset, p.error_message or "")
+            produce.Acknowledgement(
+                key(version, 13, topic), p.index, int(p.error_code), p.base_offset, p.error_message or ""
+            )
             for topic in topics
             for p in topic.partition_responses
         ] == ours.partitions

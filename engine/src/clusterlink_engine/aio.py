@@ -85,14 +85,14 @@ class Turns:
     """Shares the event loop with other tasks during long work, whose length a remote cluster determines."""
 
     def __init__(self) -> None:
-        self._ends = asyncio.get_running_loop().time() + _TURN_SECONDS
+        self._loop = asyncio.get_running_loop()
+        self._ends = self._loop.time() + _TURN_SECONDS
 
     async def share(self) -> None:
         """Let other tasks run if this task has worked for a while. Call this once for each item."""
-        loop = asyncio.get_running_loop()
-        if loop.time() > self._ends:
+        if self._loop.time() > self._ends:
             await asyncio.sleep(0)
-            self._ends = loop.time() + _TURN_SECONDS
+            self._ends = self._loop.time() + _TURN_SECONDS
 
 
 class CallerTurns:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from clusterlink_engine.build_info import MODULES
+
 _ROOT = Path(__file__).parents[3]
 _COMPILER = shutil.which((sysconfig.get_config_var("LDSHARED") or "cc").split()[0])
 
@@ -144,17 +146,27 @@ def test_compiled_modules_do_the_same_as_their_sources(tmp_path: Path) -> None:
     assert f"-{version}-{version}-" in wheel.name
     zipfile.ZipFile(wheel).extractall(tmp_path / "installed")
     assert not list((tmp_path / "engine").rglob("*.cpython*.so")), "a compiled module is beside its source"
-    environment = {**os.environ, "PYTHONPATH": f"{tmp_path / 'installed'}:{os.environ.get('PYTHONPATH', '')}"}
+    _run_tests(str(tmp_path / "installed"), "compiled", "tests/transcript", "tests/property", "tests/fake_broker")
+
+
+@needs_compiler
+@pytest.mark.skipif("build/compiled" not in os.environ.get("PYTHONPATH", ""), reason="the Python modules were chosen")
+def test_these_tests_run_with_the_compiled_engine() -> None:
+    assert MODULES == "compiled"
+
+
+@pytest.mark.skipif(MODULES == "python", reason="all tests run with the Python modules")
+def test_the_python_modules_pass_the_tests_of_the_data_path() -> None:
+    loops = ("connection", "marker_writer", "sink", "source", "source_sessions")
+    _run_tests("", "python", "tests/transcript", *(f"tests/fake_broker/test_{name}.py" for name in loops))
+
+
+def _run_tests(python_path: str, modules: str, *tests: str) -> None:
+    """Check that a search path leads to the expected kind of modules, and that tests pass with them."""
+    environment = {**os.environ, "PYTHONPATH": python_path}
     asked = "from clusterlink_engine.build_info import MODULES; print(MODULES)"
     found = subprocess.run([sys.executable, "-c", asked], check=True, env=environment, capture_output=True, text=True)
-    assert found.stdout == "compiled\n"
-    # One test replaces a method of an object, which compiled classes do not allow.
-    tests = [
-        "tests/transcript",
-        "tests/property",
-        "tests/fake_broker",
-        "--ignore=tests/fake_broker/test_hostile_texts.py",
-    ]
+    assert found.stdout == f"{modules}\n"
     command = [sys.executable, "-m", "pytest", "-q", "-m", "not slow", *tests]
     result = subprocess.run(command, check=False, cwd=_ROOT, env=environment, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout[-5000:] + result.stderr

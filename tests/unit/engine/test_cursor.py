@@ -7,10 +7,16 @@ from unittest.mock import Mock
 from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.lease import Lease, WriteGrant, now
+from clusterlink_engine.replication.roles import Watcher
+from clusterlink_engine.replication.write_queue import Waiting
+from clusterlink_engine.wire.records.record import tombstones
 
 
 def _cursor(anything: Any) -> Cursor:
     """Return a partition whose mirror is empty."""
+    lease = Lease()
+    lease.extend(now(), 3600)
     cursor = Cursor(
         Partition("orders-0", 1),
         topic="orders",
@@ -19,8 +25,8 @@ def _cursor(anything: Any) -> Cursor:
         source_topic="orders",
         source_topic_id="1" * 32,
         producer_id=1,
-        grant=anything,
-        watcher=anything,
+        grant=WriteGrant(lease, 1, settled=True),
+        watcher=Watcher(failed=anything.failed, memory_changed=anything, overtaken=anything),
         splitter=anything,
     )
     cursor.probed(ProbeResult(0, 0, 0, None, None, settled=True))
@@ -31,7 +37,7 @@ async def test_a_partition_that_is_given_up_is_not_probed_while_it_waits_for_res
     """Other clients may write to the topic soon. A probe would report their records as foreign writes."""
     anything: Any = Mock()
     cursor = _cursor(anything)
-    cursor._in_flight.append((None, 1, 100))  # The broker has hung.
+    cursor._in_flight.append(Waiting(tombstones(0, 1, b"key", 0), None))  # The broker has hung.
     draining = asyncio.create_task(cursor.drain(30))
     await asyncio.sleep(0)
     cursor.log_end_seen(5)

@@ -40,10 +40,10 @@ async def test_a_copied_batch_holds_the_frame_until_it_is_released() -> None:
     scene = _Scene([10, 11])
     assert await scene.enqueue(Copy(scene.batches[10].header)) is None
     assert scene.usage.bytes == len(scene.view)
-    batch, part = scene.queue.pop_batch()
-    assert batch.view.obj is scene.view.obj, "it is not copied"
-    assert part is scene.part
-    part.release()
+    waiting = scene.queue.pop_batch()
+    assert waiting.batch.view.obj is scene.view.obj, "it is not copied"
+    assert waiting.part is scene.part
+    waiting.part.release()
     assert scene.usage.bytes == 0
 
 

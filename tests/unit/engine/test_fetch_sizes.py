@@ -1,5 +1,7 @@
 """How much is asked for: more where the way is long and answers are full, and not for ever."""
 
+import pytest
+
 from clusterlink_engine.replication.fetch_sizes import FetchLimits, FetchSizes
 
 _MOST = 16_000_000
@@ -33,13 +35,30 @@ def test_answers_full_of_many_partitions_count_as_full() -> None:
     assert asked(sizes) == (10_000_000, _MOST)
 
 
-def test_they_do_not_where_that_would_not_help() -> None:
+@pytest.mark.parametrize(
+    ("found", "delay", "transfer"),
+    [
+        pytest.param([5_000_000], 0.005, 0.001, id="a short round trip"),
+        pytest.param([5_000_000], 0.05, 0.2, id="little bandwidth"),
+        pytest.param([2_000_000], 0.05, 0.001, id="no more records"),
+        pytest.param([], 0.5, 0.001, id="no records"),
+    ],
+)
+def test_they_do_not_where_that_would_not_help(found: list[int], delay: float, transfer: float) -> None:
     sizes = FetchSizes(_FREE)
-    sizes.answered([5_000_000], 10_000_000, 0.005, 0.001)  # a short way
-    sizes.answered([5_000_000], 10_000_000, 0.05, 0.2)  # a narrow one
-    sizes.answered([2_000_000], 10_000_000, 0.05, 0.001)  # there is not more
-    sizes.answered([], 10_000_000, 0.5, 0.001)
+    sizes.answered(found, 10_000_000, delay, transfer)
     assert asked(sizes) == (5_000_000, 10_000_000)
+
+
+def test_single_late_answers_do_not_make_a_broker_distant() -> None:
+    """The sizes only grew while there was a backlog, so each pause of a busy machine doubled them for good."""
+    sizes = FetchSizes(_FREE)
+    for delay in (0.05, 0.001, 0.05, 0.001, 0.05, 0.05):
+        sizes.answered([sizes.partition_bytes], sizes.response_bytes, delay, 0.005)
+    assert asked(sizes) == (5_000_000, 10_000_000)
+    for _ in range(8):  # The route has changed.
+        sizes.answered([sizes.partition_bytes], sizes.response_bytes, 0.05, 0.005)
+    assert asked(sizes) == (_MOST, _MOST)
 
 
 def test_a_size_that_a_user_has_set_is_requested() -> None:

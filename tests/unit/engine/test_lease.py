@@ -24,7 +24,7 @@ from clusterlink_engine.replication.lease import Lease, Moment, WriteGrant
 def test_a_lease_ends_with_the_first_clock(monkeypatch: pytest.MonkeyPatch, later: Moment, holds: bool) -> None:
     start, lease = Moment(500.0, 1_800_000_000.0), Lease()
     lease.extend(start, 9.0)
-    monkeypatch.setattr(grant, "clock", lambda: start.running + later.running)
+    monkeypatch.setattr(time, "clock_gettime", lambda _: start.running + later.running)
     monkeypatch.setattr(time, "time", lambda: start.wall + later.wall)
     assert lease.holds() is holds
 

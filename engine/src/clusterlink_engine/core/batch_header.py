@@ -1,13 +1,13 @@
 """Header of a record batch. The core uses no other data of a batch."""
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from clusterlink_engine.model.states import MirrorError
 
-TIMESTAMP_TYPE_BIT = 0x08
-TRANSACTIONAL_BIT = 0x10
-CONTROL_BIT = 0x20
-DELETE_HORIZON_BIT = 0x40
+TIMESTAMP_TYPE_BIT: Final = 0x08
+TRANSACTIONAL_BIT: Final = 0x10
+CONTROL_BIT: Final = 0x20
+DELETE_HORIZON_BIT: Final = 0x40
 
 
 class BatchHeader(NamedTuple):

@@ -6,6 +6,7 @@ exactly once, so the mirror's log can continue without a jump.
 """
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from clusterlink_engine.core.batch_header import (
@@ -18,7 +19,8 @@ from clusterlink_engine.core.batch_header import (
 from clusterlink_engine.model.states import MirrorError
 
 
-class Copy(NamedTuple):
+@dataclass(init=False, slots=True)
+class Copy:
     """Batch that is copied to the mirror unchanged.
 
     Attributes:
@@ -26,6 +28,9 @@ class Copy(NamedTuple):
     """
 
     batch: BatchHeader
+
+    def __init__(self, batch: BatchHeader) -> None:
+        self.batch = batch
 
     @property
     def end(self) -> int:

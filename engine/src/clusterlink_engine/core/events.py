@@ -6,13 +6,13 @@ there is nothing to do. The caller carries out the step before the next event.
 
 from collections.abc import Sequence
 from enum import Enum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from clusterlink_engine.core.batch_header import BatchHeader, Refusal
 from clusterlink_engine.core.copy_plan import PlanStep
 from clusterlink_engine.model.states import MirrorWarning
 
-SEQUENCE_MASK = 2**31 - 1
+SEQUENCE_MASK: Final = 2**31 - 1
 
 
 class LogState(Enum):

@@ -5,6 +5,7 @@ writes of this link. This shows up to which offset the link can have written the
 the last batch in the log does.
 """
 
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from clusterlink_engine.core import failures
@@ -24,12 +25,18 @@ class Fill(NamedTuple):
     epoch: int
 
 
-class Certainty(NamedTuple):
+@dataclass(init=False, slots=True)
+class Certainty:
     """Log end that was read or acknowledged, with the producer state of the partition at this offset."""
 
     offset: int
     epoch: int
     next_sequence: int
+
+    def __init__(self, offset: int, epoch: int, next_sequence: int) -> None:
+        self.offset = offset
+        self.epoch = epoch
+        self.next_sequence = next_sequence
 
 
 class LogOwnership:

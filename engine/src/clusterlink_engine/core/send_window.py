@@ -6,7 +6,7 @@ raises the epoch. After that, sequences count the records since the start of the
 """
 
 from collections import deque
-from typing import NamedTuple
+from typing import Final
 
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import SEQUENCE_MASK, Producer
@@ -15,21 +15,26 @@ from clusterlink_engine.core.log_ownership import LAST_EPOCH, Certainty
 
 # Maximum number of batches in flight. A broker remembers only the last five batches of a producer
 # (ProducerStateEntry), so it could not deduplicate more.
-WINDOW = 5
+WINDOW: Final = 5
 
 
-class Flight(NamedTuple):
+class Flight:
     """Batch in flight, with the offsets from `base_offset` to `end_offset` (exclusive).
 
     `next_sequence` is the sequence after the batch, in the epoch with which the batch was sent. `newest_timestamp` is in
     milliseconds.
     """
 
-    base_offset: int
-    end_offset: int
-    epoch: int
-    next_sequence: int
-    newest_timestamp: int
+    __slots__ = ("base_offset", "end_offset", "epoch", "newest_timestamp", "next_sequence")
+
+    def __init__(
+        self, base_offset: int, end_offset: int, epoch: int, next_sequence: int, newest_timestamp: int
+    ) -> None:
+        self.base_offset = base_offset
+        self.end_offset = end_offset
+        self.epoch = epoch
+        self.next_sequence = next_sequence
+        self.newest_timestamp = newest_timestamp
 
 
 class SendWindow:

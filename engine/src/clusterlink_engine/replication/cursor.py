@@ -28,11 +28,11 @@ from clusterlink_engine.printable import printable
 from clusterlink_engine.replication.enqueue import enqueue
 from clusterlink_engine.replication.lag import Lag
 from clusterlink_engine.replication.lease import WriteGrant
-from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame, Part
+from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame
 from clusterlink_engine.replication.merging import Merging
 from clusterlink_engine.replication.probe_schedule import ProbeSchedule
 from clusterlink_engine.replication.roles import BatchWriter, FetchLoop, LogReader, Watcher, Writer
-from clusterlink_engine.replication.write_queue import WriteQueue
+from clusterlink_engine.replication.write_queue import Waiting, WriteQueue
 from clusterlink_engine.replication.write_refusal import WriteRefusal
 from clusterlink_engine.wire.error_codes import Code, append_error, is_moved, name_of
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
@@ -154,7 +154,7 @@ class Cursor:
         self._queue = WriteQueue()
         self._planning = False  # Whether batches of the last fetch are still being queued.
         self._held = BufferUsage()
-        self._in_flight: deque[tuple[Part | None, int, int]] = deque()  # with the records and bytes of the batch
+        self._in_flight: deque[Waiting] = deque()
         self._filling: Gap | None = None
         self._fetch_backoff = Backoff(0.1, 5.0)
 
@@ -170,6 +170,11 @@ class Cursor:
     def is_waiting(self) -> bool:
         """Whether batches or gaps wait to be written."""
         return bool(self._queue)
+
+    @property
+    def held_bytes(self) -> int:
+        """Size of the responses with batches of this partition that are not acknowledged yet."""
+        return self._held.bytes
 
     def has_room(self, budget: Budget) -> bool:
         """Return whether there is enough memory to fetch more records for this partition."""
@@ -339,23 +344,23 @@ class Cursor:
 
     def next(self) -> ProducePartition:
         """Return the next batch to send, with the link's producer id, epoch and sequence. Requires `may_send`."""
-        batch, part = self._queue.pop_batch()
+        waiting = self._queue.pop_batch()
+        batch = waiting.batch
         epoch, sequence = self.core.begin_send(batch.header)
         patch(batch.view, self.producer_id, epoch, sequence)
-        self._in_flight.append((part, batch.header.records, len(batch.view)))
+        self._in_flight.append(waiting)
         self.activity += 1
         return ProducePartition(self.topic, self.topic_id, self.index, batch.view)
 
     def acknowledged(self, answer: Acknowledgement) -> None:
         """Process the response to the oldest batch in flight."""
-        part, records, size = self._in_flight.popleft()
-        if part is not None:
-            part.release()
+        sent = self._in_flight.popleft()
+        if sent.part is not None and sent.part.release():
             self._notify_source()  # Memory is free again.
         code = answer.error
         if not code:
-            self.records_written += records
-            self.bytes_written += size
+            self.records_written += sent.batch.header.records
+            self.bytes_written += len(sent.batch.view)
             if self.refusal.code:
                 self.refusal.clear()
             self._carry_out(self.core.acknowledged(None, answer.base_offset, ""))
@@ -603,9 +608,9 @@ class Cursor:
 
     def _give_up(self) -> None:
         self.generation += 1
-        for part, _, _ in self._in_flight:
-            if part is not None:
-                part.abandon()
+        for sent in self._in_flight:
+            if sent.part is not None:
+                sent.part.abandon()
         self._in_flight.clear()
         self._filling = None
         self._drop_queue()

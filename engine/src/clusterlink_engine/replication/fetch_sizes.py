@@ -12,7 +12,11 @@ better to have records of many partitions, because a produce request contains on
 partition, and is more efficient with more batches.
 """
 
+from collections import deque
+from collections.abc import Mapping
 from dataclasses import dataclass
+
+from clusterlink_engine.model.properties import value_of
 
 # Maximum bytes of records in a response. With its other fields, the response still fits into a frame
 # buffer of 32 MiB. A partition can hold two of them with the default `replication.buffer_bytes`.
@@ -22,8 +26,15 @@ MOST_BYTES = 32 * 1024 * 1024 - 64 * 1024
 # larger than the requested size, and truncates the last batch if it does not fit.
 _LEAST_BYTES = 1024 * 1024
 
+# A batch can be larger than a small limit for responses, so two such limits may not be enough.
+_LEAST_READ_AHEAD_BYTES = 16 * 1024 * 1024
+
 # Shorter delays do not count as a long round trip, because a busy machine can cause them.
 _SHORTEST_DELAY_SECONDS = 0.01
+
+# The round trip is the shortest delay of this many responses. Single ones are late for other reasons, for
+# example because this process was busy.
+_DELAYS = 8
 
 # Larger responses are requested if the delay before the first byte takes at least this share of the
 # total time.
@@ -51,6 +62,19 @@ class FetchLimits:
     most_partition_bytes: int = 0
     most_response_bytes: int = 0
 
+    @staticmethod
+    def of(config: Mapping[str, str]) -> "FetchLimits":
+        """Return the limits for the properties of a link. If a user has set a size, it is the maximum."""
+        partition, response = "replica.fetch.max.bytes", "replica.fetch.response.max.bytes"
+        return FetchLimits(
+            partition_bytes=value_of(config, partition),
+            response_bytes=value_of(config, response),
+            min_bytes=value_of(config, "replica.fetch.min.bytes"),
+            max_wait_ms=value_of(config, "replica.fetch.wait.max.ms"),
+            most_partition_bytes=0 if partition in config else MOST_BYTES,
+            most_response_bytes=0 if response in config else MOST_BYTES,
+        )
+
 
 class FetchSizes:
     """Current sizes of the fetches from one broker.
@@ -62,6 +86,7 @@ class FetchSizes:
     def __init__(self, limits: FetchLimits) -> None:
         self._limits = limits
         self._factor = 1
+        self._delays: deque[float] = deque(maxlen=_DELAYS)
         self._behind = 0
         self._most_partition_bytes = limits.partition_bytes
         self.response_bytes = limits.response_bytes
@@ -71,6 +96,14 @@ class FetchSizes:
         """Maximum bytes of one partition in a response."""
         most = self._most_partition_bytes
         return max(min(most, _LEAST_BYTES), min(most, self.response_bytes // max(self._behind, 1)))
+
+    @property
+    def read_ahead_bytes(self) -> int:
+        """Size of unwritten responses at which a partition is not fetched any further.
+
+        One response is written while the next one is fetched. More would only push them out of the processor's cache.
+        """
+        return max(2 * self.response_bytes, _LEAST_READ_AHEAD_BYTES)
 
     def share(self, behind: int) -> None:
         """Set the number of partitions with a backlog, which share the next response."""
@@ -86,10 +119,14 @@ class FetchSizes:
             transfer: Seconds from the first byte to the last byte.
         """
         is_full = sum(sizes) >= _FULL * asked or max(sizes, default=0) >= _FULL * self.partition_bytes
-        if is_full and delay >= max(_SHORTEST_DELAY_SECONDS, _DELAY_SHARE * (delay + transfer)):
+        is_needless = bool(sizes) and not is_full and sum(sizes) < _NEEDLESS * min(asked, self.partition_bytes)
+        self._delays.append(delay)
+        round_trip = min(self._delays)
+        is_far = round_trip >= _SHORTEST_DELAY_SECONDS
+        if is_full and is_far and round_trip >= _DELAY_SHARE * (round_trip + transfer):
             if not self._is_at_its_most():
                 self._multiply(self._factor * 2)
-        elif sizes and not is_full and sum(sizes) < _NEEDLESS * min(asked, self.partition_bytes) and self._factor > 1:
+        elif (is_needless or not is_far) and self._factor > 1:
             self._multiply(self._factor // 2)
 
     def _is_at_its_most(self) -> bool:

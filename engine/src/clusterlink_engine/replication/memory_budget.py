@@ -218,12 +218,13 @@ class Part:
             self._broker.bytes += amount
         self._frame.count(amount)
 
-    def release(self) -> None:
-        """Release one batch of the part."""
+    def release(self) -> bool:
+        """Release one batch of the part. Return whether it was the last one, so that the partition has more room."""
         self._batches -= 1
         if not self._batches:
             self._count(-self._beside)
             self._frame.release(self._partition, self._broker)
+        return not self._batches
 
     def abandon(self) -> None:
         """Release one batch of the part that a connection may still have to send."""

@@ -13,7 +13,7 @@ from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.deleted_keys import DeletedKeys
 from clusterlink_engine.replication.destination import Destination
-from clusterlink_engine.replication.fetch_sizes import MOST_BYTES, FetchLimits
+from clusterlink_engine.replication.fetch_sizes import FetchLimits
 from clusterlink_engine.replication.lease import WriteGrant
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.metadata import FormerLeaders, MetadataWatch
@@ -98,7 +98,7 @@ class Replicator:
         )
         self._splitter = splitter
         self._merges = merges
-        self._limits = _limits(link)
+        self._limits = FetchLimits.of(link.config)
         self._deleted_keys = DeletedKeys(cluster, destination.cluster, throttle, budget.search_turn)
         self._searched: set[Cursor] = set()
         self._cursors: dict[str, dict[int, Cursor]] = {}
@@ -303,16 +303,3 @@ class Replicator:
             return Source(self.cluster, node, self._budget, self._throttle, self._limits, self.watch.hurry)
 
         return self._sources.get(node, 0, make)
-
-
-def _limits(link: Link) -> FetchLimits:
-    """Return the fetch limits of a link. If a user has set a size, it is the maximum."""
-    partition, response = "replica.fetch.max.bytes", "replica.fetch.response.max.bytes"
-    return FetchLimits(
-        partition_bytes=value_of(link.config, partition),
-        response_bytes=value_of(link.config, response),
-        min_bytes=value_of(link.config, "replica.fetch.min.bytes"),
-        max_wait_ms=value_of(link.config, "replica.fetch.wait.max.ms"),
-        most_partition_bytes=0 if partition in link.config else MOST_BYTES,
-        most_response_bytes=0 if response in link.config else MOST_BYTES,
-    )

@@ -50,9 +50,10 @@ _LOOK_AGAIN_SECONDS_EACH = 20e-6
 
 # After a response with fewer bytes, the next request waits for this time. If single records arrive
 # often, one request then fetches several of them. This saves work, because each request costs time in
-# three processes. A record that arrives after a longer pause is not delayed.
+# three processes. A record that arrives after a longer pause is not delayed. The time is the default of
+# `linger.ms` in Kafka's producer (KIP-1030).
 _SMALL_ANSWER_BYTES = 64 * 1024
-_GATHER_SECONDS = 0.003
+_GATHER_SECONDS = 0.005
 
 
 class Source:
@@ -83,7 +84,7 @@ class Source:
         self._on_moved = on_moved
         self._cursors: dict[tuple[str, int], Cursor] = {}
         self._changed: dict[Cursor, None] = {}
-        # Cursors that are omitted only because the memory is full.
+        # Cursors that are omitted only because the memory is full, or because enough was read ahead.
         self._crowded: dict[Cursor, None] = {}
         self._look_again_at = 0.0
         # End of the time in which requests use a short wait, because new partitions are expected. On
@@ -179,7 +180,7 @@ class Source:
             self._crowded.pop(cursor, None)
             partition = self._partition(cursor)
             if cursor.source is self and cursor.may_fetch(now):
-                if cursor.has_room(self._budget):
+                if cursor.has_room(self._budget) and cursor.held_bytes < self._sizes.read_ahead_bytes:
                     self._session.want(cursor, partition)
                     cursor.lag.follow(self._contact)
                     continue
@@ -254,7 +255,8 @@ class Source:
             self._haste.reset()
         elif loop.time() - asked_at < max_wait_ms / 1000:
             await self._haste.wait()
-        await self._throttle.obey(answer.throttle_ms)
+        if answer.throttle_ms:
+            await self._throttle.obey(answer.throttle_ms)
         if sizes and sum(sizes) < _SMALL_ANSWER_BYTES:
             await asyncio.sleep(came_at + _GATHER_SECONDS - loop.time())
 
@@ -304,16 +306,15 @@ class Source:
         try:
             if not self._has_possible_ends(entry, offset):
                 raise batch.TornBatchError("the log start and the log ends are inconsistent")
-            entry = entry._replace(
-                log_start_offset=await self._confirmed_start(cursor, entry.log_start_offset),
-                # A broker reads the high watermark first. Both offsets can move before it reads the last
-                # stable offset.
-                last_stable_offset=min(entry.last_stable_offset, entry.high_watermark),
-            )
+            log_start = await self._confirmed_start(cursor, entry.log_start_offset)
+            # A broker reads the high watermark first. Both offsets can move before it reads the last stable offset.
+            last_stable = min(entry.last_stable_offset, entry.high_watermark)
+            if log_start != entry.log_start_offset or last_stable != entry.last_stable_offset:
+                entry = entry._replace(log_start_offset=log_start, last_stable_offset=last_stable)
             if cursor.source is not self or cursor.core.fetch_offset != offset:
                 return
             # The requested size limits the records. Only the first batch can be larger.
-            first = batch.peek(entry.records)
+            first = batch.peek(entry.records) if len(entry.records) > asked.max_bytes else None
             most = max(asked.max_bytes, first.size if first is not None else 0)
             await cursor.process_response(entry, most, frame)
         except batch.TornBatchError as error:

@@ -19,11 +19,14 @@ Fillers are temporary, because the engine or the broker's cleaner deletes them.
 _FILLER_RECORDS = 100_000
 
 
-class Waiting(NamedTuple):
+class Waiting:
     """Batch that waits to be sent. `part` holds its bytes, or is None if the batch has its own buffer."""
 
-    batch: Batch
-    part: Part | None
+    __slots__ = ("batch", "part")
+
+    def __init__(self, batch: Batch, part: Part | None) -> None:
+        self.batch = batch
+        self.part = part
 
     @property
     def end(self) -> int:
@@ -70,9 +73,9 @@ class WriteQueue:
     def next_batch_end(self) -> int | None:
         """Offset after the next batch. None if the queue is empty, or something else is next."""
         piece = self._waiting[0] if self._waiting else None
-        if piece is None or isinstance(piece, Gap | Postponed):
-            return None
-        return min(piece.first + _FILLER_RECORDS, piece.end) if isinstance(piece, Filler) else piece.end
+        if isinstance(piece, Waiting):
+            return piece.end
+        return min(piece.first + _FILLER_RECORDS, piece.end) if isinstance(piece, Filler) else None
 
     @property
     def next_gap_end(self) -> int | None:

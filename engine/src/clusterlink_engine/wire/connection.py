@@ -17,7 +17,6 @@ import ssl
 import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from typing import NamedTuple
 
 from clusterlink_engine.address import format_address
 from clusterlink_engine.errors import (
@@ -70,13 +69,16 @@ _HEADER = struct.Struct(">hhih")  # API key, API version, correlation id, length
 _CLIENT_ID = CLIENT_ID.encode()
 
 
-class _Pending(NamedTuple):
+class _Pending:
     """Request without a response yet. The deadline is on the loop's clock, and `most` limits the response size."""
 
-    correlation: int
-    deadline: float
-    most: int
-    future: asyncio.Future[memoryview]
+    __slots__ = ("correlation", "deadline", "future", "most")
+
+    def __init__(self, correlation: int, deadline: float, most: int, future: asyncio.Future[memoryview]) -> None:
+        self.correlation = correlation
+        self.deadline = deadline
+        self.most = most
+        self.future = future
 
 
 class _Protocol(asyncio.BufferedProtocol):
@@ -136,6 +138,7 @@ class Connection:
         self._timeout = timeout
         self._transport: asyncio.Transport | None = None
         self._output: Output | None = None
+        self._readable = select.poll()
         self._error: KafkaError | None = None
         self._correlation = 0
         # In the order in which they were sent.
@@ -216,6 +219,7 @@ class Connection:
         connection._transport, connection._output = transport, Output(transport)
         transport.set_write_buffer_limits(high=_HIGH_WATER_BYTES)
         transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection._readable.register(transport.get_extra_info("socket").fileno(), select.POLLIN)
         return connection
 
     @property
@@ -235,9 +239,7 @@ class Connection:
         """
         if self._transport is None or self._error is not None:
             return True
-        arrivals = select.poll()
-        arrivals.register(self._transport.get_extra_info("socket").fileno(), select.POLLIN)
-        return bool(arrivals.poll(0))
+        return bool(self._readable.poll(0))
 
     def send(
         self,
@@ -277,7 +279,7 @@ class Connection:
         header = _HEADER.pack(api_key, api_version, self._correlation, len(_CLIENT_ID)) + _CLIENT_ID
         if flexible:
             header += b"\0"
-        size = len(header) + sum(len(part) for part in body)
+        size = len(header) + sum(map(len, body))
         loop = asyncio.get_running_loop()
         future: asyncio.Future[memoryview] = loop.create_future()
         deadline = loop.time() + (timeout or self._timeout)

@@ -8,7 +8,6 @@ cluster could report 1,000 brokers that close every connection, and keep the eng
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from weakref import WeakSet
 
 from clusterlink_engine.errors import ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.wire.arrivals import Share
@@ -35,7 +34,7 @@ class ConnectionLimits:
                 closed.
         """
         self._share = share
-        self._connections: WeakSet[Connection] = WeakSet()
+        self._connections: list[Connection] = []
         self._opening = 0
         self._losses = 0
         # Time on the clock of the event loop at which all losses so far would have occurred at the
@@ -51,7 +50,8 @@ class ConnectionLimits:
         Raises:
             ClusterUnavailableError: There are too many connections.
         """
-        if sum(connection.is_open for connection in self._connections) + self._opening >= _MOST_CONNECTIONS:
+        self._connections = [connection for connection in self._connections if connection.is_open]
+        if len(self._connections) + self._opening >= _MOST_CONNECTIONS:
             raise ClusterUnavailableError(
                 f"This process has {_MOST_CONNECTIONS} connections to the remote cluster, which is the maximum. If "
                 "the cluster really "
@@ -70,7 +70,7 @@ class ConnectionLimits:
 
     def opened(self, connection: Connection) -> None:
         """Count a connection until it is closed."""
-        self._connections.add(connection)
+        self._connections.append(connection)
 
     def _delay(self) -> float:
         now, losses = asyncio.get_running_loop().time(), self._share.losses

@@ -29,6 +29,8 @@ class Output:
             self._transport.writelines(parts)
             return
         sent = self._write_now(parts) if not self._transport.get_write_buffer_size() else 0
+        if sent == sum(map(len, parts)):
+            return
         for part in parts:
             if sent < len(part):
                 self._transport.write(memoryview(part)[sent:])

@@ -1,16 +1,19 @@
 """Primitive types of flexible versions of the Kafka protocol (KIP-482), for messages that are encoded by hand."""
 
+from typing import Final
+
+_BYTES: Final = [bytes((value,)) for value in range(256)]
+
 
 def varint(value: int) -> bytes:
     """Encode an unsigned varint (0 to 2^64 - 1)."""
-    if value < 0x80:
-        return bytes((value,))
-    parts = bytearray()
+    if value < 0:
+        raise ValueError(f"an unsigned varint cannot be {value}")
+    encoded = b""
     while value >= 0x80:
-        parts.append(value & 0x7F | 0x80)
+        encoded += _BYTES[value & 0x7F | 0x80]
         value >>= 7
-    parts.append(value)
-    return bytes(parts)
+    return encoded + _BYTES[value]
 
 
 def read_varint(view: memoryview, position: int) -> tuple[int, int]:

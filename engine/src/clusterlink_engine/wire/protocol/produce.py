@@ -6,7 +6,7 @@ batch for each partition, because a broker rejects more, and waits for all in-sy
 
 import struct
 from collections.abc import Sequence
-from itertools import groupby
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from clusterlink_engine.wire.protocol.primitives import compact_string, varint
@@ -25,13 +25,16 @@ _THROTTLE = struct.Struct(">i")
 _ACK = struct.Struct(">ihqqq")  # Index, error code, base offset, log append time, log start offset.
 
 
-class ProducePartition(NamedTuple):
+class ProducePartition:
     """Batch for one partition. `topic_id` is a UUID in hexadecimal digits."""
 
-    topic: str
-    topic_id: str
-    partition: int
-    batch: "memoryview"  # mypyc does not accept this type without quotes
+    __slots__ = ("batch", "partition", "topic", "topic_id")
+
+    def __init__(self, topic: str, topic_id: str, partition: int, batch: memoryview) -> None:
+        self.topic = topic
+        self.topic_id = topic_id
+        self.partition = partition
+        self.batch = batch
 
 
 class ProduceAnswer(NamedTuple):
@@ -41,7 +44,8 @@ class ProduceAnswer(NamedTuple):
     partitions: "list[Acknowledgement]"
 
 
-class Acknowledgement(NamedTuple):
+@dataclass(init=False, slots=True)
+class Acknowledgement:
     """Result for one partition. `topic` is the name, or in version 13 the id in hexadecimal digits."""
 
     topic: str
@@ -50,14 +54,26 @@ class Acknowledgement(NamedTuple):
     base_offset: int
     message: str
 
+    def __init__(self, topic: str, partition: int, error: int, base_offset: int, message: str) -> None:
+        self.topic = topic
+        self.partition = partition
+        self.error = error
+        self.base_offset = base_offset
+        self.message = message
+
 
 def encode(version: int, partitions: Sequence[ProducePartition], *, timeout_ms: int) -> list[bytes | memoryview]:
     """Encode the body of a request as a list of buffers. The batches are not copied."""
-    topics = [(key, list(group)) for key, group in groupby(partitions, key=lambda entry: (entry.topic, entry.topic_id))]
+    topics: list[list[ProducePartition]] = []
+    for entry in partitions:
+        if topics and topics[-1][0].topic == entry.topic and topics[-1][0].topic_id == entry.topic_id:
+            topics[-1].append(entry)
+        else:
+            topics.append([entry])
     buffers: list[bytes | memoryview] = []
     head = b"\0" + struct.pack(">hi", _ALL_REPLICAS, timeout_ms) + varint(len(topics) + 1)  # No transactional id.
-    for (topic, topic_id), group in topics:
-        head += bytes.fromhex(topic_id) if version >= _BY_ID else compact_string(topic)
+    for group in topics:
+        head += bytes.fromhex(group[0].topic_id) if version >= _BY_ID else compact_string(group[0].topic)
         head += varint(len(group) + 1)
         for entry in group:
             buffers.append(head + _INDEX.pack(entry.partition) + varint(len(entry.batch) + 1))
@@ -84,10 +100,9 @@ def decode(version: int, body: memoryview, asked: int) -> ProduceAnswer:
     """
     reader = Reader(body, asked, _MOST_RECORD_ERRORS)
     reader.tags()
-    read_topic = reader.uuid if version >= _BY_ID else reader.text
     answers: list[Acknowledgement] = []
     for _ in range(reader.array(asked)):
-        topic = read_topic()
+        topic = reader.uuid() if version >= _BY_ID else reader.text()
         for _ in range(reader.array(asked - len(answers))):
             index, error, base_offset, _, _ = reader.fixed(_ACK)
             try:

@@ -101,10 +101,14 @@ class Reader:
 
     def text(self) -> str:
         """Read a compact string. Null is returned as empty."""
-        data = self.data()
-        if len(data) > MOST_TEXT_BYTES:
-            raise ValueError(f"a string of {len(data)} bytes")
-        return str(data, "utf-8")
+        size = self.varint() - 1
+        if size <= 0:
+            return ""
+        begin = self.position
+        self.skip(size)
+        if size > MOST_TEXT_BYTES:
+            raise ValueError(f"a string of {size} bytes")
+        return str(self.view[begin : self.position], "utf-8")
 
     def old_text(self) -> str:
         """Read a string in the format before KIP-482. Null is returned as empty."""

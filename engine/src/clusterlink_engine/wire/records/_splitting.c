@@ -363,23 +363,26 @@ static Outcome merge_all(
 static uint32_t times(uint32_t one, uint32_t other) {
     uint32_t product = 0;
     for (; one; one <<= 1) {
-        product ^= one & 1u << 31 ? other : 0;
-        other = other >> 1 ^ (other & 1 ? POLYNOMIAL : 0);
+        product ^= (one >> 31) * other;
+        other = other >> 1 ^ (other & 1) * POLYNOMIAL;
     }
     return product;
 }
 
-/* Number n is x^8 to the power of 2^n. */
-static uint32_t powers[32];
+/* powers[place][digit] is x^8 to the power of digit * 256^place. */
+static uint32_t powers[4][256];
 
 static void fill_powers(void) {
-    powers[0] = 1u << (31 - 8);
-    for (int number = 1; number < 32; number++) powers[number] = times(powers[number - 1], powers[number - 1]);
+    uint32_t factor = 1u << (31 - 8);
+    for (int place = 0; place < 4; place++) {
+        powers[place][0] = 1u << 31;
+        for (int digit = 1; digit < 256; digit++) powers[place][digit] = times(powers[place][digit - 1], factor);
+        factor = times(powers[place][255], factor);
+    }
 }
 
 static uint32_t moved(uint32_t difference, uint32_t bytes) {
-    for (int number = 0; bytes; number++, bytes >>= 1)
-        if (bytes & 1) difference = times(difference, powers[number]);
+    for (int place = 0; bytes; place++, bytes >>= 8) difference = times(difference, powers[place][bytes & 0xFF]);
     return difference;
 }
 

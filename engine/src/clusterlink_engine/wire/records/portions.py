@@ -34,7 +34,7 @@ class Portions:
             entry: Fetched partition.
             most_bytes: Number of its record bytes to use.
         """
-        self._entry = entry._replace(records=entry.records[:most_bytes])
+        self._entry = entry if len(entry.records) <= most_bytes else entry._replace(records=entry.records[:most_bytes])
         self._position = 0
         # Aborted transactions that start later, the last one first, and those that have started but
         # not ended.
@@ -46,6 +46,8 @@ class Portions:
         begin, records = self._position, self._entry.records
         self._position = _skip(records, begin, MOST_BATCHES)
         is_last = self._position == len(records)
+        if is_last and not begin and not self._coming:
+            return self._entry
         following = inf if is_last else _BASE_OFFSET.unpack_from(records, self._position)[0]
         aborted = [*self._open]
         while self._coming and self._coming[-1][1] < following:

@@ -56,9 +56,10 @@ def cut_compiled(records: memoryview, aborting: Set[int], *, merges: bool) -> Cu
     if answer is None:
         return cut_in_python(records, aborting, merges=merges)
     found, described = answer
+    # The constructor of a named tuple is never compiled, and takes several times as long as `tuple.__new__`.
     return Cut(
         [
-            Batch(header := BatchHeader(*fields), records[position : position + header.size])
+            Batch(header := tuple.__new__(BatchHeader, fields), records[position : position + header.size])
             for position, fields in described
         ],
         found,
