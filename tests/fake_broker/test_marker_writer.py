@@ -4,16 +4,19 @@ import asyncio
 import gc
 import struct
 from collections.abc import AsyncIterator, Iterator
+from unittest.mock import AsyncMock
 
 import pytest
 from kafka.protocol.consumer.offsets import ListOffsetsRequest
 from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from kafka.record.util import calc_crc32c
 
+from clusterlink_engine.admin.transactions import TransactionalProducer
 from clusterlink_engine.core.events import LogState, ProbeResult
 from clusterlink_engine.replication import broker_writer
 from clusterlink_engine.replication.cursor import Cursor
-from clusterlink_engine.replication.gap_writers import MarkerWriter
+from clusterlink_engine.replication.gap_writers import MarkerWriter, TransactionWriter
+from clusterlink_engine.replication.lease import now
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
@@ -279,3 +282,21 @@ async def test_that_an_idle_connection_has_ended_is_found_out(
     assert gap.probe.wanted is not None
     assert not gap.probe.wanted.settle, "nothing was on its way"
     assert running.moved == 1
+
+
+async def test_no_transaction_begins_while_the_lease_is_in_doubt(cluster: Cluster, running: Running) -> None:
+    writer = TransactionWriter(cluster, [TransactionalProducer("gaps", 1, 0, NODE)], AsyncMock())
+    gap = cursor(0)
+    gap.gap_writer = writer
+    gap.grant.lease.doubt()
+    await running.feed(gap, 1)
+    task = asyncio.create_task(writer.run())
+    try:
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert not gap.activity
+        gap.grant.lease.confirm(now())
+        await until(lambda: gap.activity > 0, "the transaction to begin")
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)

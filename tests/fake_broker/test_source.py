@@ -183,9 +183,12 @@ async def test_many_brokers_cannot_exceed_the_memory_limit_together(
     assert budget.used == 0
 
 
-async def test_only_a_few_responses_are_read_ahead(broker: FakeBroker, running: Running) -> None:
+@pytest.mark.parametrize(("mebibytes", "responses"), [(6, 3), (17, 2)])
+async def test_only_a_few_responses_are_read_ahead(
+    broker: FakeBroker, running: Running, mebibytes: int, responses: int
+) -> None:
     """A partition took a fifth of the memory as soon as its mirror was slower than its source."""
-    large = bytearray(record.messages([(0, bytes(6 << 20))]).view)
+    large = bytearray(record.messages([(0, bytes(mebibytes << 20))]).view)
 
     def records(partition: int, offset: int) -> bytes:
         return good(partition, offset) if partition else offset.to_bytes(8) + large[8:]
@@ -202,6 +205,6 @@ async def test_only_a_few_responses_are_read_ahead(broker: FakeBroker, running: 
     while other.core.log_end < 30:
         await until(lambda: other.may_send, "the next batch of the other partition")
         write(other)
-    assert slow.core.fetch_offset == 3
+    assert slow.core.fetch_offset == responses
     write(slow)
-    await until(lambda: slow.core.fetch_offset == 4, "the next fetch")
+    await until(lambda: slow.core.fetch_offset == responses + 1, "the next fetch")

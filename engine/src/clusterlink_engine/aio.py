@@ -51,9 +51,12 @@ class Tasks:
 
     def _done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        if task.cancelled():
+        if not task.cancelled():
+            error = task.exception()
+        elif task.cancelling():
             return
-        error = task.exception()
+        else:
+            error = RuntimeError(f"the task {task.get_name()} ended because something that it waited for was cancelled")
         if error is not None:
             log.error("task %s failed", task.get_name(), exc_info=error)
             self._on_fatal(error)

@@ -93,3 +93,15 @@ async def test_a_caller_waits_for_one_call_of_each_other_caller_only() -> None:
     calls[1].cancel()
     await asyncio.gather(*calls, return_exceptions=True)
     assert order == ["viewer", "operator", "console", "viewer", "viewer", "viewer"]
+
+
+async def test_a_task_that_ends_by_the_cancellation_of_something_else_is_a_failure() -> None:
+    errors: list[BaseException] = []
+    call = asyncio.get_running_loop().create_future()
+    call.cancel()
+
+    async def waits() -> None:
+        await call
+
+    await asyncio.wait([Tasks(errors.append).start("progress", waits())])
+    assert ["progress" in str(error) for error in errors] == [True]

@@ -1,5 +1,6 @@
 """The compiled record code: how it is built, that the engine is there without it, and what sanitizers say of it."""
 
+import ast
 import os
 import shutil
 import subprocess
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+import clusterlink_engine
 from clusterlink_engine.build_info import MODULES
 
 _ROOT = Path(__file__).parents[3]
@@ -159,6 +161,23 @@ def test_these_tests_run_with_the_compiled_engine() -> None:
 def test_the_python_modules_pass_the_tests_of_the_data_path() -> None:
     loops = ("connection", "marker_writer", "sink", "source", "source_sessions")
     _run_tests("", "python", "tests/transcript", *(f"tests/fake_broker/test_{name}.py" for name in loops))
+
+
+@pytest.mark.skipif(MODULES == "python", reason="no module is compiled")
+def test_compiled_modules_do_not_wait_while_they_handle_an_exception() -> None:
+    """The exception stayed set for all other tasks, so the errors of an outage formed a chain that was never freed."""
+    modules = list(Path(clusterlink_engine.__file__).parent.rglob("*.cpython-*.so"))
+    assert modules
+    found = [
+        f"{source.name}:{inner.lineno}"
+        for source in (module.with_suffix("").with_suffix(".py") for module in modules)
+        for node in ast.walk(ast.parse(source.read_text()))
+        if isinstance(node, ast.Try)
+        for block in (*node.handlers, *node.finalbody)
+        for inner in ast.walk(block)
+        if isinstance(inner, ast.Await | ast.AsyncWith | ast.AsyncFor)
+    ]
+    assert not found
 
 
 def _run_tests(python_path: str, modules: str, *tests: str) -> None:

@@ -6,8 +6,13 @@ request open at the end of that topic. When the machine continues, the response 
 
 Between two requests, nothing would show it. So this process writes nothing before the next request is
 open, and the coordinator has confirmed the lease after that.
+
+The leader can write to the state topic faster than the coordinator confirms leases. So the request
+after a write does not wait for the next one, but for a fixed time that is shorter than any session. The
+broker measures this time, so this response also arrives while the machine is stopped.
 """
 
+import asyncio
 import logging
 
 from clusterlink_engine.admin import partitions as logs
@@ -23,6 +28,14 @@ log = logging.getLogger(__name__)
 # Time for which the broker keeps a request open. Each response puts the lease in doubt for two round trips.
 _WAIT_MS = 60_000
 _ANSWER_SECONDS = _WAIT_MS / 1000 + 30.0
+
+# Fixed time of the request after a write. It asks for more bytes than the broker can answer with, because the
+# partition is limited to one batch.
+_PAUSE_MS = 500
+_UNREACHABLE_BYTES = 16 * 1024 * 1024
+
+# Longest time for which a re-authentication may hold up all writes. Afterwards the connection is replaced.
+_RENEWAL_SECONDS = 1.0
 
 
 class TakeoverWatch:
@@ -46,8 +59,8 @@ class TakeoverWatch:
         while True:
             try:
                 await self._use_connection(backoff)
-            except KafkaError as error:
-                log.debug("cannot watch the state topic %s: %s", self._topic, error)
+            except (KafkaError, TimeoutError) as error:
+                log.debug("cannot watch the state topic %s: %r", self._topic, error)
             await backoff.wait()
 
     async def _use_connection(self, backoff: Backoff) -> None:
@@ -59,26 +72,40 @@ class TakeoverWatch:
         connection = await self._cluster.open(leader)
         try:
             end = (await logs.high_watermarks(self._cluster, leader, [(self._topic, 0)]))[self._topic, 0]
-            error, offset = end.error, end.offset
+            error, offset, is_busy = end.error, end.offset, False
             while not error:
-                found = await self._next(connection, fetch.FetchPartition(self._topic, topic.topic_id, 0, offset, 1))
-                error, offset = found.error, found.high_watermark
+                wanted = fetch.FetchPartition(self._topic, topic.topic_id, 0, offset, 1)
+                found = await self._next(connection, wanted, is_busy=is_busy)
+                error, offset, is_busy = found.error, found.high_watermark, found.high_watermark != offset
                 backoff.reset()
         finally:
             self._lease.has_news = lambda: False  # Otherwise nothing could be written while no broker can be asked.
+            self._lease.doubt()  # The connection may have ended while the machine was stopped.
             connection.close()
 
-    async def _next(self, connection: Connection, end: fetch.FetchPartition) -> fetch.FetchedPartition:
+    async def _next(
+        self, connection: Connection, end: fetch.FetchPartition, *, is_busy: bool
+    ) -> fetch.FetchedPartition:
         """Return the response to a fetch request at the end of the topic. Until then, the lease can see it arrive."""
         version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
+        wait_ms, size = (_PAUSE_MS, _UNREACHABLE_BYTES) if is_busy else (_WAIT_MS, 1)
         body = fetch.encode(
-            version, [end], max_wait_ms=_WAIT_MS, min_bytes=1, max_bytes=1, isolation=fetch.READ_UNCOMMITTED
+            version, [end], max_wait_ms=wait_ms, min_bytes=size, max_bytes=size, isolation=fetch.READ_UNCOMMITTED
         )
-        await connection.drain()
+        async with asyncio.timeout(_RENEWAL_SECONDS):
+            await connection.drain()
         answer = connection.send(
             fetch.API_KEY, version, [body], flexible=True, most=fetch.largest_answer(1), timeout=_ANSWER_SECONDS
         )
-        self._lease.has_news = lambda: answer.done() or connection.has_unread()
+        seen_at = connection.answer_began_at
+
+        def has_news() -> bool:
+            # The first part of a response counts only once, because the rest may never arrive.
+            nonlocal seen_at
+            has_begun, seen_at = connection.answer_began_at != seen_at, connection.answer_began_at
+            return has_begun or answer.done() or connection.has_unread()
+
+        self._lease.has_news = has_news
         self._lease.doubt()  # Something may have been written before the request was open.
         try:
             view = await answer

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.lease import Lease
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 
@@ -50,6 +51,11 @@ class ReadyQueue:
         cursor = next(iter(self._ready))
         del self._ready[cursor]
         return cursor
+
+    def _doubted_lease(self) -> Lease | None:
+        """Return the write lease if it has to be confirmed before the next request. A cursor must be ready."""
+        lease = next(iter(self._ready)).grant.lease  # All cursors have the lease of the process.
+        return lease if lease.is_in_doubt and lease.holds() else None
 
     @staticmethod
     def _lose(sent: Sent) -> None:
@@ -108,7 +114,7 @@ class BrokerWriter(ReadyQueue, ABC):
                 self.on_moved()
                 self._wake.clear()  # The next ready cursor sets it again.
                 self._lose_all()
-                await self._backoff.wait()
+            await self._backoff.wait()
 
     async def _use_connection(self) -> None:
         connection = await self._cluster.open(self.node)
@@ -121,8 +127,7 @@ class BrokerWriter(ReadyQueue, ABC):
                     continue
                 await connection.drain()
                 if self._ready and connection.pending < self._most_pending:
-                    lease = next(iter(self._ready)).grant.lease  # All cursors have the lease of the process.
-                    if lease.is_in_doubt and lease.holds():
+                    if lease := self._doubted_lease():
                         await lease.confirmed()
                     else:
                         self._send(connection)

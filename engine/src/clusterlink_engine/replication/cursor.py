@@ -171,10 +171,9 @@ class Cursor:
         """Whether batches or gaps wait to be written."""
         return bool(self._queue)
 
-    @property
-    def held_bytes(self) -> int:
-        """Size of the responses with batches of this partition that are not acknowledged yet."""
-        return self._held.bytes
+    def has_read_ahead(self, size: int) -> bool:
+        """Return whether several responses wait to be written or acknowledged, and take at least `size` bytes."""
+        return self._held.frames > 1 and self._held.bytes >= size
 
     def has_room(self, budget: Budget) -> bool:
         """Return whether there is enough memory to fetch more records for this partition."""

@@ -26,7 +26,7 @@ MOST_BYTES = 32 * 1024 * 1024 - 64 * 1024
 # larger than the requested size, and truncates the last batch if it does not fit.
 _LEAST_BYTES = 1024 * 1024
 
-# A batch can be larger than a small limit for responses, so two such limits may not be enough.
+# With a small limit for responses, two of them would not have enough batches to keep five in flight.
 _LEAST_READ_AHEAD_BYTES = 16 * 1024 * 1024
 
 # Shorter delays do not count as a long round trip, because a busy machine can cause them.

@@ -183,15 +183,23 @@ class TransactionWriter(ReadyQueue):
     async def _work(self, producer: TransactionalProducer) -> None:
         backoff = Backoff(0.05, 5.0)
         while True:
-            await self._wake.wait()
             try:
-                while self._ready:
-                    await self._fill(producer)
-                    backoff.reset()
-                self._wake.clear()
+                await self._use(producer, backoff)
             except KafkaError as error:
                 log.warning("cannot fill gaps with transactions: %s", error)
-                producer = await self._again(producer, backoff)
+            producer = await self._again(producer, backoff)
+
+    async def _use(self, producer: TransactionalProducer, backoff: Backoff) -> None:
+        """Fill gaps until a request fails."""
+        while True:
+            if not self._ready:
+                self._wake.clear()
+                await self._wake.wait()
+            elif lease := self._doubted_lease():
+                await lease.confirmed()
+            else:
+                await self._fill(producer)
+                backoff.reset()
 
     async def _again(self, producer: TransactionalProducer, backoff: Backoff) -> TransactionalProducer:
         """Claim the transactional id again. This fences its last transaction, so no late marker can follow."""

@@ -29,12 +29,14 @@ class BufferUsage:
 
     Attributes:
         bytes: Size of the held frames in bytes.
+        frames: Number of the held frames. It is only counted for partitions.
     """
 
-    __slots__ = ("bytes",)
+    __slots__ = ("bytes", "frames")
 
     def __init__(self) -> None:
         self.bytes = 0
+        self.frames = 0
 
 
 class Budget:
@@ -140,6 +142,7 @@ class Frame:
     def retain(self, partition: BufferUsage, broker: BufferUsage | None) -> None:
         """Start to count the frame for a partition and its broker."""
         self._parts += 1
+        partition.frames += 1
         partition.bytes += len(self._buffer)
         if broker is not None:
             parts = self._shared[broker] = self._shared.get(broker, 0) + 1
@@ -149,6 +152,7 @@ class Frame:
     def release(self, partition: BufferUsage | None = None, broker: BufferUsage | None = None) -> None:
         """Stop counting the frame for a partition and its broker. Free the frame after the last part."""
         if partition is not None:
+            partition.frames -= 1
             partition.bytes -= len(self._buffer)
         if broker is not None:
             self._shared[broker] -= 1

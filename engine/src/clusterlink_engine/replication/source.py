@@ -141,7 +141,7 @@ class Source:
                 if self._faults > 1:  # Each restart of a broker causes one error.
                     for cursor in self._cursors.values():
                         cursor.fetch_error = _code_of(error)
-                await backoff.wait()
+            await backoff.wait()
 
     async def _use_connection(self, backoff: Backoff) -> None:
         connection = await self._cluster.open(self.node, self._budget.frames)
@@ -180,7 +180,7 @@ class Source:
             self._crowded.pop(cursor, None)
             partition = self._partition(cursor)
             if cursor.source is self and cursor.may_fetch(now):
-                if cursor.has_room(self._budget) and cursor.held_bytes < self._sizes.read_ahead_bytes:
+                if cursor.has_room(self._budget) and not cursor.has_read_ahead(self._sizes.read_ahead_bytes):
                     self._session.want(cursor, partition)
                     cursor.lag.follow(self._contact)
                     continue
