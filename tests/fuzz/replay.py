@@ -3,9 +3,11 @@
 import asyncio
 import base64
 import json
+import struct
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
@@ -13,8 +15,9 @@ from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.connection import _FIRST_CALLS, _MOST_FIRST_BYTES, MOST_ANSWER_BYTES, Connection
+from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.metadata import NO_TOPIC_ID
+from clusterlink_engine.wire.output import Output
 
 RECORDED = Path(__file__).with_name("answers.jsonl")
 TIMEOUT = 5.0
@@ -57,34 +60,33 @@ def load() -> list[Recording]:
     ]
 
 
-class ReplayedConnection(Connection):
-    """Connection that answers each request with what was recorded for its kind, in the order of the recording."""
+class _Replay(asyncio.Transport):
+    """Transport that answers each request with what was recorded for its kind, in the order of the recording.
+
+    Attributes:
+        connection: Open connection that uses the transport.
+    """
 
     def __init__(self, recording: Recording, hurt: Callable[[Answer], bytes | bytearray]) -> None:
-        super().__init__(Side.REMOTE, "replay:9092", TIMEOUT)
+        super().__init__()
+        self.connection = connection = Connection(Side.REMOTE, "replay:9092", TIMEOUT)
+        connection._transport, connection._output = self, Output(self)
         self._waiting: dict[tuple[int, int], list[Answer]] = defaultdict(list)
         for answer in recording.answers:
             self._waiting[answer.api_key, answer.version].append(answer)
-            lowest, highest = self.versions.get(answer.api_key, (answer.version, answer.version))
-            self.versions[answer.api_key] = min(lowest, answer.version), max(highest, answer.version)
+            lowest, highest = connection.versions.get(answer.api_key, (answer.version, answer.version))
+            connection.versions[answer.api_key] = min(lowest, answer.version), max(highest, answer.version)
         self._hurt = hurt
 
-    @property
-    def is_open(self) -> bool:
-        return self._error is None
+    def writelines(self, list_of_data: Iterable[Any]) -> None:
+        request = self.connection._pending.popleft()
+        self.connection._watch_deadlines()
+        answers = self._waiting[struct.unpack_from(">4xhh", next(iter(list_of_data)))]
+        body = self._hurt(answers.pop(0) if len(answers) > 1 else answers[0])
+        request.future.set_result(memoryview(body if isinstance(body, bytearray) else bytearray(body))[: request.most])
 
-    def send(
-        self, api_key: int, api_version: int, *_: Any, most: int = MOST_ANSWER_BYTES, **__: Any
-    ) -> "asyncio.Future[memoryview]":
-        if self._error is not None:
-            raise self._error
-        future: asyncio.Future[memoryview] = asyncio.get_running_loop().create_future()
-        answers = self._waiting[api_key, api_version]
-        answer = answers.pop(0) if len(answers) > 1 else answers[0]
-        most = _MOST_FIRST_BYTES if api_key in _FIRST_CALLS else most
-        body = self._hurt(answer)
-        future.set_result(memoryview(body if isinstance(body, bytearray) else bytearray(body))[:most])
-        return future
+    def abort(self) -> None:
+        del self.connection  # Otherwise only the garbage collector would free long answers.
 
 
 class AskedCluster(Cluster):
@@ -103,12 +105,12 @@ class ReplayedCluster(AskedCluster):
         self._hurt = hurt
 
     async def _open(self, *_: Any) -> Connection:
-        connection = ReplayedConnection(self._recording, self._hurt)
+        connection = _Replay(self._recording, self._hurt).connection
 
         async def opened(*_: Any, **__: Any) -> Connection:
             return connection
 
-        with patch.object(Connection, "open", opened):
+        with patch("clusterlink_engine.wire.cluster.Connection", SimpleNamespace(open=opened)):
             return await super()._open("127.0.0.1", 9)
 
     async def _api_versions(self, connection: Connection) -> dict[int, tuple[int, int]]:

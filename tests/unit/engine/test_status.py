@@ -10,6 +10,8 @@ from clusterlink_engine.core.events import ProbeResult
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lag import Contact
+from clusterlink_engine.replication.lease import Lease, WriteGrant
+from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.replication.status import (
     NOTHING,
     Blocker,
@@ -34,8 +36,8 @@ def cursor(*, has_source: bool = True, was_sought: bool = True, error: int = 0, 
         source_topic="orders",
         source_topic_id="1" * 32,
         producer_id=1,
-        grant=_SOMEWHERE,
-        watcher=_SOMEWHERE,
+        grant=WriteGrant(Lease(), 1, settled=True),
+        watcher=Watcher(failed=_SOMEWHERE, memory_changed=_SOMEWHERE, overtaken=_SOMEWHERE),
         splitter=_SOMEWHERE,
     )
     made.core.probed(ProbeResult(0, 0, 0, None, None, settled=True))

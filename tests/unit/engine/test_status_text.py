@@ -12,6 +12,8 @@ from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.resources import Failure, MirrorTopic, Phase
 from clusterlink_engine.model.states import MirrorError, MirrorTopicState
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.lease import Lease, WriteGrant
+from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.replication.status import status_of
 from tests.support.fetches import answer
 
@@ -40,8 +42,8 @@ def cursor(index: int, log_end: int = 0, **attributes: Any) -> Cursor:
         source_topic="orders",
         source_topic_id="1" * 32,
         producer_id=1,
-        grant=SOMEWHERE,
-        watcher=SOMEWHERE,
+        grant=WriteGrant(Lease(), 1, settled=True),
+        watcher=Watcher(failed=SOMEWHERE, memory_changed=SOMEWHERE, overtaken=SOMEWHERE),
         splitter=SOMEWHERE,
     )
     core.probed(ProbeResult(log_end, log_end, 0, None, None, settled=True))

@@ -67,7 +67,7 @@ async def watch(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Watch]:
 
     monkeypatch.setattr(takeover_watch, "choose_version", lambda *_: fetch.HIGHEST)
     monkeypatch.setattr(partitions, "high_watermarks", high_watermarks)
-    monkeypatch.setattr(fetch, "decode", lambda *_: SimpleNamespace(partitions=[end]))
+    monkeypatch.setattr(fetch, "decode", lambda *_: SimpleNamespace(throttle_ms=0, partitions=[end]))
     cluster: Any = SimpleNamespace(topics=topics, open=connect)
     task = asyncio.create_task(TakeoverWatch(cluster, "state", lease).run())
     try:
@@ -118,3 +118,11 @@ async def test_a_hung_authentication_does_not_stop_writes_to_other_brokers(watch
     connection.requests[0].set_result(memoryview(b""))
     assert not _is_trusted(lease)
     await until(lambda: _is_trusted(lease), "the watch to give its connection up")
+
+
+async def test_a_quota_does_not_end_the_watch(watch: Watch, monkeypatch: pytest.MonkeyPatch) -> None:
+    connection, _ = watch
+    monkeypatch.setattr(fetch, "decode", lambda *_: fetch.FetchAnswer(100, 0, 0, []))
+    connection.requests[0].set_result(memoryview(b""))
+    await asyncio.sleep(0)
+    assert len(connection.requests) == 2

@@ -76,7 +76,8 @@ class TakeoverWatch:
             while not error:
                 wanted = fetch.FetchPartition(self._topic, topic.topic_id, 0, offset, 1)
                 found = await self._next(connection, wanted, is_busy=is_busy)
-                error, offset, is_busy = found.error, found.high_watermark, found.high_watermark != offset
+                if found is not None:
+                    error, offset, is_busy = found.error, found.high_watermark, found.high_watermark != offset
                 backoff.reset()
         finally:
             self._lease.has_news = lambda: False  # Otherwise nothing could be written while no broker can be asked.
@@ -85,8 +86,11 @@ class TakeoverWatch:
 
     async def _next(
         self, connection: Connection, end: fetch.FetchPartition, *, is_busy: bool
-    ) -> fetch.FetchedPartition:
-        """Return the response to a fetch request at the end of the topic. Until then, the lease can see it arrive."""
+    ) -> fetch.FetchedPartition | None:
+        """Return the response to a fetch request at the end of the topic. Until then, the lease can see it arrive.
+
+        Return None if a quota is exceeded. The broker then delays the next request itself (KIP-219).
+        """
         version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
         wait_ms, size = (_PAUSE_MS, _UNREACHABLE_BYTES) if is_busy else (_WAIT_MS, 1)
         body = fetch.encode(
@@ -112,7 +116,10 @@ class TakeoverWatch:
         finally:
             self._lease.has_news = lambda: True
         try:
-            (found,) = fetch.decode(version, view, 1).partitions
+            response = fetch.decode(version, view, 1)
+            if response.throttle_ms > 0 and not response.partitions:
+                return None
+            (found,) = response.partitions
         except Exception as error:
             raise connection.violated(f"sent an undecodable Fetch response ({error})") from error
         return found
