@@ -8,7 +8,7 @@ SIDE_BY_SIDE = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 export PYTHONDONTWRITEBYTECODE :=
 # Compiled when the engine is installed, if there is a C compiler.
 RECORD_CODE = engine/hatch_build.py engine/src/clusterlink_engine/wire/records/_splitting.c
-# The tests run with the compiled engine. MODULES=python runs them with the Python modules, and compiles nothing.
+# The tests run with the compiled engine. MODULES=python runs them with the Python modules, and does not run mypyc.
 MODULES ?= compiled
 COMPILED = build/compiled
 ENGINE_FILES = $(shell find engine/*.py engine/src -name __pycache__ -prune -o -print)
@@ -45,7 +45,7 @@ compile: $(COMPILED)/.ready ## Compiles the data path with mypyc, if there is a 
 
 $(COMPILED)/.ready: .venv/.ready $(ENGINE_FILES)
 	$(BIN)/python engine/compile_checkout.py $(COMPILED)
-	@touch $@
+	@if [ -d $(COMPILED)/clusterlink_engine ]; then touch $@; fi
 
 check: setup ## Format, lint, words, types, layers.
 	$(BIN)/ruff format --check .

@@ -29,6 +29,9 @@ def main(target: Path) -> None:
         compile_to(work / "trial.so")
     except CannotCompileError as error:
         print(f"Cannot compile the engine, so its Python modules are used: {error}", file=sys.stderr)
+        print(
+            "If a C compiler or the headers of Python are missing, install them and run `make clean`.", file=sys.stderr
+        )
         return
     compile_modules(target, work)
     shutil.copytree(

@@ -14,6 +14,7 @@ import pytest
 from hypothesis import HealthCheck
 from hypothesis import settings as hypothesis
 
+from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit import guard, kafka, ports
 from tests.support import rights
 from tests.support import tried as tried_versions
@@ -52,6 +53,11 @@ def pytest_configure(config: pytest.Config) -> None:
         ports.keep_to_share(int(worker.removeprefix("gw")), int(os.environ["PYTEST_XDIST_WORKER_COUNT"]))
     elif os.environ.get(tried_versions.VARIABLE):
         config.pluginmanager.register(tried_versions.Recorder())
+
+
+def pytest_report_header() -> str:
+    """Say whether the tests run with the compiled engine."""
+    return f"engine modules: {MODULES}"
 
 
 @pytest.hookimpl(wrapper=True)

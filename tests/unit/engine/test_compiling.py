@@ -15,7 +15,7 @@ import clusterlink_engine
 from clusterlink_engine.build_info import MODULES
 
 _ROOT = Path(__file__).parents[3]
-_COMPILER = shutil.which((sysconfig.get_config_var("LDSHARED") or "cc").split()[0])
+_COMPILER = shutil.which((os.environ.get("CC") or sysconfig.get_config_var("LDSHARED") or "cc").split()[0])
 
 needs_compiler = pytest.mark.skipif(
     _COMPILER is None or not Path(sysconfig.get_path("include"), "Python.h").exists(),

@@ -4,11 +4,11 @@ A hypervisor can stop a machine for longer than the session, and no clock of the
 successor writes to the state topic before it writes anything else. So each process keeps a fetch
 request open at the end of that topic. When the machine continues, the response has arrived already.
 
-Between two requests, nothing would show it. So this process writes nothing before the next request is
-open, and the coordinator has confirmed the lease after that.
+A takeover cannot be detected between two requests. So writes pause until the next request is open, and
+the coordinator has then confirmed the lease.
 
 The leader can write to the state topic faster than the coordinator confirms leases. So the request
-after a write does not wait for the next one, but for a fixed time that is shorter than any session. The
+after a write does not wait for more records, but for a fixed time that is shorter than any session. The
 broker measures this time, so this response also arrives while the machine is stopped.
 """
 
@@ -114,7 +114,7 @@ class TakeoverWatch:
         try:
             view = await answer
         finally:
-            self._lease.has_news = lambda: True
+            self._lease.has_news = lambda: True  # Block writes until the next request is open.
         try:
             response = fetch.decode(version, view, 1)
             if response.throttle_ms > 0 and not response.partitions:

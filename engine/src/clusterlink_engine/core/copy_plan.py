@@ -19,7 +19,7 @@ from clusterlink_engine.core.batch_header import (
 from clusterlink_engine.model.states import MirrorError
 
 
-@dataclass(init=False, slots=True)
+@dataclass(init=False, slots=True)  # mypyc does not compile a generated constructor.
 class Copy:
     """Batch that is copied to the mirror unchanged.
 

@@ -25,7 +25,7 @@ class Fill(NamedTuple):
     epoch: int
 
 
-@dataclass(init=False, slots=True)
+@dataclass(init=False, slots=True)  # mypyc does not compile a generated constructor.
 class Certainty:
     """Log end that was read or acknowledged, with the producer state of the partition at this offset."""
 

@@ -26,7 +26,7 @@ MOST_BYTES = 32 * 1024 * 1024 - 64 * 1024
 # larger than the requested size, and truncates the last batch if it does not fit.
 _LEAST_BYTES = 1024 * 1024
 
-# With a small limit for responses, two of them would not have enough batches to keep five in flight.
+# Minimum read-ahead of a partition. Two small responses may contain too few batches to keep five in flight.
 _LEAST_READ_AHEAD_BYTES = 16 * 1024 * 1024
 
 # Shorter delays do not count as a long round trip, because a busy machine can cause them.
@@ -101,7 +101,8 @@ class FetchSizes:
     def read_ahead_bytes(self) -> int:
         """Size of unwritten responses at which a partition is not fetched any further.
 
-        One response is written while the next one is fetched. More would only push them out of the processor's cache.
+        One response is written while the next one is fetched. Reading further ahead would push unwritten
+        batches out of the processor's cache.
         """
         return max(2 * self.response_bytes, _LEAST_READ_AHEAD_BYTES)
 

@@ -44,7 +44,7 @@ class ProduceAnswer(NamedTuple):
     partitions: "list[Acknowledgement]"
 
 
-@dataclass(init=False, slots=True)
+@dataclass(init=False, slots=True)  # mypyc does not compile a generated constructor.
 class Acknowledgement:
     """Result for one partition. `topic` is the name, or in version 13 the id in hexadecimal digits."""
 
