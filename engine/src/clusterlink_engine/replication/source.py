@@ -50,10 +50,9 @@ _LOOK_AGAIN_SECONDS_EACH = 20e-6
 
 # After a response with fewer bytes, the next request waits for this time. If single records arrive
 # often, one request then fetches several of them. This saves work, because each request costs time in
-# three processes. A record that arrives after a longer pause is not delayed. The time is the default of
-# `linger.ms` in Kafka's producer (KIP-1030).
+# three processes. A record that arrives after a longer pause is not delayed.
 _SMALL_ANSWER_BYTES = 64 * 1024
-_GATHER_SECONDS = 0.005
+_GATHER_SECONDS = 0.003
 
 
 class Source:
