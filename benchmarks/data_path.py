@@ -18,7 +18,7 @@ from clusterlink_engine.errors import Side
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
 from clusterlink_engine.replication.lease import Lease, WriteGrant, now
-from clusterlink_engine.replication.memory_budget import Budget, BufferUsage
+from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.replication.sink import Sink
 from clusterlink_engine.replication.source import Source
@@ -46,12 +46,12 @@ class _Prepared(Cluster):
 
 
 async def _copy(port: int, seconds: float, split: Splitter) -> list[float]:
-    cluster, settings, held = _Prepared(Side.REMOTE, [], Security()), Replication(), BufferUsage()
+    cluster, settings = _Prepared(Side.REMOTE, [], Security()), Replication()
     source = Source(cluster, port, Budget(settings.buffer_bytes), Throttle(Bucket()), FetchLimits.of({}), lambda: None)
-    sinks = [Sink(cluster, port, _TIMEOUT_SECONDS, lambda: None, held) for _ in range(settings.produce_connections)]
+    sink = Sink(cluster, port, _TIMEOUT_SECONDS, lambda: None, settings.produce_connections)
     cursors = [_cursor(index, split) for index in range(PARTITIONS)]
     for cursor in cursors:
-        cursor.sink = sink = sinks[cursor.index % len(sinks)]
+        cursor.sink = sink
         sink.add(cursor)
         source.add(cursor)
 
@@ -59,7 +59,7 @@ async def _copy(port: int, seconds: float, split: Splitter) -> list[float]:
         return sum(cursor.bytes_written for cursor in cursors), time.monotonic(), time.process_time()
 
     async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(source.run()), *(group.create_task(sink.run()) for sink in sinks)]
+        tasks = [group.create_task(source.run()), group.create_task(sink.run())]
         await asyncio.sleep(_WARM_UP_SECONDS)
         before = figures()
         await asyncio.sleep(seconds)

@@ -1,12 +1,12 @@
 """W4, W5 and W6: copying while the source is written, with commits, single records, and many partitions."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 
 from benchmarks import clusters as pair
-from benchmarks import live, measuring, writing
+from benchmarks import light_commits, live, measuring, writing
 from benchmarks.clusters import ClusterPair
 from benchmarks.contenders import Copier
 from benchmarks.contenders.engine import engine
@@ -23,7 +23,9 @@ _COMMITS_PER_WRITER = 25
 # commits later.
 _WARM_UPS_FOR_COMMITS = 6
 _WARM_UPS = 3
-_RESTARTED, _FRESH = "restarted destination", "new brokers"
+_RESTARTED, _FRESH, _LIGHT = "restarted destination", "new brokers", "light writer"
+
+_CommitLoad = Callable[[int, float], Load]  # Takes commits per second, and seconds.
 
 _LATENCY_RATE = 1_000
 
@@ -44,12 +46,16 @@ def commits(options: Options) -> Result:
     with pair.running(options.kafka) as clusters:
         jobs: dict[str, Job] = {}
         for name, copier in options.copiers(loop=False).items():
-            jobs[name] = partial(_commits, options, clusters, name, copier)
+            jobs[name] = partial(_commits, options, clusters, name, copier, _clients)
         for _ in range(_WARM_UPS_FOR_COMMITS):
-            _highest_rate(options, clusters, "warm-up")
+            _highest_rate(options, clusters, "warm-up", _clients)
         rounds(result, options.runs, jobs)
         rounds(result, options.runs, {_RESTARTED: partial(_commits_after_restart, options, clusters)})
-    rounds(result, options.runs, {_FRESH: partial(_commits_on_new_brokers, options)})
+    fresh: dict[str, Job] = {
+        _FRESH: partial(_commits_on_new_brokers, options),
+        _LIGHT: partial(_light_commits, options),
+    }
+    rounds(result, options.runs, fresh)
     result.notes.append(
         "`written/s` are the commits that the source's broker and the writers reached; a mirror cannot be asked for more."
     )
@@ -59,36 +65,46 @@ def commits(options: Options) -> Result:
 def _commits_after_restart(options: Options, clusters: ClusterPair) -> Rows:
     """Measure with a warm source, and a destination that has just started."""
     clusters.destination.nodes[0].restart()
-    return _highest_rate(options, clusters, _RESTARTED)
+    return _highest_rate(options, clusters, _RESTARTED, _clients)
 
 
 def _commits_on_new_brokers(options: Options) -> Rows:
     """Measure with a source and a destination that have just started."""
     with pair.running(options.kafka) as clusters:
-        return _highest_rate(options, clusters, _FRESH)
+        return _highest_rate(options, clusters, _FRESH, _clients)
 
 
-def _highest_rate(options: Options, clusters: ClusterPair, label: str) -> Rows:
-    found = _commits(replace(options, rates=(max(options.rates),)), clusters, ENGINE, engine)
+def _light_commits(options: Options) -> Rows:
+    """Measure with the light writer: on new brokers, on warm ones, and after a restart of the destination."""
+    with pair.running(options.kafka, settings=light_commits.BROKER_SETTINGS) as clusters:
+        fresh = _highest_rate(options, clusters, f"{_LIGHT}, {_FRESH}", _light_writer)
+        warm = _highest_rate(options, clusters, _LIGHT, _light_writer)
+        clusters.destination.nodes[0].restart()
+        return {**warm, **_highest_rate(options, clusters, f"{_LIGHT}, {_RESTARTED}", _light_writer), **fresh}
+
+
+def _light_writer(rate: int, seconds: float) -> Load:
+    arguments = {"commits": rate, "seconds": seconds, "value_bytes": _VALUE_BYTES, "records": _RECORDS_PER_COMMIT}
+    return Load(light_commits.write_transactions, arguments, _RECORDS_PER_COMMIT)
+
+
+def _clients(rate: int, seconds: float) -> Load:
+    arguments = {**_light_writer(rate, seconds).arguments, "writers": math.ceil(rate / _COMMITS_PER_WRITER)}
+    return Load(writing.write_transactions, arguments, _RECORDS_PER_COMMIT)
+
+
+def _highest_rate(options: Options, clusters: ClusterPair, label: str, load: _CommitLoad) -> Rows:
+    found = _commits(replace(options, rates=(max(options.rates),)), clusters, ENGINE, engine, load)
     return {f"{label}, {row}": values for row, values in found.items()}
 
 
-def _commits(options: Options, clusters: ClusterPair, name: str, copier: Copier) -> Rows:
+def _commits(options: Options, clusters: ClusterPair, name: str, copier: Copier, load: _CommitLoad) -> Rows:
     """Run all rates with one copier, one after the other."""
     topics = {f"commits-{rate}": _PARTITIONS for rate in options.rates}
     found: dict[str, Mapping[str, float]] = {}
     with deleting_topics(clusters, topics), running_copier(clusters, copier, topics) as flow:
         for rate, topic in zip(options.rates, topics, strict=True):
-            arguments = {
-                "commits": rate,
-                "seconds": options.seconds,
-                "value_bytes": _VALUE_BYTES,
-                "records": _RECORDS_PER_COMMIT,
-                "writers": math.ceil(rate / _COMMITS_PER_WRITER),
-            }
-            run = flow.run_load_with_consumers(
-                {topic: _PARTITIONS}, Load(writing.write_transactions, arguments, _RECORDS_PER_COMMIT)
-            )
+            run = flow.run_load_with_consumers({topic: _PARTITIONS}, load(rate, options.seconds))
             assert run.direct is not None
             group = f"{rate:,} commits/s"
             values = {**run.values(), "peak_mb": measuring.peak_mb(flow.pid)}

@@ -8,7 +8,7 @@ import pytest
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
 from clusterlink_engine.replication import merging
 from clusterlink_engine.replication.cursor import Cursor
-from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame
+from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.sink import Sink
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
@@ -27,7 +27,7 @@ class Running:
     def __init__(self, cluster: Cluster, *, merges: bool = False) -> None:
         self.moved = 0
         self.budget = Budget(_LIMIT)
-        self.sink = Sink(cluster, NODE, 3.0, self.on_moved, BufferUsage())
+        self.sink = Sink(cluster, NODE, 3.0, self.on_moved)
         self.cursor = cursor(0, merges=merges)
         self.cursor.sink = self.sink
         self.sink.add(self.cursor)
@@ -90,7 +90,7 @@ async def test_batches_are_written_in_their_order_with_their_sequences(broker: F
 
 
 async def test_a_broker_that_is_gone_is_left_alone_until_there_is_something_for_it(running: Running) -> None:
-    running.sink.node = 99
+    running.sink._loops[0].node = 99
     await running.bring(0)
     await until(lambda: running.moved > 0, "the fault to be noticed")
     assert running.cursor.core.log_state is LogState.PROBING
@@ -167,8 +167,9 @@ async def test_an_answer_after_all_was_given_up_is_ignored(broker: FakeBroker, r
     await until(lambda: broker.count(PRODUCE) == 1, "the batch to arrive")
     given_up.lost()
     answer.set()
-    other = Running(running.sink._cluster)  # anything that is answered after it
+    other = Running(running.sink._loops[0]._cluster)  # anything that is answered after it
     other.cursor.sink = running.sink
+    running.sink.add(other.cursor)
     await other.bring(0)
     await until(lambda: other.cursor.core.log_end == 3, "the next answer")
     assert given_up.core.log_end == 0

@@ -11,7 +11,7 @@ from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.replication import source
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
-from clusterlink_engine.replication.memory_budget import Budget, BufferUsage
+from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.sink import Sink
 from clusterlink_engine.replication.source import Source
 from clusterlink_engine.replication.throttle import Bucket, Throttle
@@ -241,11 +241,12 @@ class Mirror:
     """A local broker that answers each batch at once, or none at all; by calls, without a connection."""
 
     def __init__(self, cluster: Cluster, cursors: list[Cursor], *, stalls: bool) -> None:
-        self.sink = Sink(cluster, NODE, 3.0, lambda: None, BufferUsage())
+        self.sink = Sink(cluster, NODE, 3.0, lambda: None)
         self._cursors = cursors
         self._stalls = stalls
         for entry in cursors:
             entry.sink = self.sink
+            self.sink.add(entry)
 
     async def run(self) -> None:
         while True:

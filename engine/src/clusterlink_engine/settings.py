@@ -173,7 +173,7 @@ class Replication(Section):
     each source broker can have one response in flight, up to 144 MiB together."""
 
     produce_connections: int = Field(default=2, ge=1, le=16)
-    """Connections to each local broker for writing records. The same number is opened for filling
+    """Connections to each local broker for writing records. One more is opened for filling
     gaps. Default 2, because a broker handles the requests of a connection one after another."""
 
     max_bytes_per_second: int = Field(default=0, ge=0)

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from time import monotonic
 
 from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import KafkaError
@@ -43,8 +44,9 @@ class ReadyQueue:
 
     def ready(self, cursor: Cursor) -> None:
         """Register that a cursor has a batch or a gap that may be written."""
+        if not self._ready:  # Otherwise the writer is awake, or waits for something else.
+            self._wake.set()
         self._ready[cursor] = None
-        self._wake.set()
 
     def _pop_ready(self) -> Cursor:
         """Remove and return the next ready cursor. At least one cursor must be ready."""
@@ -81,9 +83,7 @@ class BrokerWriter(ReadyQueue, ABC):
         paused_seconds: Seconds that writes were throttled by quotas of the broker.
     """
 
-    def __init__(
-        self, cluster: Cluster, node: int, timeout: float, on_moved: Callable[[], None], *, most_pending: int
-    ) -> None:
+    def __init__(self, cluster: Cluster, node: int, timeout: float, on_moved: Callable[[], None]) -> None:
         """Create the writer. It does not connect to the broker before `run`.
 
         Args:
@@ -91,7 +91,6 @@ class BrokerWriter(ReadyQueue, ABC):
             node: Node id of the broker.
             timeout: Timeout of a request in seconds.
             on_moved: See the attribute.
-            most_pending: Maximum number of requests in flight.
         """
         super().__init__()
         self.node = node
@@ -99,9 +98,16 @@ class BrokerWriter(ReadyQueue, ABC):
         self.paused_seconds = 0.0
         self._cluster = cluster
         self._timeout = timeout
-        self._most_pending = most_pending
         self._backoff = Backoff(0.05, 5.0)
         self._paused_until = 0.0  # On the loop's clock.
+        self._connection: Connection | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the connection is open, is not throttled, and has no request in flight."""
+        connection = self._connection
+        is_free = connection is not None and connection.is_open and not connection.pending
+        return is_free and self._paused_until <= monotonic()
 
     async def run(self) -> None:
         """Write until the task is cancelled. Back off and reconnect after errors."""
@@ -112,21 +118,21 @@ class BrokerWriter(ReadyQueue, ABC):
             except KafkaError as error:
                 log.warning("cannot write to broker %d of the %s cluster: %s", self.node, self._cluster.side, error)
                 self.on_moved()
+                self._ready.clear()
                 self._wake.clear()  # The next ready cursor sets it again.
                 self._lose_all()
             await self._backoff.wait()
 
     async def _use_connection(self) -> None:
-        connection = await self._cluster.open(self.node)
-        loop = asyncio.get_running_loop()
-        keeper = loop.create_task(self._keep_alive(connection), name=f"keep-alive {connection.address}")
+        connection = self._connection = await self._cluster.open(self.node)
+        keeper = asyncio.create_task(self._keep_alive(connection), name=f"keep-alive {connection.address}")
         try:
             while True:
-                if self._paused_until > loop.time():
-                    await asyncio.sleep(self._paused_until - loop.time())
+                if self._paused_until > monotonic():
+                    await asyncio.sleep(self._paused_until - monotonic())
                     continue
                 await connection.drain()
-                if self._ready and connection.pending < self._most_pending:
+                if self._ready and self._may_send(connection):
                     if lease := self._doubted_lease():
                         await lease.confirmed()
                     else:
@@ -135,6 +141,7 @@ class BrokerWriter(ReadyQueue, ABC):
                     self._wake.clear()
                     await self._wake.wait()
         finally:
+            self._connection = None
             keeper.cancel()
             connection.close()
 
@@ -150,18 +157,32 @@ class BrokerWriter(ReadyQueue, ABC):
             self._wake.set()  # Cursors may be ready, or the connection may have to be replaced.
 
     @abstractmethod
+    def _may_send(self, connection: Connection) -> bool:
+        """Return whether the next request may be sent. Call `_wake_if_needed` when it may have become true."""
+
+    @abstractmethod
     def _send(self, connection: Connection) -> None:
         """Send one request for some of the ready cursors, and remove them from the queue.
 
         There must be no `await` between the check whether a cursor may write and the sending. Call
-        `_wake.set()` after every response, and also if the response does not arrive.
+        `_wake_if_needed` after every response, and also if the response does not arrive.
 
         Raises:
             KafkaError: The broker cannot be used.
         """
 
+    def _wake_if_needed(self) -> None:
+        """Wake the loop if cursors are ready, or if the connection has to be replaced."""
+        if self._ready or (self._connection is not None and not self._connection.is_open):
+            self._wake.set()
+
+    def _violated(self, connection: Connection, what: str) -> None:
+        """Replace the connection, because the broker violated the protocol."""
+        log.warning("%s", connection.violated(what))
+        self._wake_if_needed()
+
     def _pause(self, seconds: float) -> None:
         """Send nothing for the throttle time of the broker."""
         if seconds:
             self.paused_seconds += seconds
-            self._paused_until = asyncio.get_running_loop().time() + seconds
+            self._paused_until = monotonic() + seconds

@@ -13,9 +13,9 @@ Each loop calls the cursor for its part of the work:
 
 import asyncio
 import logging
-import time
 from collections import deque
 from collections.abc import Sequence
+from time import monotonic, time_ns
 
 from clusterlink_engine.aio import Backoff, wait_for
 from clusterlink_engine.core.batch_header import Refusal
@@ -205,6 +205,16 @@ class Cursor:
         return end is not None and not self._stopping and self.core.may_fill(end) and self.grant.holds()
 
     @property
+    def has_single_small_batch(self) -> bool:
+        """See WriteQueue."""
+        return self._queue.has_single_small_batch
+
+    @property
+    def will_fill_soon(self) -> bool:
+        """Whether only one batch is before the next gap, and this batch may be sent."""
+        return self._queue.has_gap_after_next and self.may_send
+
+    @property
     def waits_at(self) -> int | None:
         """End offset of the next batch or gap if only `core.hold_at` prevents its writing. Otherwise None."""
         if not self._queue or not self.core.is_idle or self.core.waits_for_store:
@@ -252,7 +262,7 @@ class Cursor:
     def _may_continue(self, cut: Cut) -> bool:
         """Return whether to process the next portion of the response. Otherwise it is fetched again later."""
         is_next = bool(cut.batches) and self.core.fetch_offset == cut.batches[-1].header.last_offset + 1
-        return is_next and self.may_fetch(asyncio.get_running_loop().time()) and len(self._queue) < _MOST_OF_AN_ANSWER
+        return is_next and self.may_fetch(monotonic()) and len(self._queue) < _MOST_OF_AN_ANSWER
 
     def cut(self, answer: FetchedPartition) -> Cut:
         """Split fetched records into batches. Pass the result to `fetched` immediately.
@@ -263,7 +273,7 @@ class Cursor:
             TornBatchError: The records are damaged.
         """
         aborting = {producer_id for producer_id, _ in answer.aborted}
-        merges = self._merging.may_merge(self.core.fetch_offset, asyncio.get_running_loop().time())
+        merges = self._merging.may_merge(self.core.fetch_offset, monotonic())
         return self._splitter(answer.records, aborting, merges=merges)
 
     async def fetched(self, cut: Cut, frame: Frame, answer: FetchedPartition) -> None:
@@ -272,13 +282,13 @@ class Cursor:
         self.fetch_error = 0
         core = self.core
         part = frame.part(self._held, self.sink.held if self.sink is not None else None)
-        now = time.time_ns() // 1_000_000
+        now = time_ns() // 1_000_000
         self.lag.seen(now, answer.high_watermark)
         batches = cut.batches
         if len(batches) < cut.found:
             self._merging.merged(batches[-1].header.last_offset + 1)
         elif core.log_state is LogState.COPYING:  # If a merged batch was refused, its records were fetched again.
-            self._merging.answered(asyncio.get_running_loop().time())
+            self._merging.answered(monotonic())
         headers = [without_owner(batch) for batch in batches] if answer.aborted else [batch.header for batch in batches]
         step = core.fetched(
             Fetched(
@@ -324,7 +334,7 @@ class Cursor:
         self.fetch_error = code
         self.lag.unfollow()
         loop = asyncio.get_running_loop()
-        self.fetch_not_before = loop.time() + self._fetch_backoff.next()
+        self.fetch_not_before = monotonic() + self._fetch_backoff.next()
         loop.call_at(self.fetch_not_before, self._notify_source)
         self.ask_again()
         log.debug("fetch of %s-%d refused: %s", self.source_topic, self.index, name_of(code))
@@ -367,7 +377,7 @@ class Cursor:
             self.continue_sealing()
         else:
             if self.core.log_state is LogState.COPYING:  # Otherwise an earlier batch caused the refusal.
-                self.refusal.note(code, asyncio.get_running_loop().time())
+                self.refusal.note(code, monotonic())
             detail = f"{name_of(code)}, {printable(answer.message)}" if answer.message else name_of(code)
             log.info("%s-%d: the broker refused a batch: %s", self.topic, self.index, detail)
             self._carry_out(self.core.acknowledged(self._classify(code), answer.base_offset, detail))
@@ -382,7 +392,7 @@ class Cursor:
         The original batches of the source may still be accepted.
         """
         meaning = append_error(code)
-        now = asyncio.get_running_loop().time()
+        now = monotonic()
         was_on = self._merging.is_on(now)
         if meaning is AppendError.REFUSED and self._merging.pause_if_merged(self.core.log_end, now):
             if was_on:
@@ -543,7 +553,7 @@ class Cursor:
         if self.is_sealed or self._stopping:
             return  # Other clients may write to the topic now or soon, so a moved log end is not an error.
         self._drop_queue()
-        now = asyncio.get_running_loop().time()
+        now = monotonic()
         if probe is None:
             self.probe.repeat(now)
         else:

@@ -1,12 +1,10 @@
-"""Write mirror topics to one cluster, with sinks, gap writers and probers for each of its brokers."""
+"""Write mirror topics to one cluster, with a sink, a gap writer and a prober for each of its brokers."""
 
 from collections.abc import Callable, Collection
-from zlib import crc32
 
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_strategy import GapStrategy
-from clusterlink_engine.replication.memory_budget import BufferUsage
 from clusterlink_engine.replication.metadata import FormerLeaders, MetadataWatch
 from clusterlink_engine.replication.per_broker import PerBroker
 from clusterlink_engine.replication.prober import Prober
@@ -53,7 +51,6 @@ class Destination:
         self._on_metadata = on_metadata
         self._cursors: dict[tuple[str, int], Cursor] = {}
         self._sinks: PerBroker[Sink] = PerBroker(tasks, f"sink at the {cluster.side} cluster")
-        self._held: dict[int, BufferUsage] = {}
         self._probers: PerBroker[Prober] = PerBroker(tasks, f"prober at the {cluster.side} cluster")
         self._paused_seconds = 0.0  # Of sinks that have ended.
         # Metadata from which all cursors were assigned. None if some assignments may have to change.
@@ -117,7 +114,6 @@ class Destination:
         self._paused_seconds += sum(sink.paused_seconds for sink in self._sinks.end_others(nodes))
         self._probers.end_others(nodes)
         self._gaps.end_others(nodes)
-        self._held = {node: held for node, held in self._held.items() if node in nodes}
 
     def _place(self, cursor: Cursor, metadata: Metadata) -> None:
         # A topic with a different id was created by another client, so nothing may be written to it.
@@ -130,8 +126,7 @@ class Destination:
 
     def _assign(self, cursor: Cursor, leader: int) -> None:
         current = cursor.prober.node if cursor.prober is not None else -1
-        number = crc32(f"{cursor.topic}-{cursor.index}".encode())
-        writer = self._gaps.writer(leader, number) if leader >= 0 else None
+        writer = self._gaps.writer(leader) if leader >= 0 else None
         if writer is None:
             leader = -1  # Transactions of an earlier owner may not be fenced yet.
         if current == leader and cursor.gap_writer is writer:
@@ -149,7 +144,7 @@ class Destination:
         if writer is None:
             return
         self._gaps.add(cursor)
-        cursor.sink = self._sink(leader, number)
+        cursor.sink = self._sink(leader)
         cursor.sink.add(cursor)
         cursor.gap_writer = writer
         cursor.gap_writer.add(cursor)
@@ -160,12 +155,12 @@ class Destination:
         """Seconds that writes were throttled by quotas of the brokers, summed over all connections."""
         return self._paused_seconds + sum(sink.paused_seconds for sink in self._sinks)
 
-    def _sink(self, node: int, number: int) -> Sink:
+    def _sink(self, node: int) -> Sink:
         def make() -> Sink:
-            held = self._held.setdefault(node, BufferUsage())
-            return Sink(self.cluster, node, self._settings.request_timeout_ms / 1000, self.watch.hurry, held)
+            timeout = self._settings.request_timeout_ms / 1000
+            return Sink(self.cluster, node, timeout, self.watch.hurry, self._settings.produce_connections)
 
-        return self._sinks.get(node, number % self._settings.produce_connections, make)
+        return self._sinks.get(node, make)
 
     def _prober(self, node: int) -> Prober:
         def make() -> Prober:
@@ -177,4 +172,4 @@ class Destination:
                 on_moved=self.watch.hurry,
             )
 
-        return self._probers.get(node, 0, make)
+        return self._probers.get(node, make)

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
+from time import monotonic
 
 from clusterlink_engine.core.copy_plan import Copy, Gap, PlanStep, Recode
 from clusterlink_engine.core.events import Step
@@ -40,8 +41,8 @@ async def enqueue(
     Raises:
         TornBatchError: A batch is damaged. The items before it are in the queue.
     """
-    drops, loop = queue.drops, asyncio.get_running_loop()
-    turn_ends = loop.time() + _TURN_SECONDS
+    drops = queue.drops
+    turn_ends = monotonic() + _TURN_SECONDS
     for item in plan:
         if isinstance(item, Copy):
             if core.must_wait(item.end):
@@ -51,9 +52,9 @@ async def enqueue(
                 queue.add(batches[item.batch.base_offset], part)
         elif isinstance(item, Recode):
             runs = await recode(batches[item.batch.base_offset], item.first, part)
-            if loop.time() > turn_ends:
+            if monotonic() > turn_ends:
                 await asyncio.sleep(0)
-                turn_ends = loop.time() + _TURN_SECONDS
+                turn_ends = monotonic() + _TURN_SECONDS
             if queue.drops != drops:
                 return None
             if item.first < core.log_end:

@@ -71,14 +71,8 @@ class GapStrategy:
         self._tasks = tasks
         self._markers: PerBroker[MarkerWriter] = PerBroker(tasks, f"gap writer at the {cluster.side} cluster")
 
-    def writer(self, node: int, number: int) -> ReadyQueue | None:
-        """Return the writer that fills the gaps of a partition. Return None while the method is unknown.
-
-        Args:
-            node: Node id of the leader.
-            number: Constant number of the partition. It selects the connection, so all markers of the
-                partition use the same one.
-        """
+    def writer(self, node: int) -> ReadyQueue | None:
+        """Return the writer for the partitions that a broker leads. Return None while the method is unknown."""
 
         def make() -> MarkerWriter:
             return MarkerWriter(
@@ -89,7 +83,7 @@ class GapStrategy:
                 on_forbidden=self._forbidden,
             )
 
-        return self._markers.get(node, number % self._settings.produce_connections, make)
+        return self._markers.get(node, make)
 
     def end_others(self, nodes: Collection[int]) -> None:
         """End the writers of all other brokers. Their partitions must already have other writers."""
@@ -198,11 +192,11 @@ class LocalGapStrategy(GapStrategy):
         allowed = await may_write_markers(self._cluster, self._state_topic)
         return GapFillingMethod.MARKERS if allowed else GapFillingMethod.TRANSACTIONS
 
-    def writer(self, node: int, number: int) -> ReadyQueue | None:
-        """Return the writer that fills the gaps of a partition. See GapStrategy."""
+    def writer(self, node: int) -> ReadyQueue | None:
+        """Return the writer for the partitions that a broker leads. See GapStrategy."""
         if self.method is not GapFillingMethod.MARKERS:
             return self._transactions
-        return super().writer(node, number)
+        return super().writer(node)
 
     def add(self, cursor: Cursor) -> None:
         """Register a cursor, and tell it now and after each change how its gaps are filled."""

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from time import monotonic
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.transactions import (
@@ -13,7 +14,7 @@ from clusterlink_engine.admin.transactions import (
     end_transaction,
     init_producer,
 )
-from clusterlink_engine.aio import Backoff
+from clusterlink_engine.aio import Backoff, run_all
 from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.replication.broker_writer import BrokerWriter, ReadyQueue
@@ -33,6 +34,11 @@ _PARTITION_MARKERS = 500
 
 # Maximum size of a response, which has a topic name and an error code for each marker.
 _MOST_ANSWER_BYTES = 1024 * 1024
+
+# Markers wait for the gaps of other partitions at most for this multiple of the time of the last request, and
+# at most for these seconds. A batch takes about as long as a marker, because both wait for the same replicas.
+_LINGER_FACTOR = 2.0
+_MOST_LINGER_SECONDS = 0.05
 
 _TRANSACTION_PARTITIONS = 200
 
@@ -71,6 +77,10 @@ class MarkerWriter(BrokerWriter):
     The next markers are sent only after the response to the previous ones, which may wait for the
     replicas. The broker would not read another request before that. It could process this request much
     later, when the partition was already given up, probed and filled again.
+
+    Partitions with a backlog of transactions alternate between a batch and a gap. After each response, the
+    writer lingers until these partitions have reached their next gaps. So they stay in step and share all
+    requests, which leaves a busy broker more time for appending. Without such a backlog, nothing waits.
     """
 
     def __init__(
@@ -91,8 +101,38 @@ class MarkerWriter(BrokerWriter):
             on_moved: Called when the broker may have lost the leadership of a partition.
             on_forbidden: Called when the cluster refuses markers because of a missing permission.
         """
-        super().__init__(cluster, node, timeout, on_moved, most_pending=1)
+        super().__init__(cluster, node, timeout, on_moved)
         self._on_forbidden = on_forbidden
+        self._sent_at = 0.0
+        # Cursors for whose next gaps the writer lingers, and the timer that ends this.
+        self._expected: set[Cursor] = set()
+        self._linger_timer: asyncio.TimerHandle | None = None
+
+    def ready(self, cursor: Cursor) -> None:
+        """Register that a cursor has a gap that may be filled."""
+        super().ready(cursor)
+        if cursor in self._expected:
+            self._expected.remove(cursor)
+            if not self._expected:
+                self._stop_lingering()
+
+    def _linger(self, fillings: Sequence[_Filling]) -> None:
+        """Delay the next request for the partitions of the last one that will have another gap soon."""
+        self._stop_lingering()
+        self._expected = {filling.cursor for filling in fillings if filling.cursor.will_fill_soon}
+        if self._expected:
+            seconds = min(_LINGER_FACTOR * (monotonic() - self._sent_at), _MOST_LINGER_SECONDS)
+            self._linger_timer = asyncio.get_running_loop().call_later(seconds, self._stop_lingering)
+
+    def _stop_lingering(self) -> None:
+        if self._linger_timer is not None:
+            self._linger_timer.cancel()
+            self._linger_timer = None
+            self._expected.clear()
+            self._wake_if_needed()
+
+    def _may_send(self, connection: Connection) -> bool:
+        return not connection.pending and not self._expected
 
     def _send(self, connection: Connection) -> None:
         """Send markers for the next gaps, and request the log ends."""
@@ -108,6 +148,7 @@ class MarkerWriter(BrokerWriter):
             markers += gap.end - gap.first
         if not fillings:
             return
+        self._sent_at = monotonic()
         body = wire.encode(_markers(fillings))
         marked = connection.send(
             wire.API_KEY, version, [body], flexible=True, most=_MOST_ANSWER_BYTES, timeout=self._timeout
@@ -122,7 +163,7 @@ class MarkerWriter(BrokerWriter):
         marked: "asyncio.Future[memoryview]",
         asked: "asyncio.Future[memoryview]",
     ) -> None:
-        self._wake.set()
+        self._wake_if_needed()
         sent = [(filling.cursor, filling.generation) for filling in fillings]
         lost = [future.cancelled() or future.exception() is not None for future in (marked, asked)]
         if any(lost):
@@ -132,7 +173,7 @@ class MarkerWriter(BrokerWriter):
         try:
             codes, ends = wire.decode(marked.result(), keys), logs.read_offsets(connection, asked.result(), keys)
         except Exception as error:
-            log.warning("%s", connection.violated(f"sent an undecodable WriteTxnMarkers response ({error!r})"))
+            self._violated(connection, f"sent an undecodable WriteTxnMarkers response ({error!r})")
             self._lose(sent)
             return
         self._backoff.reset()
@@ -147,6 +188,7 @@ class MarkerWriter(BrokerWriter):
                     self._on_forbidden()
             else:
                 filling.cursor.filled(ends[key].offset)
+        self._linger(fillings)
 
 
 class TransactionWriter(ReadyQueue):
@@ -176,9 +218,7 @@ class TransactionWriter(ReadyQueue):
 
     async def run(self) -> None:
         """Fill gaps until the task is cancelled. Back off and retry after errors."""
-        async with asyncio.TaskGroup() as group:
-            for producer in self._producers:
-                group.create_task(self._work(producer))
+        await run_all([self._work(producer) for producer in self._producers])
 
     async def _work(self, producer: TransactionalProducer) -> None:
         backoff = Backoff(0.05, 5.0)
@@ -239,7 +279,7 @@ class TransactionWriter(ReadyQueue):
 
         If a topic is refused, the others are added without it.
         """
-        deadline = asyncio.get_running_loop().time() + _MARKER_SECONDS
+        deadline = monotonic() + _MARKER_SECONDS
         while fillings:
             codes = await add_partitions(self._cluster, producer, [filling.cursor.key for filling in fillings])
             if not any(codes.values()):
@@ -252,14 +292,14 @@ class TransactionWriter(ReadyQueue):
                 fillings = [filling for filling in fillings if filling.cursor.key not in own]
                 continue
             code = next(filter(None, codes.values()))
-            if code != Code.CONCURRENT_TRANSACTIONS or asyncio.get_running_loop().time() > deadline:
+            if code != Code.CONCURRENT_TRANSACTIONS or monotonic() > deadline:
                 raise broker_error(code, f'AddPartitionsToTxn of "{producer.transactional_id}"', self._cluster.side)
             await asyncio.sleep(_MARKER_POLL_SECONDS)
         return fillings
 
     async def _wait_for_markers(self, fillings: Sequence[_Filling]) -> None:
         """Wait until the log ends have moved, because EndTxn returns before the markers are written."""
-        deadline = asyncio.get_running_loop().time() + _MARKER_SECONDS
+        deadline = monotonic() + _MARKER_SECONDS
         waiting = [filling for filling in fillings if filling.is_current]
         while waiting:
             nodes: dict[int, list[TopicPartition]] = {}
@@ -269,7 +309,7 @@ class TransactionWriter(ReadyQueue):
             ends: dict[TopicPartition, logs.LogEnd] = {}
             for node, keys in nodes.items():
                 ends.update(await logs.log_ends(self._cluster, node, keys))
-            is_late = asyncio.get_running_loop().time() > deadline
+            is_late = monotonic() > deadline
             for filling in waiting:
                 if not filling.is_current:
                     continue

@@ -30,32 +30,25 @@ class PerBroker(Generic[Loop]):
         """
         self._tasks = tasks
         self._kind = kind
-        self._running: dict[tuple[int, int], tuple[Loop, asyncio.Task[None]]] = {}
+        self._running: dict[int, tuple[Loop, asyncio.Task[None]]] = {}
 
     def __iter__(self) -> Iterator[Loop]:
         """Return all loops."""
         return iter([loop for loop, _ in self._running.values()])
 
-    def get(self, node: int, number: int, make: Callable[[], Loop]) -> Loop:
-        """Return a loop. Create and start it if it does not exist.
-
-        Args:
-            node: Node id of the broker.
-            number: Number of the loop, if the broker has several.
-            make: Function that creates the loop.
-        """
-        key = node, number
-        if key not in self._running:
+    def get(self, node: int, make: Callable[[], Loop]) -> Loop:
+        """Return the loop of a broker. If it does not exist, create it with `make` and start it."""
+        if node not in self._running:
             loop = make()
-            self._running[key] = loop, self._tasks.start(f"{self._kind} {node}/{number}", loop.run())
-        return self._running[key][0]
+            self._running[node] = loop, self._tasks.start(f"{self._kind} {node}", loop.run())
+        return self._running[node][0]
 
     def end_others(self, nodes: Collection[int]) -> list[Loop]:
         """End the loops of all other brokers, and return them. They must not have cursors any more."""
-        gone = [key for key in self._running if key[0] not in nodes]
+        gone = [node for node in self._running if node not in nodes]
         ended = []
-        for key in gone:
-            loop, task = self._running.pop(key)
+        for node in gone:
+            loop, task = self._running.pop(node)
             task.cancel()
             ended.append(loop)
         return ended

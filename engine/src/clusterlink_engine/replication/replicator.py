@@ -302,4 +302,4 @@ class Replicator:
         def make() -> Source:
             return Source(self.cluster, node, self._budget, self._throttle, self._limits, self.watch.hurry)
 
-        return self._sources.get(node, 0, make)
+        return self._sources.get(node, make)

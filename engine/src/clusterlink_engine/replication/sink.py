@@ -1,10 +1,11 @@
 """Write batches to one broker. A produce request contains one batch of each cursor that is ready."""
 
 import asyncio
-import logging
 from collections.abc import Callable
 from functools import partial
+from zlib import crc32
 
+from clusterlink_engine.aio import run_all
 from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.replication.broker_writer import BrokerWriter, Sent
 from clusterlink_engine.replication.cursor import Cursor
@@ -14,8 +15,6 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.protocol import produce
 
-log = logging.getLogger(__name__)
-
 # No more batches are added to a request of this size. Larger requests only increase the latency, and a
 # broker accepts at most 100 MB by default.
 _REQUEST_BYTES = 4 * 1024 * 1024
@@ -23,19 +22,100 @@ _REQUEST_BYTES = 4 * 1024 * 1024
 # Maximum size of a response, which can contain an error message for each refused record.
 _MOST_ANSWER_BYTES = 8 * 1024 * 1024
 
+# Maximum number of partitions that share the first connection although another one is free. The broker appends
+# the batches of a request one by one, so more of them are written sooner over several connections.
+_MOST_SHARING = 32
 
-class Sink(BrokerWriter):
-    """Produce loop of one connection to a broker.
+
+class Sink:
+    """Writer of batches to one broker, over several connections.
+
+    A broker processes the requests of a connection one after another. So the partitions are divided among
+    the connections, and each partition has a home connection. Single small batches use the first connection
+    instead if it is idle, because a second request would cost more than the batches in it.
+
+    Only one connection keeps batches in order. So a partition changes its connection only while it has
+    nothing in flight.
 
     Attributes:
-        held: Memory of the batches that wait for the broker or are in flight, on all connections.
+        node: Node id of the broker.
+        on_moved: Called when the broker may have lost the leadership of a partition.
+        held: Memory of the batches that wait for the broker or are in flight.
     """
 
     def __init__(
-        self, cluster: Cluster, node: int, timeout: float, on_moved: Callable[[], None], held: BufferUsage
+        self, cluster: Cluster, node: int, timeout: float, on_moved: Callable[[], None], connections: int = 1
     ) -> None:
-        super().__init__(cluster, node, timeout, on_moved, most_pending=WINDOW)
-        self.held = held
+        """Create the sink. `run` opens each connection when it is first needed.
+
+        Args:
+            cluster: Cluster of the mirror topics.
+            node: Node id of the broker.
+            timeout: Timeout of a request in seconds.
+            on_moved: See the attribute.
+            connections: Maximum number of connections, at least 1.
+        """
+        self.node = node
+        self.on_moved = on_moved
+        self.held = BufferUsage()
+        self._loops = [_ProduceLoop(cluster, node, timeout, on_moved) for _ in range(connections)]
+        self._routes: dict[Cursor, _Route] = {}
+
+    @property
+    def paused_seconds(self) -> float:
+        """Seconds that writes were throttled by quotas of the broker, summed over the connections."""
+        return sum((loop.paused_seconds for loop in self._loops), 0.0)
+
+    async def run(self) -> None:
+        """Write until the task is cancelled. Back off and reconnect after errors."""
+        await run_all([loop.run() for loop in self._loops])
+
+    def add(self, cursor: Cursor) -> None:
+        """Start to write for a cursor."""
+        home = self._loops[crc32(f"{cursor.topic}-{cursor.index}".encode()) % len(self._loops)]
+        self._routes[cursor] = _Route(home)
+        home.add(cursor)
+
+    def remove(self, cursor: Cursor) -> None:
+        """Stop writing for a cursor."""
+        route = self._routes.pop(cursor, None)
+        if route is not None:
+            route.current.remove(cursor)
+
+    def ready(self, cursor: Cursor) -> None:
+        """Register that a cursor has a batch that may be written, and choose its connection."""
+        route, first = self._routes[cursor], self._loops[0]
+        if cursor.core.is_idle:
+            chosen = first if cursor.has_single_small_batch and first.may_be_shared else route.home
+            if chosen is not route.current:
+                route.current.remove(cursor)
+                route.current = chosen
+                chosen.add(cursor)
+        elif route.current is not route.home and not cursor.has_single_small_batch:
+            return  # The partition has a backlog now. It returns home after its last acknowledgement.
+        route.current.ready(cursor)
+
+
+class _Route:
+    """Home connection of a partition, and the connection that it uses now."""
+
+    __slots__ = ("current", "home")
+
+    def __init__(self, home: "_ProduceLoop") -> None:
+        self.home = home
+        self.current = home
+
+
+class _ProduceLoop(BrokerWriter):
+    """Produce loop of one connection."""
+
+    @property
+    def may_be_shared(self) -> bool:
+        """Whether one more batch would be sent at once, in a small request."""
+        return len(self._ready) < _MOST_SHARING and self.is_idle
+
+    def _may_send(self, connection: Connection) -> bool:
+        return connection.pending < WINDOW
 
     def _send(self, connection: Connection) -> None:
         """Send one produce request."""
@@ -43,19 +123,14 @@ class Sink(BrokerWriter):
         sent: list[tuple[Cursor, int]] = []
         entries: list[produce.ProducePartition] = []
         size = 0
-        again: list[Cursor] = []
         while self._ready and size < _REQUEST_BYTES:
             cursor = self._pop_ready()
-            if cursor.sink is not self or not cursor.may_send:
+            if not cursor.may_send:
                 continue
             entry = cursor.next()
             sent.append((cursor, cursor.generation))
             entries.append(entry)
             size += len(entry.batch)
-            if cursor.may_send:
-                again.append(cursor)
-        for cursor in again:
-            self._ready[cursor] = None
         if not entries:
             return
         entries.sort(key=lambda entry: entry.topic)
@@ -66,9 +141,12 @@ class Sink(BrokerWriter):
             produce.API_KEY, version, body, flexible=True, most=_MOST_ANSWER_BYTES, timeout=timeout
         )
         future.add_done_callback(partial(self._answered, connection, version, sent))
+        for cursor, _ in sent:
+            cursor.offer()
 
     def _answered(self, connection: Connection, version: int, sent: Sent, future: "asyncio.Future[memoryview]") -> None:
-        self._wake.set()
+        """Pass the results in a response to the cursors."""
+        self._wake_if_needed()
         if future.cancelled() or future.exception() is not None:
             self._lose(sent)
             return
@@ -81,14 +159,13 @@ class Sink(BrokerWriter):
                 for cursor, generation in sent
             ]
         except Exception as error:
-            log.warning("%s", connection.violated(f"sent an undecodable Produce response ({error!r})"))
+            self._violated(connection, f"sent an undecodable Produce response ({error!r})")
             self._lose(sent)
             return
         self._pause(pause(throttle_ms))
         unanswered = [(cursor, generation) for cursor, generation, answer in matched if answer is None]
         if unanswered:
-            missing = f"sent a Produce response without {len(unanswered)} of {len(sent)} partitions"
-            log.warning("%s", connection.violated(missing))
+            self._violated(connection, f"sent a Produce response without {len(unanswered)} of {len(sent)} partitions")
         else:
             self._backoff.reset()
         for cursor, generation, answer in matched:

@@ -6,9 +6,9 @@ written to the mirrors.
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable
 from functools import partial
+from time import monotonic, time_ns
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.aio import Backoff, Turns, wait_for
@@ -169,7 +169,7 @@ class Source:
     def _update(self) -> None:
         """Update the partitions of the fetch session to match the state of the cursors."""
         self._sizes.share(len(self._behind))
-        now = asyncio.get_running_loop().time()
+        now = monotonic()
         if now >= self._look_again_at:
             self._changed.update(self._crowded)
             self._look_again_at = now + _LOOK_AGAIN_SECONDS + _LOOK_AGAIN_SECONDS_EACH * len(self._crowded)
@@ -202,15 +202,14 @@ class Source:
 
     async def _wait_for_work(self) -> None:
         """Wait until a cursor has changed, or until omitted cursors have to be checked for free memory."""
-        now = asyncio.get_running_loop().time()
+        now = monotonic()
         await wait_for(self._work, self._look_again_at - now if self._crowded else None)
 
     async def _fetch(self, connection: Connection) -> None:
         limits, session = self._limits, self._session
         request = session.request()
         max_bytes = self._throttle.at_once(max(1, min(self._sizes.response_bytes, self._budget.room)))
-        loop = asyncio.get_running_loop()
-        is_short = self._crowded or session.is_behind or loop.time() < self._short_until
+        is_short = self._crowded or session.is_behind or monotonic() < self._short_until
         max_wait_ms = min(limits.max_wait_ms, _SHORT_WAIT_MS) if is_short else limits.max_wait_ms
         body = fetch.encode(
             self._version,
@@ -221,12 +220,12 @@ class Source:
             session=request.session,
             forgotten=request.forgotten,
         )
-        asked_at = loop.time()
+        asked_at = monotonic()
         most = fetch.largest_answer(max_bytes)
         view = await connection.send(fetch.API_KEY, self._version, [body], flexible=True, most=most)
         answer = await self._decoded(connection, view, max_bytes)
-        came_at = loop.time()
-        answered_at = time.time_ns() // 1_000_000
+        came_at = monotonic()
+        answered_at = time_ns() // 1_000_000
         sizes = [len(entry.records) for entry in answer.partitions if entry.records]
         self._throttle.consume(sum(sizes))
         self._sizes.answered(
@@ -252,12 +251,12 @@ class Source:
             frame.finish()
         if has_moved:
             self._haste.reset()
-        elif loop.time() - asked_at < max_wait_ms / 1000:
+        elif monotonic() - asked_at < max_wait_ms / 1000:
             await self._haste.wait()
         if answer.throttle_ms:
             await self._throttle.obey(answer.throttle_ms)
         if sizes and sum(sizes) < _SMALL_ANSWER_BYTES:
-            await asyncio.sleep(came_at + _GATHER_SECONDS - loop.time())
+            await asyncio.sleep(came_at + _GATHER_SECONDS - monotonic())
 
     async def _decoded(self, connection: Connection, view: memoryview, max_bytes: int) -> fetch.FetchAnswer:
         """Decode a response. Use a thread if it may contain very many partitions."""

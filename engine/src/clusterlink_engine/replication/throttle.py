@@ -1,6 +1,7 @@
 """Limit how fast a link reads: with limits in bytes per second, and with the throttle times of brokers (KIP-219)."""
 
 import asyncio
+from time import monotonic
 
 # Unused bytes are kept for this time. So a link can catch up after a short pause, but does not start
 # with a burst.
@@ -92,11 +93,10 @@ class Throttle:
 
     async def wait(self) -> None:
         """Wait until the limits allow the next fetch."""
-        loop = asyncio.get_running_loop()
-        began = loop.time()
-        while seconds := max(bucket.seconds(loop.time()) for bucket in self._buckets):
+        began = monotonic()
+        while seconds := max(bucket.seconds(monotonic()) for bucket in self._buckets):
             await asyncio.sleep(min(seconds, _LOOK_AGAIN_SECONDS))
-            now = loop.time()
+            now = monotonic()
             self.waited_seconds += now - began
             began = now
 
@@ -106,7 +106,7 @@ class Throttle:
 
     def consume(self, amount: int) -> None:
         """Count bytes of fetched records."""
-        now = asyncio.get_running_loop().time()
+        now = monotonic()
         self.fetched_bytes += amount
         for bucket in self._buckets:
             bucket.consume(amount, now)

@@ -18,6 +18,9 @@ Fillers are temporary, because the engine or the broker's cleaner deletes them.
 # Maximum number of records in a filler batch. Larger batches need more time and memory in the broker.
 _FILLER_RECORDS = 100_000
 
+# A broker needs less time for a batch of this size than for the request that contains it.
+_SMALL_BATCH_BYTES = 16 * 1024
+
 
 class Waiting:
     """Batch that waits to be sent. `part` holds its bytes, or is None if the batch has its own buffer."""
@@ -82,6 +85,19 @@ class WriteQueue:
         """Offset after the next gap. None if the queue is empty, or something else is next."""
         piece = self._waiting[0] if self._waiting else None
         return piece.end if isinstance(piece, Gap) else None
+
+    @property
+    def has_single_small_batch(self) -> bool:
+        """Whether a small batch is next, and no other batch follows it directly."""
+        piece = self._waiting[0] if self._waiting else None
+        if not isinstance(piece, Waiting) or len(piece.batch.view) > _SMALL_BATCH_BYTES:
+            return False
+        return len(self._waiting) == 1 or self.has_gap_after_next
+
+    @property
+    def has_gap_after_next(self) -> bool:
+        """Whether the second item is a gap."""
+        return len(self._waiting) > 1 and isinstance(self._waiting[1], Gap)
 
     @property
     def postponed_end(self) -> int | None:

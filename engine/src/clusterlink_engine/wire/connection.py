@@ -17,6 +17,7 @@ import ssl
 import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from time import monotonic
 
 from clusterlink_engine.address import format_address
 from clusterlink_engine.errors import (
@@ -282,7 +283,7 @@ class Connection:
         size = len(header) + sum(map(len, body))
         loop = asyncio.get_running_loop()
         future: asyncio.Future[memoryview] = loop.create_future()
-        deadline = loop.time() + (timeout or self._timeout)
+        deadline = monotonic() + (timeout or self._timeout)
         most = _MOST_FIRST_BYTES if api_key in _FIRST_CALLS else most
         self._pending.append(_Pending(self._correlation, deadline, most, future))
         if self._timer is None or deadline < self._timer.when():
@@ -325,7 +326,7 @@ class Connection:
     @staticmethod
     def now() -> float:
         """Return the time of the event loop's clock in seconds."""
-        return asyncio.get_running_loop().time()
+        return monotonic()
 
     async def _renew(self) -> None:
         """Re-authenticate. The broker first responds to all requests in flight."""
@@ -422,7 +423,7 @@ class Connection:
             return
         loop = asyncio.get_running_loop()
         deadline = min(pending.deadline for pending in self._pending)
-        if loop.time() >= deadline:
+        if monotonic() >= deadline:
             self._fail(ClusterTimeoutError(f"{self.address} did not respond in time.", side=self.side))
         else:
             self._timer = loop.call_at(deadline, self._watch_deadlines)

@@ -31,10 +31,16 @@ class FramePool:
         return mmap(-1, _rounded(size), flags=MAP_PRIVATE | MAP_ANONYMOUS)
 
     def release(self, buffer: FrameBuffer) -> None:
-        """Return a buffer to the pool after its last use."""
-        if isinstance(buffer, mmap) and self._free_bytes + len(buffer) <= _MOST_FREE_BYTES:
+        """Return a buffer to the pool after its last use.
+
+        A full pool drops the buffers that were unused for the longest time, because responses may have
+        outgrown them.
+        """
+        if isinstance(buffer, mmap) and len(buffer) <= _MOST_FREE_BYTES:
             self._free.append(buffer)
             self._free_bytes += len(buffer)
+            while self._free_bytes > _MOST_FREE_BYTES:
+                self._free_bytes -= len(self._free.pop(0))
 
 
 def _rounded(size: int) -> int:
