@@ -53,6 +53,7 @@ async def _copy(port: int, seconds: float, split: Splitter) -> list[float]:
     for cursor in cursors:
         cursor.sink = sink
         sink.add(cursor)
+        sink.ready(cursor)  # Connect while the mirror is empty, because this destination cannot report log ends.
         source.add(cursor)
 
     def figures() -> tuple[float, float, float]:

@@ -44,9 +44,7 @@ _KAFKA_FIXTURES = {"source_cluster", "destination_cluster", "secured_clusters", 
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Ignore one warning of a library, and give each worker ports of its own."""
-    # kafka-python reads its schemas in a way that Python 3.11 and 3.12 call old.
-    config.addinivalue_line("filterwarnings", "ignore:(read_text|open_text) is deprecated:DeprecationWarning")
+    """Give each worker ports of its own."""
     worker = os.environ.get("PYTEST_XDIST_WORKER", "")
     if worker:
         # While a broker is stopped, any process can take its port.

@@ -57,7 +57,8 @@ def commits(options: Options) -> Result:
     }
     rounds(result, options.runs, fresh)
     result.notes.append(
-        "`written/s` are the commits that the source's broker and the writers reached; a mirror cannot be asked for more."
+        "`written/s` are the commits that the source's broker and the writers reached; a mirror cannot be asked for more. "
+        f"The {_LIGHT} writes the commit markers itself, so it keeps its rate also on a busy machine."
     )
     return result
 
@@ -78,6 +79,8 @@ def _light_commits(options: Options) -> Rows:
     """Measure with the light writer: on new brokers, on warm ones, and after a restart of the destination."""
     with pair.running(options.kafka, settings=light_commits.BROKER_SETTINGS) as clusters:
         fresh = _highest_rate(options, clusters, f"{_LIGHT}, {_FRESH}", _light_writer)
+        for _ in range(_WARM_UPS):
+            _highest_rate(options, clusters, "warm-up", _light_writer)
         warm = _highest_rate(options, clusters, _LIGHT, _light_writer)
         clusters.destination.nodes[0].restart()
         return {**warm, **_highest_rate(options, clusters, f"{_LIGHT}, {_RESTARTED}", _light_writer), **fresh}

@@ -5,10 +5,10 @@ from functools import partial
 from benchmarks import clusters as pair
 from benchmarks import delay_line
 from benchmarks.backlog import SourceTopic
-from benchmarks.cases.throughput import measure_copy
+from benchmarks.cases.throughput import measure_copy, select_figures
 from benchmarks.clusters import Endpoints
 from benchmarks.contenders.engine import engine
-from benchmarks.results import ENGINE, ENGINE_NEARBY, Result
+from benchmarks.results import ENGINE, ENGINE_NEARBY, PRODUCE_ONLY, Result
 from benchmarks.running import Job, Options, rounds
 from benchmarks.writing import Backlog
 from clusterlink_engine.devkit import ports
@@ -32,10 +32,12 @@ def far(options: Options) -> Result:
         result = options.result("w7", "W7: one partition, far away", f"{what}, {way}")
         target = clusters.source.nodes[0].ports[_LISTENER]
         endpoints = Endpoints(f"127.0.0.1:{port}", clusters.destination.bootstrap_servers)
-        jobs: dict[str, Job] = {}
+        jobs: dict[str, Job] = {
+            PRODUCE_ONLY: lambda: select_figures(PRODUCE_ONLY, source_topic.produce_only(), _KEYS, "source")
+        }
         for name, copier in options.copiers().items():
             jobs[name] = partial(measure_copy, name, source_topic, copier, endpoints, _KEYS)
         jobs[ENGINE_NEARBY] = partial(measure_copy, ENGINE_NEARBY, source_topic, engine, clusters.endpoints, _KEYS)
         with delay_line.running(port, target, _ROUND_TRIP_SECONDS):
-            rounds(result, options.runs, jobs, warm_up=(ENGINE,))
+            rounds(result, options.runs, jobs, warm_up=(PRODUCE_ONLY, ENGINE, ENGINE))
     return result

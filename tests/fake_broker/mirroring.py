@@ -1,6 +1,7 @@
 """Cursors as the replication has them, and a fake broker's answers to Fetch and Produce."""
 
 import asyncio
+import struct
 from collections.abc import Callable
 from typing import Any
 
@@ -8,6 +9,7 @@ from kafka.protocol.consumer.fetch import FetchRequest, FetchResponse
 from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 from kafka.record.default_records import DefaultRecordBatchBuilder
+from kafka.record.util import calc_crc32c
 
 from clusterlink_engine.core.events import ProbeResult
 from clusterlink_engine.core.partition import Partition
@@ -18,6 +20,7 @@ from clusterlink_engine.wire.records.splitting import splitter
 from tests.fake_broker.broker import TOPIC, TOPIC_ID, FakeBroker, Request, frame
 
 PRODUCER_ID = 7
+ABORTING = 9  # Producer id of the transactional batches.
 Records = Callable[[int, int], bytes]  # of a partition at an offset
 
 
@@ -28,6 +31,15 @@ def batch(base_offset: int, records: int = 3) -> bytearray:
         builder.append(number, 1000 + number, b"key", b"value %d" % (base_offset + number), [])
     data = bytearray(builder.build())
     data[:8] = base_offset.to_bytes(8, "big")
+    return data
+
+
+def transactional_batch(base_offset: int, records: int) -> bytearray:
+    """Return a record batch that belongs to a transaction of the producer `ABORTING`."""
+    data = batch(base_offset, records)
+    struct.pack_into(">h", data, 21, 0x10)
+    struct.pack_into(">q", data, 43, ABORTING)
+    struct.pack_into(">I", data, 17, calc_crc32c(bytes(data[21:])))
     return data
 
 

@@ -18,6 +18,7 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.connection import MOST_ANSWER_BYTES, Connection
+from clusterlink_engine.wire.frames import FramePool
 from tests.fake_broker.broker import FETCH, METADATA, FakeBroker, Request, answering, frame, sending, silent
 from tests.support.waiting import PATIENCE, wait_until_async
 
@@ -223,3 +224,28 @@ async def test_a_port_without_a_listener_is_unavailable(unused_tcp_port_factory:
 async def test_a_name_that_cannot_be_one_is_unresolvable(host: str) -> None:
     with pytest.raises(UnresolvableBootstrapError, match=host):
         await Connection.open(Side.LOCAL, host, 9092, timeout=5)
+
+
+async def test_a_response_to_a_request_that_is_still_being_sent_is_refused(broker: FakeBroker) -> None:
+    """The buffers of the request would be reused, so the broker would get records of another link."""
+    async with connected(broker) as connection:
+        future = ask(connection, bytes(32 << 20))
+        assert connection.begins(8) is None
+        assert "has not received completely" in str(await failure(future))
+
+
+@pytest.mark.parametrize("is_complete", [True, False])
+async def test_a_buffer_can_be_reused_after_its_response_has_ended(broker: FakeBroker, is_complete: bool) -> None:
+    pool = FramePool()
+    first, second = pool.allocate(40 << 20), pool.allocate(40 << 20)
+    pool.release(first)
+    broker.handlers[FETCH] = (
+        answering(bytes(10 << 20)) if is_complete else sending(lambda _: struct.pack(">i", 10 << 20), then_close=True)
+    )
+    connection = await Connection.open(Side.REMOTE, "127.0.0.1", broker.port, timeout=PATIENCE, frames=pool)
+    try:
+        await asyncio.wait([ask(connection)])
+        pool.release(second)
+        assert pool.allocate(40 << 20) is second
+    finally:
+        connection.close()

@@ -1,13 +1,17 @@
 """A log is read whole, or not at all: a key that is not found in it is deleted on the mirror."""
 
 import asyncio
+from unittest.mock import AsyncMock
+
+import pytest
 
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.partitions import LogOffset
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol import fetch
+from clusterlink_engine.wire.records import portions
 from tests.fake_broker.broker import FETCH, NODE, TOPIC, TOPIC_ID, FakeBroker, Request, frame
-from tests.fake_broker.mirroring import batch, fetch_answer
+from tests.fake_broker.mirroring import batch, fetch_answer, source_of
 
 
 async def test_answers_without_records_do_not_end_a_log(broker: FakeBroker, cluster: Cluster) -> None:
@@ -50,3 +54,19 @@ async def test_a_log_that_ends_in_a_hole(broker: FakeBroker, cluster: Cluster) -
     found = committed_batches(cluster, NODE, LogOffset(TOPIC, TOPIC_ID, 0, 0), 1000, obey)
     assert [one.header.base_offset async for batches in found for one in batches] == [0]
     assert broker.count(fetch.API_KEY) > 2
+
+
+async def test_a_long_response_is_read_in_portions(
+    broker: FakeBroker, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(portions, "MOST_BATCHES", 2)
+    broker.handlers[FETCH] = source_of(lambda _, at: b"".join(batch(at + 3 * number) for number in range(5))[:-1])
+    await cluster.metadata([TOPIC])
+    found = committed_batches(cluster, NODE, LogOffset(TOPIC, TOPIC_ID, 0, 0), 24, AsyncMock())
+    assert [[one.header.base_offset for one in batches] async for batches in found] == [
+        [0, 3],
+        [6, 9],
+        [12, 15],
+        [18, 21],
+    ]
+    assert broker.count(FETCH) == 2

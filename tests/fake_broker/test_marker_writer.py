@@ -2,14 +2,12 @@
 
 import asyncio
 import gc
-import struct
 from collections.abc import AsyncIterator, Iterator
 from unittest.mock import AsyncMock
 
 import pytest
 from kafka.protocol.consumer.offsets import ListOffsetsRequest
 from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
-from kafka.record.util import calc_crc32c
 
 from clusterlink_engine.admin.transactions import TransactionalProducer
 from clusterlink_engine.core.events import LogState, ProbeResult
@@ -33,11 +31,10 @@ from tests.fake_broker.broker import (
     frame,
     sending,
 )
-from tests.fake_broker.mirroring import batch, cursor, offsets_answer
+from tests.fake_broker.mirroring import ABORTING, cursor, offsets_answer, transactional_batch
 from tests.support.waiting import until
 
 MARKERS = 27
-_ABORTING = 9
 
 Partitions = list[int]
 
@@ -102,11 +99,8 @@ class Running:
 
     async def feed(self, made: Cursor, size: int) -> None:
         """Give a partition what its source has from offset 0 on."""
-        data = batch(0, size)
-        struct.pack_into(">h", data, 21, 0x10)
-        struct.pack_into(">q", data, 43, _ABORTING)
-        struct.pack_into(">I", data, 17, calc_crc32c(bytes(data[21:])))
-        answer = FetchedPartition(TOPIC, made.index, 0, 1000, 1000, 0, memoryview(data), [(_ABORTING, 0)])
+        data = transactional_batch(0, size)
+        answer = FetchedPartition(TOPIC, made.index, 0, 1000, 1000, 0, memoryview(data), [(ABORTING, 0)])
         whole = Frame(Budget(1 << 20), memoryview(data))
         await made.fetched(made.cut(answer), whole, answer)
         whole.finish()

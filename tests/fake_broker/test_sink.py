@@ -14,8 +14,19 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.records.batch import split
-from tests.fake_broker.broker import NODE, PRODUCE, TOPIC, FakeBroker, Handler, Request, answering, frame, sending
-from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, produce_answer, produced
+from tests.fake_broker.broker import (
+    LIST_OFFSETS,
+    NODE,
+    PRODUCE,
+    TOPIC,
+    FakeBroker,
+    Handler,
+    Request,
+    answering,
+    frame,
+    sending,
+)
+from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, offsets_answer, produce_answer, produced
 from tests.support.waiting import until
 
 _LIMIT = 1 << 20
@@ -127,6 +138,7 @@ async def test_a_batch_without_an_answer_is_in_doubt(broker: FakeBroker, running
     assert running.budget.room == _LIMIT
     # The log is read: the batch had been appended. Copying goes on over a new connection.
     broker.handlers[PRODUCE] = in_order(3)
+    broker.handlers[LIST_OFFSETS] = sending(lambda request: frame(request.correlation, offsets_answer(request, {0: 3})))
     running.cursor.probed(ProbeResult(3, 3, 0, Producer(0, 2), None, True))
     await running.bring(3, 6)
     await until(lambda: core.log_end == 9, "the rest to be acknowledged")

@@ -39,16 +39,18 @@ _TINY = Options(
 
 _ALL = [ENGINE, CLIENT_LOOP, MM2_TUNED, MM2_DEFAULT]
 _NO_LOOP = [ENGINE, MM2_TUNED, MM2_DEFAULT]
+_COLD = ["restarted destination", "new brokers"]
+_W4_CONDITIONS = [*_COLD, "light writer", *(f"light writer, {when}" for when in _COLD)]
 
 _ROWS = {
     "w1": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON, KERNEL],
     "w2": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON, KERNEL],
     "w3": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON, ENGINE_WITHOUT_C],
     "w4": [f"10 commits/s: {row}" for row in (DIRECT, *_NO_LOOP)]
-    + [f"{when}, 10 commits/s: {row}" for when in ("restarted destination", "new brokers") for row in (DIRECT, ENGINE)],
+    + [f"{when}, 10 commits/s: {row}" for when in _W4_CONDITIONS for row in (DIRECT, ENGINE)],
     "w5": [DIRECT, *_ALL],
     "w6": [f"20 {when}: {row}" for row in _NO_LOOP for when in ("idle", "at work")],
-    "w7": [*_ALL, ENGINE_NEARBY],
+    "w7": [PRODUCE_ONLY, *_ALL, ENGINE_NEARBY],
 }
 
 

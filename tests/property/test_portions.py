@@ -1,5 +1,7 @@
 """A fetched partition that is taken in portions means the same as one that is taken whole."""
 
+import asyncio
+import sys
 from typing import Any
 
 import pytest
@@ -70,6 +72,7 @@ def test_portions_mean_what_the_whole_means(steps: list[tuple[int, str, int]], m
             portion = rest.next()
             batches = split(portion.records)
             assert len(batches) <= most + 1
+            assert len(portion.aborted) <= len(batches)
             visible, wanted = _seen(batches, portion.aborted, wanted)
             seen += visible
             has_more = rest.has_more(batches)
@@ -89,4 +92,26 @@ async def test_very_many_tiny_batches_do_not_keep_the_event_loop_busy(attributes
     with longest_step() as longest:
         await copying.process_response(entry, len(data), frame)
     assert copying.core.fetch_offset == 20_000
+    assert longest.seconds < _MOST_SECONDS
+
+
+def _colliding_with_zero(count: int) -> list[int]:
+    """Return integers that take the slots in which CPython looks for 0 in a set of this size."""
+    slots = (sys.getsizeof(set(range(count))) - sys.getsizeof(set())) // 16
+    taken: dict[int, None] = {}
+    slot = 0
+    while len(taken) < count:
+        taken |= dict.fromkeys(range(slot, slot + (10 if slot + 9 < slots else 1)))
+        slot = (slot * 5 + 1) % slots
+    return [number or slots for number in taken]
+
+
+async def test_chosen_producer_ids_do_not_keep_the_event_loop_busy() -> None:
+    data, _, end = _log([(0, "write", 0)])
+    aborted = [(producer_id, 0) for producer_id in _colliding_with_zero(24_000) + [0] * 25_000]
+    entry = FetchedPartition("t", 0, 0, end, end, 0, memoryview(bytearray(data)), aborted)
+    copying = cursor(0)
+    with longest_step() as longest:
+        await asyncio.create_task(copying.process_response(entry, len(data), Frame(Budget(1 << 30), entry.records)))
+    assert copying.may_fill
     assert longest.seconds < _MOST_SECONDS

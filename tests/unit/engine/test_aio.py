@@ -6,7 +6,7 @@ from contextvars import ContextVar
 
 import pytest
 
-from clusterlink_engine.aio import Backoff, CallerTurns, Tasks
+from clusterlink_engine.aio import Backoff, CallerTurns, Tasks, run_all
 
 
 def test_delays_double_up_to_the_longest_with_a_quarter_of_jitter() -> None:
@@ -105,3 +105,21 @@ async def test_a_task_that_ends_by_the_cancellation_of_something_else_is_a_failu
 
     await asyncio.wait([Tasks(errors.append).start("progress", waits())])
     assert ["progress" in str(error) for error in errors] == [True]
+
+
+@pytest.mark.parametrize("error", [ZeroDivisionError, asyncio.CancelledError])
+async def test_run_all_ends_the_other_coroutines_before_it_raises(error: type[BaseException]) -> None:
+    ended = asyncio.Event()
+
+    async def waits() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            ended.set()
+
+    async def fails() -> None:
+        raise error
+
+    with pytest.raises(error):
+        await run_all([waits(), fails()])
+    assert ended.is_set()

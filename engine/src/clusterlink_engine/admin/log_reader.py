@@ -1,7 +1,8 @@
 """Read the log of a partition from one offset to another, independently of the data path."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from itertools import chain
 
 from clusterlink_engine.admin.partitions import LogOffset
 from clusterlink_engine.core.copy_plan import Copy, Recode, read
@@ -11,6 +12,7 @@ from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.records import batch
+from clusterlink_engine.wire.records.portions import Portions
 
 _BYTES = 1024 * 1024
 
@@ -54,8 +56,9 @@ async def committed_batches(
             code = answer.error or (entry.error if entry is not None else 0)
             if code:
                 raise broker_error(code, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", connection.side)
-            batches = batch.split(entry.records) if entry is not None else []
-            if entry is None or not batches:
+            portions = _portions(entry)
+            first = next(portions, None)
+            if first is None:
                 empty += entry is not None and not answer.throttle_ms and entry.last_stable_offset >= end
                 if loop.time() - moved_at > _PATIENCE_SECONDS:
                     message = (
@@ -66,14 +69,28 @@ async def committed_batches(
                 await asyncio.sleep(_EMPTY_SECONDS)
                 continue
             empty, moved_at = 0, loop.time()
-            reading = read([one.header for one in batches], entry.aborted, at.offset)
-            if reading.refusal is not None or reading.end <= at.offset:
-                raise connection.violated(f"sent an impossible Fetch response for offset {at.offset}")
-            visible = {piece.batch.base_offset for piece in reading.pieces if isinstance(piece, Copy | Recode)}
-            yield [one for one in batches if one.header.base_offset in visible]
-            at = at._replace(offset=reading.end)
+            for batches, aborted in chain([first], portions):
+                reading = read([batch.without_owner(one) for one in batches], aborted, at.offset)
+                if reading.refusal is not None or reading.end <= at.offset:
+                    raise connection.violated(f"sent an impossible Fetch response for offset {at.offset}")
+                visible = {piece.batch.base_offset for piece in reading.pieces if isinstance(piece, Copy | Recode)}
+                yield [one for one in batches if one.header.base_offset in visible]
+                at = at._replace(offset=reading.end)
     finally:
         connection.close()
+
+
+def _portions(entry: fetch.FetchedPartition | None) -> Iterator[tuple[list[batch.Batch], Sequence[tuple[int, int]]]]:
+    """Yield the whole batches of a fetched partition in portions, each with its aborted transactions."""
+    if entry is None:
+        return
+    portions, has_more = Portions(entry, len(entry.records)), True
+    while has_more:
+        portion = portions.next()
+        batches = batch.split(portion.records)
+        has_more = portions.has_more(batches)
+        if batches:
+            yield batches, portion.aborted
 
 
 async def _fetch(connection: Connection, at: LogOffset) -> fetch.FetchAnswer:

@@ -3,9 +3,10 @@
 import asyncio
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from time import monotonic
 
+from clusterlink_engine.admin.partitions import ask_log_ends, read_offsets
 from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.replication.cursor import Cursor
@@ -124,9 +125,12 @@ class BrokerWriter(ReadyQueue, ABC):
             await self._backoff.wait()
 
     async def _use_connection(self) -> None:
-        connection = self._connection = await self._cluster.open(self.node)
+        connection = await self._cluster.open(self.node)
+        connection.on_closed = self._wake.set
         keeper = asyncio.create_task(self._keep_alive(connection), name=f"keep-alive {connection.address}")
         try:
+            await self._check_log_ends(connection)
+            self._connection = connection
             while True:
                 if self._paused_until > monotonic():
                     await asyncio.sleep(self._paused_until - monotonic())
@@ -145,6 +149,29 @@ class BrokerWriter(ReadyQueue, ABC):
             keeper.cancel()
             connection.close()
 
+    def _possible_cursors(self) -> Iterable[Cursor]:
+        """Return the cursors that can come to use this connection without a probe."""
+        return self._cursors
+
+    async def _check_log_ends(self, connection: Connection) -> None:
+        """Compare the known log ends with those that a new connection reports, before anything is written to it.
+
+        The broker may have restarted with shorter logs, and older connections may not have noticed that yet.
+        A cursor that writes to an older connection needs no check, because a restart makes that write fail.
+        """
+        await connection.drain()
+        idle = {each: each.activity for each in self._possible_cursors() if each.core.is_idle and each.core.log_end}
+        if not idle:
+            return
+        keys = [cursor.key for cursor in idle]
+        ends = read_offsets(connection, await ask_log_ends(connection, keys, timeout=self._timeout), keys)
+        for cursor in list(self._possible_cursors()):
+            if idle.get(cursor) == cursor.activity:
+                if ends[cursor.key].error:
+                    cursor.lost()
+                else:
+                    cursor.log_end_seen(ends[cursor.key].offset)
+
     async def _keep_alive(self, connection: Connection) -> None:
         """Send a request over an idle connection from time to time. This also detects a broken connection."""
         while connection.is_open:
@@ -154,7 +181,7 @@ class BrokerWriter(ReadyQueue, ABC):
                     await connection.touch()
             except KafkaError:
                 log.debug("the idle connection to %s has ended", connection.address)
-            self._wake.set()  # Cursors may be ready, or the connection may have to be replaced.
+            self._wake_if_needed()
 
     @abstractmethod
     def _may_send(self, connection: Connection) -> bool:
@@ -165,21 +192,16 @@ class BrokerWriter(ReadyQueue, ABC):
         """Send one request for some of the ready cursors, and remove them from the queue.
 
         There must be no `await` between the check whether a cursor may write and the sending. Call
-        `_wake_if_needed` after every response, and also if the response does not arrive.
+        `_wake_if_needed` after every response.
 
         Raises:
             KafkaError: The broker cannot be used.
         """
 
     def _wake_if_needed(self) -> None:
-        """Wake the loop if cursors are ready, or if the connection has to be replaced."""
-        if self._ready or (self._connection is not None and not self._connection.is_open):
+        """Wake the loop if cursors are ready."""
+        if self._ready:
             self._wake.set()
-
-    def _violated(self, connection: Connection, what: str) -> None:
-        """Replace the connection, because the broker violated the protocol."""
-        log.warning("%s", connection.violated(what))
-        self._wake_if_needed()
 
     def _pause(self, seconds: float) -> None:
         """Send nothing for the throttle time of the broker."""

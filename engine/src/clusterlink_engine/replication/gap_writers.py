@@ -173,7 +173,7 @@ class MarkerWriter(BrokerWriter):
         try:
             codes, ends = wire.decode(marked.result(), keys), logs.read_offsets(connection, asked.result(), keys)
         except Exception as error:
-            self._violated(connection, f"sent an undecodable WriteTxnMarkers response ({error!r})")
+            log.warning("%s", connection.violated(f"sent an undecodable WriteTxnMarkers response ({error!r})"))
             self._lose(sent)
             return
         self._backoff.reset()

@@ -1,7 +1,8 @@
 """Write batches to one broker. A produce request contains one batch of each cursor that is ready."""
 
 import asyncio
-from collections.abc import Callable
+import logging
+from collections.abc import Callable, Iterable
 from functools import partial
 from zlib import crc32
 
@@ -14,6 +15,8 @@ from clusterlink_engine.replication.throttle import pause
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.protocol import produce
+
+log = logging.getLogger(__name__)
 
 # No more batches are added to a request of this size. Larger requests only increase the latency, and a
 # broker accepts at most 100 MB by default.
@@ -58,8 +61,8 @@ class Sink:
         self.node = node
         self.on_moved = on_moved
         self.held = BufferUsage()
-        self._loops = [_ProduceLoop(cluster, node, timeout, on_moved) for _ in range(connections)]
         self._routes: dict[Cursor, _Route] = {}
+        self._loops = [_ProduceLoop(cluster, node, timeout, on_moved, self._routes) for _ in range(connections)]
 
     @property
     def paused_seconds(self) -> float:
@@ -107,7 +110,16 @@ class _Route:
 
 
 class _ProduceLoop(BrokerWriter):
-    """Produce loop of one connection."""
+    """Produce loop of one connection. `sink_cursors` always has all cursors of its sink."""
+
+    def __init__(
+        self, cluster: Cluster, node: int, timeout: float, on_moved: Callable[[], None], sink_cursors: Iterable[Cursor]
+    ) -> None:
+        super().__init__(cluster, node, timeout, on_moved)
+        self._sink_cursors = sink_cursors
+
+    def _possible_cursors(self) -> Iterable[Cursor]:
+        return self._sink_cursors
 
     @property
     def may_be_shared(self) -> bool:
@@ -159,13 +171,16 @@ class _ProduceLoop(BrokerWriter):
                 for cursor, generation in sent
             ]
         except Exception as error:
-            self._violated(connection, f"sent an undecodable Produce response ({error!r})")
+            log.warning("%s", connection.violated(f"sent an undecodable Produce response ({error!r})"))
             self._lose(sent)
             return
         self._pause(pause(throttle_ms))
         unanswered = [(cursor, generation) for cursor, generation, answer in matched if answer is None]
         if unanswered:
-            self._violated(connection, f"sent a Produce response without {len(unanswered)} of {len(sent)} partitions")
+            log.warning(
+                "%s",
+                connection.violated(f"sent a Produce response without {len(unanswered)} of {len(sent)} partitions"),
+            )
         else:
             self._backoff.reset()
         for cursor, generation, answer in matched:

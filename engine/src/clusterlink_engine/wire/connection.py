@@ -31,7 +31,7 @@ from clusterlink_engine.errors import (
 from clusterlink_engine.printable import printable
 from clusterlink_engine.wire.arrivals import Arrival, Arrivals, Share
 from clusterlink_engine.wire.dialing import Dialer
-from clusterlink_engine.wire.frames import FramePool
+from clusterlink_engine.wire.frames import FrameBuffer, FramePool
 from clusterlink_engine.wire.framing import SIZE, Framing
 from clusterlink_engine.wire.output import Buffer, Output
 from clusterlink_engine.wire.tls import explained
@@ -71,11 +71,18 @@ _CLIENT_ID = CLIENT_ID.encode()
 
 
 class _Pending:
-    """Request without a response yet. The deadline is on the loop's clock, and `most` limits the response size."""
+    """Request without a response yet.
 
-    __slots__ = ("correlation", "deadline", "future", "most")
+    The deadline is on the loop's clock, `most` limits the response size, and `end` is the position in the
+    output after the request.
+    """
 
-    def __init__(self, correlation: int, deadline: float, most: int, future: asyncio.Future[memoryview]) -> None:
+    __slots__ = ("correlation", "deadline", "end", "future", "most")
+
+    def __init__(
+        self, correlation: int, deadline: float, most: int, end: int, future: asyncio.Future[memoryview]
+    ) -> None:
+        self.end = end
         self.correlation = correlation
         self.deadline = deadline
         self.most = most
@@ -121,6 +128,7 @@ class Connection:
         writable: Cleared while too many bytes wait to be sent.
         answer_began_at: Time at which the last response started to arrive, on the clock of `now`.
         arrival: Large response that is being received, or None.
+        on_closed: Called once when the connection breaks or is closed, or None.
     """
 
     def __init__(
@@ -128,6 +136,8 @@ class Connection:
     ) -> None:
         self.side = side
         self.arrival: Arrival | None = None
+        self.on_closed: Callable[[], None] | None = None
+        self._buffer: FrameBuffer | None = None  # Buffer of the response that is being received.
         self._frames = frames if frames is not None else FramePool()
         self._is_lent = frames is not None
         self._share = share if share is not None else Share()
@@ -285,7 +295,8 @@ class Connection:
         future: asyncio.Future[memoryview] = loop.create_future()
         deadline = monotonic() + (timeout or self._timeout)
         most = _MOST_FIRST_BYTES if api_key in _FIRST_CALLS else most
-        self._pending.append(_Pending(self._correlation, deadline, most, future))
+        end = self._output.position + SIZE.size + size
+        self._pending.append(_Pending(self._correlation, deadline, most, end, future))
         if self._timer is None or deadline < self._timer.when():
             self._watch_deadlines()
         self._output.write([SIZE.pack(size) + header, *body])
@@ -367,15 +378,25 @@ class Connection:
             self.violated(f"announced a response of {size} bytes")
         elif size > self._pending[0].most:
             self.violated(f"announced a response of {size} bytes, but at most {self._pending[0].most} are accepted")
+        elif self._output is not None and self._output.uses_buffers_before(self._pending[0].end):
+            # After the response, the buffers are reused. The broker would get records of another link.
+            self.violated("responded to a request that it has not received completely")
         if self._error is not None:
             return None
         if size > _SHARED_BYTES and self._transport is not None:
             pause, resume = self._transport.pause_reading, self._transport.resume_reading
             self.arrival = Arrival(Arrivals.of_loop(), self._share, pause, resume)
-        return memoryview(self._frames.allocate(size))[:size]
+        self._buffer = self._frames.allocate(size)
+        return memoryview(self._buffer)[:size]
+
+    def _end_receiving(self) -> None:
+        if self._buffer is not None:
+            self._frames.end_receiving(self._buffer)
+            self._buffer = None
 
     def received(self, frame: memoryview) -> None:
         """Assign a response to the oldest request."""
+        self._end_receiving()
         arrival, self.arrival = self.arrival, None
         if arrival is not None:
             arrival.complete()
@@ -433,6 +454,7 @@ class Connection:
             return
         self._error = error.again()
         self._share.losses += is_lost
+        self._end_receiving()
         if self.arrival is not None:
             self.arrival.end()
             self.arrival = None
@@ -447,6 +469,8 @@ class Connection:
             if not request.future.done():
                 request.future.set_exception(error.again())
                 request.future.exception()  # Mark the exception as retrieved, because the caller may be gone.
+        if self.on_closed is not None:
+            self.on_closed()
 
 
 def choose_version(connection: Connection, api_key: int, lowest: int, highest: int) -> int:

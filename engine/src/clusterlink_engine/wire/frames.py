@@ -8,6 +8,8 @@ from mmap import MAP_ANONYMOUS, MAP_PRIVATE, mmap
 
 _SMALLEST_POOLED = 64 * 1024
 _MOST_FREE_BYTES = 64 * 1024 * 1024
+# A reused buffer already takes memory when its response is only announced. So this limits their total size.
+_MOST_RECEIVING_BYTES = 64 * 1024 * 1024
 
 FrameBuffer = bytearray | mmap
 
@@ -18,17 +20,25 @@ class FramePool:
     def __init__(self) -> None:
         self._free: list[mmap] = []
         self._free_bytes = 0
+        self._receiving: set[mmap] = set()  # Reused buffers whose responses are not complete.
 
     def allocate(self, size: int) -> FrameBuffer:
-        """Return a buffer of at least `size` bytes. It may contain old data."""
+        """Return a buffer of at least `size` bytes. It may contain old data. Call `end_receiving` later."""
         if size < _SMALLEST_POOLED:
             return bytearray(size)
+        largest = min(4 * size, _MOST_RECEIVING_BYTES - sum(map(len, self._receiving)))
         for index, buffer in enumerate(self._free):
-            if size <= len(buffer) <= 4 * size:
+            if size <= len(buffer) <= largest:
+                self._receiving.add(buffer)
                 del self._free[index]
                 self._free_bytes -= len(buffer)
                 return buffer
         return mmap(-1, _rounded(size), flags=MAP_PRIVATE | MAP_ANONYMOUS)
+
+    def end_receiving(self, buffer: FrameBuffer) -> None:
+        """Register that the response in a buffer is complete, or that its connection has ended."""
+        if isinstance(buffer, mmap):
+            self._receiving.discard(buffer)
 
     def release(self, buffer: FrameBuffer) -> None:
         """Return a buffer to the pool after its last use.

@@ -15,26 +15,40 @@ _MOST_PARTS = 1024
 
 
 class Output:
-    """Output of one transport."""
+    """Output of one transport.
+
+    Attributes:
+        position: Number of bytes that were passed to `write`.
+    """
 
     def __init__(self, transport: asyncio.Transport) -> None:
         """Set the open transport."""
+        self.position = 0
         self._transport = transport
         is_plain = transport.get_extra_info("sslcontext") is None
         self._socket = transport.get_extra_info("socket") if is_plain else None
 
     def write(self, parts: Sequence[Buffer]) -> None:
         """Write the buffers in order: immediately as far as the socket accepts them, and the rest later."""
+        size = sum(map(len, parts))
+        self.position += size
         if self._socket is None:
             self._transport.writelines(parts)
             return
         sent = self._write_now(parts) if not self._transport.get_write_buffer_size() else 0
-        if sent == sum(map(len, parts)):
+        if sent == size:
             return
         for part in parts:
             if sent < len(part):
                 self._transport.write(memoryview(part)[sent:])
             sent = max(sent - len(part), 0)
+
+    def uses_buffers_before(self, position: int) -> bool:
+        """Return whether the transport may still read from buffers that were written before a position.
+
+        From Python 3.12 on, a transport without TLS keeps the buffers instead of copying them.
+        """
+        return self._socket is not None and self.position - self._transport.get_write_buffer_size() < position
 
     def _write_now(self, parts: Sequence[Buffer]) -> int:
         """Return the number of bytes that the socket accepted."""

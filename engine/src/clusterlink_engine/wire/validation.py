@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
-from clusterlink_engine.wire.protocol.reader import MOST_TEXT_BYTES, Reader
+from clusterlink_engine.wire.protocol.reader import MOST_TEXT_BYTES, Reader, yield_thread
 
 # Maximum memory of a decoded response, as estimated here. Metadata of about 200,000 partitions
 # reach it.
@@ -65,13 +65,14 @@ def decode(response: Any, body: memoryview, version: int, most_memory: int = MOS
 class _Cursor(Reader):
     """Position in a message, and the memory that the decoded message would use so far."""
 
-    __slots__ = ("_memory", "_most_memory")
+    __slots__ = ("_memory", "_most_memory", "_yield_at")
 
     def __init__(self, view: memoryview, most_memory: int) -> None:
         # The number of elements is limited by their memory instead.
         super().__init__(view, 0)
         self._memory = 0
         self._most_memory = most_memory
+        self._yield_at = MOST_MEMORY_AT_ONCE
 
     def spend(self, amount: int) -> None:
         """Count memory.
@@ -82,6 +83,9 @@ class _Cursor(Reader):
         self._memory += amount
         if self._memory > self._most_memory:
             raise TooLargeError(f"the message would use more than {self._most_memory} bytes of memory")
+        if self._memory > self._yield_at:
+            self._yield_at = self._memory + MOST_MEMORY_AT_ONCE
+            yield_thread()
 
 
 # Function that moves the position past a part of a message.

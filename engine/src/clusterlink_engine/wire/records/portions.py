@@ -6,25 +6,25 @@ contain 250,000 batches.
 
 import struct
 from collections.abc import Sequence
-from math import inf
+from operator import itemgetter
 
 from clusterlink_engine.core.copy_plan import unended
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.records.batch import Batch, without_owner
-from clusterlink_engine.wire.records.layout import HEADER_BYTES, LENGTH_AT, PREFIX_BYTES
+from clusterlink_engine.wire.records.layout import HEADER_BYTES, LAST_DELTA_AT, LENGTH_AT, PREFIX_BYTES, PRODUCER_AT
 from clusterlink_engine.wire.records.native import module as _compiled
 
 # Maximum number of batches in a portion. They take some milliseconds.
 MOST_BATCHES = 2000
 
-_BASE_OFFSET, _LENGTH = struct.Struct(">q"), struct.Struct(">i")
+_INT64, _INT32 = struct.Struct(">q"), struct.Struct(">i")
 
 
 class Portions:
     """Portions of a fetched partition, from front to back.
 
     Each portion looks like a separate fetch response. So it lists only the aborted transactions
-    that may have records in it.
+    that may have records in it, at most one for each batch. A response can list hundreds of thousands.
     """
 
     def __init__(self, entry: FetchedPartition, most_bytes: int) -> None:
@@ -36,32 +36,47 @@ class Portions:
         """
         self._entry = entry if len(entry.records) <= most_bytes else entry._replace(records=entry.records[:most_bytes])
         self._position = 0
-        # Aborted transactions that start later, the last one first, and those that have started but
-        # not ended.
-        self._coming = sorted(entry.aborted, key=lambda transaction: transaction[1], reverse=True)
-        self._open: Sequence[tuple[int, int]] = ()
+        # Aborted transactions that start later, the last one first.
+        self._coming = sorted(entry.aborted, key=itemgetter(1), reverse=True)
+        # Those that have started, by the bytes of their producer id. With integers as keys, a broker could
+        # choose ids whose hashes collide.
+        self._started: dict[bytes, tuple[int, int]] = {}
+        self._listed: Sequence[tuple[int, int]] = ()  # Those of the last portion.
 
     def next(self) -> FetchedPartition:
         """Return the next portion. The last one may end with an incomplete batch."""
         begin, records = self._position, self._entry.records
         self._position = _skip(records, begin, MOST_BATCHES)
-        is_last = self._position == len(records)
-        if is_last and not begin and not self._coming:
+        if self._position == len(records) and not begin and not self._coming:
             return self._entry
-        following = inf if is_last else _BASE_OFFSET.unpack_from(records, self._position)[0]
-        aborted = [*self._open]
-        while self._coming and self._coming[-1][1] < following:
-            aborted.append(self._coming.pop())
-        self._open = aborted
-        return self._entry._replace(records=records[begin : self._position], aborted=aborted)
+        records = records[begin : self._position]
+        self._listed = self._pop_aborted(records)
+        return self._entry._replace(records=records, aborted=self._listed)
+
+    def _pop_aborted(self, records: memoryview) -> list[tuple[int, int]]:
+        """Remove and return the aborted transactions whose producers have a batch here after their start."""
+        found: list[tuple[int, int]] = []
+        coming, started, position = self._coming, self._started, 0
+        while (coming or started) and len(records) - position >= HEADER_BYTES:
+            base_offset = _INT64.unpack_from(records, position)[0]
+            last_offset = base_offset + _INT32.unpack_from(records, position + LAST_DELTA_AT)[0]
+            while coming and coming[-1][1] <= last_offset:
+                transaction = coming.pop()
+                started[_INT64.pack(transaction[0])] = transaction
+            producer = bytes(records[position + PRODUCER_AT : position + PRODUCER_AT + _INT64.size])
+            if producer in started:
+                found.append(started.pop(producer))
+            position = _skip(records, position, 1)
+        return found
 
     def has_more(self, batches: Sequence[Batch]) -> bool:
         """Return whether there is another portion after the one with these batches."""
         if self._position == len(self._entry.records):
             return False
         self._entry = self._entry._replace(diverging=None)
-        if self._open:
-            self._open = unended(self._open, [without_owner(batch) for batch in batches])
+        if self._listed:
+            for transaction in unended(self._listed, [without_owner(batch) for batch in batches]):
+                self._started.setdefault(_INT64.pack(transaction[0]), transaction)
         return True
 
 
@@ -71,7 +86,7 @@ def skip_in_python(records: memoryview, position: int, most: int) -> int:
     If no whole batch follows, or if a length is impossible, return the end of the records. The
     splitter then reports the problem.
     """
-    end, read = len(records), _LENGTH.unpack_from
+    end, read = len(records), _INT32.unpack_from
     for _ in range(most):
         if end - position < HEADER_BYTES:
             return end

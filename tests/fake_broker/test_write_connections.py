@@ -1,0 +1,187 @@
+"""Which connection and which request carry a batch or a marker, and what a new connection checks first."""
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+
+from clusterlink_engine.aio import run_all
+from clusterlink_engine.core.events import LogState
+from clusterlink_engine.replication import gap_writers
+from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.gap_writers import MarkerWriter
+from clusterlink_engine.replication.memory_budget import Budget, Frame
+from clusterlink_engine.replication.sink import Sink
+from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.protocol.fetch import FetchedPartition
+from clusterlink_engine.wire.records.batch import split
+from tests.fake_broker.broker import LIST_OFFSETS, NODE, PRODUCE, TOPIC, FakeBroker, Request, frame, sending
+from tests.fake_broker.mirroring import (
+    ABORTING,
+    batch,
+    cursor,
+    offsets_answer,
+    produce_answer,
+    produced,
+    transactional_batch,
+)
+from tests.fake_broker.test_marker_writer import MARKERS, Log, marked
+from tests.support.waiting import until
+
+# Numbers of records in a batch. The last value stands for one aborted record.
+_SMALL, _LARGE, _GAP = 3, 1500, 0
+
+
+class Writing(Log):
+    """Logs of a broker, and the writers of two partitions that have different home connections.
+
+    Attributes:
+        first: Partition whose home is the first connection.
+        second: Partition whose home is the second connection.
+        requests: Connection and partitions of each produce request.
+        second_may_go_on: Cleared to delay the acknowledgements of the second partition.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__()
+        self.sink = Sink(cluster, NODE, 300.0, lambda: None, 2)
+        self.markers = MarkerWriter(cluster, NODE, 300.0, on_moved=lambda: None, on_forbidden=lambda: None)
+        cursors = [cursor(index) for index in range(8)]
+        for each in cursors:
+            each.sink, each.gap_writer = self.sink, self.markers
+            self.sink.add(each)
+            self.markers.add(each)
+        self.first, self.second = (next(iter(loop._cursors)) for loop in self.sink._loops)
+        self.requests: list[tuple[asyncio.StreamWriter, list[int]]] = []
+        self.second_may_go_on = asyncio.Event()
+        self.second_may_go_on.set()
+
+    async def append(self, _: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
+        offsets = {}
+        for index, data in produced(request):
+            offsets[index] = self.ends.get(index, 0)
+            self.ends[index] = offsets[index] + split(memoryview(data))[0].header.records
+        self.requests.append((writer, list(offsets)))
+        if self.second.index in offsets:
+            await self.second_may_go_on.wait()
+        writer.write(frame(request.correlation, produce_answer(request, offsets)))
+
+
+@pytest.fixture
+async def writing(broker: FakeBroker, cluster: Cluster) -> AsyncIterator[Writing]:
+    """Provide running writers. The first partition has written a batch, so only the first connection is open."""
+    made = Writing(cluster)
+    broker.offered[MARKERS] = (0, 1)
+    broker.handlers |= {PRODUCE: made.append, MARKERS: made.mark, LIST_OFFSETS: made.list_ends}
+    await cluster.metadata([TOPIC])
+    task = asyncio.create_task(run_all([made.sink.run(), made.markers.run()]))
+    await fetch(made.first, _SMALL)
+    await written(made.first)
+    yield made
+    made.second_may_go_on.set()
+    assert not task.done()
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+
+
+async def fetch(partition: Cursor, *sizes: int) -> None:
+    """Give a partition its next batches, with these numbers of records."""
+    data, offset = bytearray(), partition.core.fetch_offset
+    for size in sizes:
+        data += transactional_batch(offset, 1) if size == _GAP else batch(offset, size)
+        offset += size or 1
+    answer = FetchedPartition(TOPIC, partition.index, 0, offset, offset, 0, memoryview(data), [(ABORTING, 0)])
+    whole = Frame(Budget(1 << 20), answer.records)
+    await partition.process_response(answer, len(data), whole)
+    whole.finish()
+
+
+async def written(*partitions: Cursor) -> None:
+    await until(lambda: all(each.core.is_idle and not each.is_waiting for each in partitions), "all acknowledgements")
+
+
+async def test_single_small_batches_share_a_request(writing: Writing) -> None:
+    await fetch(writing.first, _SMALL)
+    await fetch(writing.second, _SMALL)
+    await written(writing.first, writing.second)
+    assert [indexes for _, indexes in writing.requests[1:]] == [[writing.first.index, writing.second.index]]
+
+
+@pytest.mark.parametrize("sizes", [[_LARGE], [_SMALL, _SMALL]])
+async def test_other_batches_use_the_home_connection(writing: Writing, sizes: list[int]) -> None:
+    await fetch(writing.second, *sizes)
+    await written(writing.second)
+    assert writing.requests[1][0] is not writing.requests[0][0]
+
+
+async def test_a_backlog_returns_home_only_after_the_last_acknowledgement(writing: Writing) -> None:
+    await fetch(writing.second, _SMALL)
+    await written(writing.second)
+    writing.second_may_go_on.clear()
+    await fetch(writing.second, _SMALL)
+    await until(lambda: len(writing.requests) == 3, "the batch to arrive")
+    await fetch(writing.second, _LARGE, _LARGE)
+    await asyncio.sleep(0.1)  # Time in which the backlog could overtake.
+    assert len(writing.requests) == 3
+    writing.second_may_go_on.set()
+    await written(writing.second)
+    shared = writing.requests[0][0]
+    assert [connection is shared for connection, _ in writing.requests[1:]] == [True, True, False, False]
+
+
+@pytest.mark.parametrize("size", [_LARGE, _GAP], ids=["batch", "marker"])
+@pytest.mark.parametrize("fault", ["shorter log", "not the leader"])
+async def test_a_new_connection_checks_all_log_ends_before_it_writes(
+    broker: FakeBroker, writing: Writing, size: int, fault: str
+) -> None:
+    """After a power loss of the broker, its old connections still seem to be open."""
+    partitions = writing.first, writing.second
+    await fetch(writing.second, _SMALL)
+    await written(writing.second)
+    if fault == "shorter log":
+        writing.ends.clear()
+    else:
+        code = Code.NOT_LEADER_OR_FOLLOWER
+        broker.handlers[LIST_OFFSETS] = sending(
+            lambda asked: frame(asked.correlation, offsets_answer(asked, writing.ends, code))
+        )
+    ends = dict(writing.ends)
+    await fetch(writing.second, size)
+    await until(lambda: not writing.second.is_waiting, "the queue to be dropped")
+    assert [each.core.log_state for each in partitions] == [LogState.PROBING] * 2
+    assert writing.ends == ends
+
+
+async def test_an_idle_connection_that_the_broker_closes_is_noticed_at_once(
+    writing: Writing, broker: FakeBroker
+) -> None:
+    """Empty transactions fill gaps without such a connection, so no failed write would show a restart."""
+    writing.requests[0][0].close()
+    async with asyncio.timeout(15):  # Half of the time until the keep-alive.
+        await until(lambda: writing.first.core.log_state is LogState.PROBING, "a probe")
+
+
+async def _delay_second_between_gaps(writing: Writing) -> None:
+    writing.second_may_go_on.clear()
+    for partition in (writing.first, writing.second):
+        await fetch(partition, _GAP, _LARGE, _GAP)
+
+
+async def test_partitions_with_many_transactions_stay_in_step(
+    broker: FakeBroker, writing: Writing, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gap_writers, "_LINGER_FACTOR", 1e9)
+    monkeypatch.setattr(gap_writers, "_MOST_LINGER_SECONDS", 3600.0)
+    await _delay_second_between_gaps(writing)
+    await until(lambda: writing.first.core.log_end > _LARGE, "the first partition to reach its next gap")
+    writing.second_may_go_on.set()
+    await written(writing.first, writing.second)
+    both = [writing.first.index, writing.second.index]
+    assert [sorted(marked(each)) for each in broker.requests if each.api_key == MARKERS] == [sorted(both)] * 2
+
+
+async def test_markers_do_not_wait_long_for_a_stalled_partition(writing: Writing) -> None:
+    await _delay_second_between_gaps(writing)
+    await written(writing.first)
+    assert writing.second.core.log_end == 1
