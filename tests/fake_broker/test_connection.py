@@ -245,6 +245,7 @@ async def test_a_buffer_can_be_reused_after_its_response_has_ended(broker: FakeB
     connection = await Connection.open(Side.REMOTE, "127.0.0.1", broker.port, timeout=PATIENCE, frames=pool)
     try:
         await asyncio.wait([ask(connection)])
+        assert not pool._free  # The response took the first buffer. Both together exceed the limit.
         pool.release(second)
         assert pool.allocate(40 << 20) is second
     finally:

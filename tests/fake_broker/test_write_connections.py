@@ -7,7 +7,7 @@ import pytest
 
 from clusterlink_engine.aio import run_all
 from clusterlink_engine.core.events import LogState
-from clusterlink_engine.replication import gap_writers
+from clusterlink_engine.replication import broker_writer, gap_writers, sink
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter
 from clusterlink_engine.replication.memory_budget import Budget, Frame
@@ -69,8 +69,9 @@ class Writing(Log):
 
 
 @pytest.fixture
-async def writing(broker: FakeBroker, cluster: Cluster) -> AsyncIterator[Writing]:
+async def writing(broker: FakeBroker, cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Writing]:
     """Provide running writers. The first partition has written a batch, so only the first connection is open."""
+    monkeypatch.setattr(broker_writer, "_QUIET_SECONDS", 3600.0)
     made = Writing(cluster)
     broker.offered[MARKERS] = (0, 1)
     broker.handlers |= {PRODUCE: made.append, MARKERS: made.mark, LIST_OFFSETS: made.list_ends}
@@ -115,6 +116,20 @@ async def test_other_batches_use_the_home_connection(writing: Writing, sizes: li
     assert writing.requests[1][0] is not writing.requests[0][0]
 
 
+@pytest.mark.parametrize("reason", ["throttled", "full"])
+async def test_a_small_batch_avoids_a_busy_first_connection(
+    writing: Writing, monkeypatch: pytest.MonkeyPatch, reason: str
+) -> None:
+    if reason == "throttled":
+        writing.sink._loops[0]._pause(3600.0)
+    else:
+        monkeypatch.setattr(sink, "_MOST_SHARING", 1)
+    await fetch(writing.first, _SMALL)
+    await fetch(writing.second, _SMALL)
+    await written(writing.second)
+    assert len({connection for connection, _ in writing.requests}) == 2
+
+
 async def test_a_backlog_returns_home_only_after_the_last_acknowledgement(writing: Writing) -> None:
     await fetch(writing.second, _SMALL)
     await written(writing.second)
@@ -153,13 +168,11 @@ async def test_a_new_connection_checks_all_log_ends_before_it_writes(
     assert writing.ends == ends
 
 
-async def test_an_idle_connection_that_the_broker_closes_is_noticed_at_once(
-    writing: Writing, broker: FakeBroker
-) -> None:
-    """Empty transactions fill gaps without such a connection, so no failed write would show a restart."""
+async def test_all_partitions_are_probed_when_the_broker_closes_an_idle_connection(writing: Writing) -> None:
+    """Empty transactions go through the coordinator, so no write fails when the leader restarts."""
     writing.requests[0][0].close()
-    async with asyncio.timeout(15):  # Half of the time until the keep-alive.
-        await until(lambda: writing.first.core.log_state is LogState.PROBING, "a probe")
+    await until(lambda: writing.first.core.log_state is LogState.PROBING, "a probe")
+    assert writing.second.core.log_state is LogState.PROBING
 
 
 async def _delay_second_between_gaps(writing: Writing) -> None:
@@ -181,7 +194,11 @@ async def test_partitions_with_many_transactions_stay_in_step(
     assert [sorted(marked(each)) for each in broker.requests if each.api_key == MARKERS] == [sorted(both)] * 2
 
 
-async def test_markers_do_not_wait_long_for_a_stalled_partition(writing: Writing) -> None:
+@pytest.mark.parametrize("disabled", ["_LINGER_FACTOR", "_MOST_LINGER_SECONDS"])
+async def test_each_limit_ends_the_wait_for_a_stalled_partition(
+    writing: Writing, monkeypatch: pytest.MonkeyPatch, disabled: str
+) -> None:
+    monkeypatch.setattr(gap_writers, disabled, 1e9)
     await _delay_second_between_gaps(writing)
     await written(writing.first)
     assert writing.second.core.log_end == 1

@@ -58,8 +58,9 @@ def _seen(batches: list[Batch], aborted: Any, wanted: int) -> tuple[list[int], i
     return [piece.batch.base_offset for piece in found.pieces if isinstance(piece, Copy | Recode)], found.end
 
 
+@pytest.mark.parametrize("few", [0, 1000], ids=["as a long list", "as a short list"])
 @given(steps=_STEPS, most=st.integers(1, 7))
-def test_portions_mean_what_the_whole_means(steps: list[tuple[int, str, int]], most: int) -> None:
+def test_portions_mean_what_the_whole_means(few: int, steps: list[tuple[int, str, int]], most: int) -> None:
     data, aborted, end = _log(steps)
     entry = FetchedPartition("t", 0, 0, end, end, 0, memoryview(bytearray(data + data[:40])), aborted)
     expected = _seen(split(entry.records), aborted, 0)
@@ -67,15 +68,16 @@ def test_portions_mean_what_the_whole_means(steps: list[tuple[int, str, int]], m
     wanted, has_more = 0, True
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(portions, "MOST_BATCHES", most)
+        patch.setattr(portions, "_FEW_ABORTED", few)
         rest = Portions(entry, len(entry.records))
         while has_more:
             portion = rest.next()
             batches = split(portion.records)
             assert len(batches) <= most + 1
-            assert len(portion.aborted) <= len(batches)
+            assert len(portion.aborted) <= max(few, len(batches))
             visible, wanted = _seen(batches, portion.aborted, wanted)
             seen += visible
-            has_more = rest.has_more(batches)
+            has_more = rest.advance(batches)
     assert (seen, wanted) == expected
 
 

@@ -22,15 +22,15 @@ def _metadata() -> None:
         validation.decode(MetadataResponse, memoryview(body), 12, 60 << 20)
 
 
-def _fetch() -> None:
+def _fetch() -> fetch.FetchAnswer:
     count = 100_000
     partition = struct.pack(">ihqqq", 0, 0, 0, 0, 0) + bytes(7)
     body = bytes(11) + b"\2" + bytes(16) + varint(count + 1) + partition * count + bytes(2)
-    assert len(fetch.decode(13, memoryview(body), count).partitions) == count
+    return fetch.decode(13, memoryview(body), count)
 
 
 @pytest.mark.parametrize("decode", [_metadata, _fetch])
-async def test_the_event_loop_runs_while_a_thread_decodes(decode: Callable[[], None]) -> None:
+async def test_the_event_loop_runs_while_a_thread_decodes(decode: Callable[[], object]) -> None:
     times = [time.process_time()]
     decoding = asyncio.create_task(asyncio.to_thread(decode))
     gc.disable()  # A collection would stop all threads.

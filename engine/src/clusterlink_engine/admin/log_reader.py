@@ -88,7 +88,7 @@ def _portions(entry: fetch.FetchedPartition | None) -> Iterator[tuple[list[batch
     while has_more:
         portion = portions.next()
         batches = batch.split(portion.records)
-        has_more = portions.has_more(batches)
+        has_more = portions.advance(batches)
         if batches:
             yield batches, portion.aborted
 

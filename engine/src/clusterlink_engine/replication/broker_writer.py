@@ -45,7 +45,8 @@ class ReadyQueue:
 
     def ready(self, cursor: Cursor) -> None:
         """Register that a cursor has a batch or a gap that may be written."""
-        if not self._ready:  # Otherwise the writer is awake, or waits for something else.
+        # Only the first ready cursor wakes the writer. A writer that cannot send yet is woken when it can.
+        if not self._ready:
             self._wake.set()
         self._ready[cursor] = None
 
@@ -66,11 +67,6 @@ class ReadyQueue:
         for cursor, generation in sent:
             if cursor.generation == generation:
                 cursor.lost()
-
-    def _lose_all(self) -> None:
-        """Make every cursor check its log end, because the broker may have restarted with a shorter log."""
-        for cursor in list(self._cursors):
-            cursor.lost()
 
 
 class BrokerWriter(ReadyQueue, ABC):
@@ -150,14 +146,21 @@ class BrokerWriter(ReadyQueue, ABC):
             connection.close()
 
     def _possible_cursors(self) -> Iterable[Cursor]:
-        """Return the cursors that can come to use this connection without a probe."""
+        """Return the cursors that use this connection or may switch to it."""
         return self._cursors
+
+    def _lose_all(self) -> None:
+        """Make the cursors check their log ends, because the broker may have restarted with shorter logs."""
+        for cursor in list(self._possible_cursors()):
+            if cursor in self._cursors or cursor.core.is_idle:
+                cursor.lost()
 
     async def _check_log_ends(self, connection: Connection) -> None:
         """Compare the known log ends with those that a new connection reports, before anything is written to it.
 
         The broker may have restarted with shorter logs, and older connections may not have noticed that yet.
-        A cursor that writes to an older connection needs no check, because a restart makes that write fail.
+        Cursors that write meanwhile are skipped, because their log ends move. After a restart, they get no
+        response on their old connections, and are probed.
         """
         await connection.drain()
         idle = {each: each.activity for each in self._possible_cursors() if each.core.is_idle and each.core.log_end}

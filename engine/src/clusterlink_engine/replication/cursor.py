@@ -254,7 +254,7 @@ class Cursor:
         while True:
             portion = portions.next()
             cut = self.cut(portion)
-            has_more = portions.has_more(cut.batches)
+            has_more = portions.advance(cut.batches)
             await self.fetched(cut, frame, portion)
             if not has_more or self.source is not source or not self._may_continue(cut):
                 return

@@ -35,8 +35,8 @@ _PARTITION_MARKERS = 500
 # Maximum size of a response, which has a topic name and an error code for each marker.
 _MOST_ANSWER_BYTES = 1024 * 1024
 
-# Markers wait for the gaps of other partitions at most for this multiple of the time of the last request, and
-# at most for these seconds. A batch takes about as long as a marker, because both wait for the same replicas.
+# Linger time, as a multiple of the duration of the last marker request. The batch before the next gap takes
+# about as long, because it waits for the same replicas.
 _LINGER_FACTOR = 2.0
 _MOST_LINGER_SECONDS = 0.05
 

@@ -26,7 +26,7 @@ _REQUEST_BYTES = 4 * 1024 * 1024
 _MOST_ANSWER_BYTES = 8 * 1024 * 1024
 
 # Maximum number of partitions that share the first connection although another one is free. The broker appends
-# the batches of a request one by one, so more of them are written sooner over several connections.
+# the batches of a request one by one, so several connections are faster for more partitions than this.
 _MOST_SHARING = 32
 
 
@@ -37,8 +37,8 @@ class Sink:
     the connections, and each partition has a home connection. Single small batches use the first connection
     instead if it is idle, because a second request would cost more than the batches in it.
 
-    Only one connection keeps batches in order. So a partition changes its connection only while it has
-    nothing in flight.
+    Batches stay in order only within one connection. So a partition changes its connection only while it
+    has nothing in flight.
 
     Attributes:
         node: Node id of the broker.

@@ -379,7 +379,8 @@ class Connection:
         elif size > self._pending[0].most:
             self.violated(f"announced a response of {size} bytes, but at most {self._pending[0].most} are accepted")
         elif self._output is not None and self._output.uses_buffers_before(self._pending[0].end):
-            # After the response, the buffers are reused. The broker would get records of another link.
+            # A response frees the buffers of its request for reuse. If the transport still sent from them, this
+            # broker could receive records of another link.
             self.violated("responded to a request that it has not received completely")
         if self._error is not None:
             return None

@@ -8,7 +8,9 @@ from mmap import MAP_ANONYMOUS, MAP_PRIVATE, mmap
 
 _SMALLEST_POOLED = 64 * 1024
 _MOST_FREE_BYTES = 64 * 1024 * 1024
-# A reused buffer already takes memory when its response is only announced. So this limits their total size.
+
+# Maximum total size of reused buffers whose responses are incomplete. Their pages are already allocated, so a
+# broker could hold this memory just by announcing responses.
 _MOST_RECEIVING_BYTES = 64 * 1024 * 1024
 
 FrameBuffer = bytearray | mmap

@@ -6,6 +6,7 @@ contain 250,000 batches.
 
 import struct
 from collections.abc import Sequence
+from math import inf
 from operator import itemgetter
 
 from clusterlink_engine.core.copy_plan import unended
@@ -17,6 +18,10 @@ from clusterlink_engine.wire.records.native import module as _compiled
 # Maximum number of batches in a portion. They take some milliseconds.
 MOST_BATCHES = 2000
 
+# With more aborted transactions in a response, each portion lists only those of its own producers. Finding them
+# is slower for a short list, but a response can list hundreds of thousands.
+_FEW_ABORTED = 1000
+
 _INT64, _INT32 = struct.Struct(">q"), struct.Struct(">i")
 
 
@@ -24,7 +29,7 @@ class Portions:
     """Portions of a fetched partition, from front to back.
 
     Each portion looks like a separate fetch response. So it lists only the aborted transactions
-    that may have records in it, at most one for each batch. A response can list hundreds of thousands.
+    that may have records in it.
     """
 
     def __init__(self, entry: FetchedPartition, most_bytes: int) -> None:
@@ -38,10 +43,10 @@ class Portions:
         self._position = 0
         # Aborted transactions that start later, the last one first.
         self._coming = sorted(entry.aborted, key=itemgetter(1), reverse=True)
-        # Those that have started, by the bytes of their producer id. With integers as keys, a broker could
-        # choose ids whose hashes collide.
+        # Aborted transactions that have started, by the bytes of their producer id. With integers as keys, a
+        # broker could choose ids whose hashes collide.
         self._started: dict[bytes, tuple[int, int]] = {}
-        self._listed: Sequence[tuple[int, int]] = ()  # Those of the last portion.
+        self._listed: Sequence[tuple[int, int]] = ()  # Aborted transactions of the last portion.
 
     def next(self) -> FetchedPartition:
         """Return the next portion. The last one may end with an incomplete batch."""
@@ -50,11 +55,21 @@ class Portions:
         if self._position == len(records) and not begin and not self._coming:
             return self._entry
         records = records[begin : self._position]
-        self._listed = self._pop_aborted(records)
+        self._listed = self._pop_started() if len(self._entry.aborted) <= _FEW_ABORTED else self._pop_own(records)
         return self._entry._replace(records=records, aborted=self._listed)
 
-    def _pop_aborted(self, records: memoryview) -> list[tuple[int, int]]:
-        """Remove and return the aborted transactions whose producers have a batch here after their start."""
+    def _pop_started(self) -> list[tuple[int, int]]:
+        """Remove and return all aborted transactions that start before the next portion."""
+        records = self._entry.records
+        following = inf if self._position == len(records) else _INT64.unpack_from(records, self._position)[0]
+        found = list(self._started.values())
+        self._started.clear()
+        while self._coming and self._coming[-1][1] < following:
+            found.append(self._coming.pop())
+        return found
+
+    def _pop_own(self, records: memoryview) -> list[tuple[int, int]]:
+        """Remove and return the aborted transactions whose producers have a batch in `records`, at most one for each."""
         found: list[tuple[int, int]] = []
         coming, started, position = self._coming, self._started, 0
         while (coming or started) and len(records) - position >= HEADER_BYTES:
@@ -69,8 +84,11 @@ class Portions:
             position = _skip(records, position, 1)
         return found
 
-    def has_more(self, batches: Sequence[Batch]) -> bool:
-        """Return whether there is another portion after the one with these batches."""
+    def advance(self, batches: Sequence[Batch]) -> bool:
+        """Carry open aborted transactions over to the next portion, and return whether there is one.
+
+        Call this once after each `next`, with the batches of that portion.
+        """
         if self._position == len(self._entry.records):
             return False
         self._entry = self._entry._replace(diverging=None)
