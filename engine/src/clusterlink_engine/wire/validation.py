@@ -7,11 +7,12 @@ message that the library uses, without creating any objects.
 """
 
 import struct
+import time
 from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
-from clusterlink_engine.wire.protocol.reader import MOST_TEXT_BYTES, Reader, yield_thread
+from clusterlink_engine.wire.protocol.reader import MOST_TEXT_BYTES, Reader
 
 # Maximum memory of a decoded response, as estimated here. Metadata of about 200,000 partitions
 # reach it.
@@ -85,7 +86,7 @@ class _Cursor(Reader):
             raise TooLargeError(f"the message would use more than {self._most_memory} bytes of memory")
         if self._memory > self._yield_at:
             self._yield_at = self._memory + MOST_MEMORY_AT_ONCE
-            yield_thread()
+            time.sleep(0)  # Let the event loop run. Compiled code does not release the interpreter lock by itself.
 
 
 # Function that moves the position past a part of a message.

@@ -10,7 +10,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from clusterlink_engine.wire.protocol.primitives import compact_string, varint
-from clusterlink_engine.wire.protocol.reader import Reader, yield_thread
+from clusterlink_engine.wire.protocol.reader import Reader
 
 API_KEY = 1
 LOWEST, HIGHEST = 12, 13
@@ -31,9 +31,6 @@ _LEAST_ABORTED_BYTES = 78 + 68
 _MOST_OPEN = 50_000
 
 _CONSUMER = -1
-
-# Number of partitions that are decoded in a few milliseconds.
-_PARTITIONS_PER_TURN = 2000
 
 # Replica id, max wait, min bytes, max bytes, isolation level, session id, session epoch.
 _HEAD = struct.Struct(">iiiibii")
@@ -196,8 +193,6 @@ def decode(version: int, body: memoryview, asked: int, max_bytes: int = 0) -> Fe
             entry = _decode_partition(topic, reader, most_aborted)
             most_aborted -= len(entry.aborted)
             fetched.append(entry)
-            if not len(fetched) % _PARTITIONS_PER_TURN:
-                yield_thread()
         reader.tags()
     return FetchAnswer(throttle, error, session_id, fetched)
 

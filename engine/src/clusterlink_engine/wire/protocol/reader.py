@@ -9,7 +9,6 @@ length:
 """
 
 import struct
-import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -25,14 +24,6 @@ _ELEMENTS_EACH = 4
 MOST_TEXT_BYTES = 0x7FFF
 
 _INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
-
-
-def yield_thread() -> None:
-    """Let other threads run. Call it every few milliseconds while a thread decodes a long message.
-
-    Compiled code does not release the interpreter lock by itself, so it would block the event loop.
-    """
-    time.sleep(0)
 
 
 class TooManyElementsError(ValueError):
