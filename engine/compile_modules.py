@@ -29,6 +29,10 @@ _MODULES = {
     "wire/records": "batch layout portions splitting",
 }
 
+# Files that stay Python. `key_set.py` runs long loops in a thread. Compiled code would keep the interpreter lock,
+# and so block the event loop.
+_LEFT_OUT = ("__init__.py", "key_set.py")
+
 # With more optimization, compiling takes several times as long, and the engine is not measurably faster.
 _OPTIMIZATION = "1"
 
@@ -39,7 +43,7 @@ def _sources() -> list[str]:
         for name in names.split():
             paths = sorted(Path(_PACKAGE, folder).glob(f"{name}.py"))
             found += paths or sys.exit(f"error: {folder}/{name}.py does not exist; correct the list in {__file__}")
-    return [str(path) for path in found if path.name != "__init__.py"]
+    return [str(path) for path in found if path.name not in _LEFT_OUT]
 
 
 def main(target: Path, work: Path) -> None:

@@ -267,7 +267,7 @@ def test_aborted_transactions_of_all_partitions_are_bounded_together(
         with pytest.raises(ValueError, match="2 rows, but at most 1 are possible"):
             fetch.decode(12, body, 2)
     else:
-        assert [entry.aborted for entry in fetch.decode(12, body, 2).partitions] == [[(9, 5)]] * 2
+        assert [list(entry.aborted) for entry in fetch.decode(12, body, 2).partitions] == [[(9, 5)]] * 2
 
 
 async def test_two_batches_at_one_offset_are_damage(broker: FakeBroker, running: Running) -> None:

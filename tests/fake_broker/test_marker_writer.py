@@ -10,6 +10,7 @@ from kafka.protocol.consumer.offsets import ListOffsetsRequest
 from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 
 from clusterlink_engine.admin.transactions import TransactionalProducer
+from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.events import LogState, ProbeResult
 from clusterlink_engine.replication import broker_writer
 from clusterlink_engine.replication.cursor import Cursor
@@ -102,7 +103,7 @@ class Running:
         data = transactional_batch(0, size)
         answer = FetchedPartition(TOPIC, made.index, 0, 1000, 1000, 0, memoryview(data), [(ABORTING, 0)])
         whole = Frame(Budget(1 << 20), memoryview(data))
-        await made.fetched(made.cut(answer), whole, answer)
+        await made.fetched(made.cut(answer), whole, answer, Turns())
         whole.finish()
 
 

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
 from clusterlink_engine.replication import merging
 from clusterlink_engine.replication.cursor import Cursor
@@ -51,7 +52,7 @@ class Running:
         data = bytearray(b"".join(batch(offset) for offset in offsets))
         whole = Frame(self.budget, memoryview(data))
         answer = FetchedPartition(TOPIC, 0, 0, 1000, 1000, 0, memoryview(data))
-        await self.cursor.fetched(self.cursor.cut(answer), whole, answer)
+        await self.cursor.fetched(self.cursor.cut(answer), whole, answer, Turns())
         whole.finish()
 
 

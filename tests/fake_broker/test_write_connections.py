@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from clusterlink_engine.aio import run_all
+from clusterlink_engine.aio import Turns, run_all
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.replication import broker_writer, gap_writers, sink
 from clusterlink_engine.replication.cursor import Cursor
@@ -94,7 +94,7 @@ async def fetch(partition: Cursor, *sizes: int) -> None:
         offset += size or 1
     answer = FetchedPartition(TOPIC, partition.index, 0, offset, offset, 0, memoryview(data), [(ABORTING, 0)])
     whole = Frame(Budget(1 << 20), answer.records)
-    await partition.process_response(answer, len(data), whole)
+    await partition.process_response(answer, len(data), whole, Turns())
     whole.finish()
 
 

@@ -5,7 +5,7 @@ import base64
 import json
 import struct
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, NamedTuple
@@ -78,10 +78,10 @@ class _Replay(asyncio.Transport):
             connection.versions[answer.api_key] = min(lowest, answer.version), max(highest, answer.version)
         self._hurt = hurt
 
-    def writelines(self, list_of_data: Iterable[Any]) -> None:
+    def write(self, data: Any) -> None:
         request = self.connection._pending.popleft()
         self.connection._watch_deadlines()
-        answers = self._waiting[struct.unpack_from(">4xhh", next(iter(list_of_data)))]
+        answers = self._waiting[struct.unpack_from(">4xhh", data)]
         body = self._hurt(answers.pop(0) if len(answers) > 1 else answers[0])
         request.future.set_result(memoryview(body if isinstance(body, bytearray) else bytearray(body))[: request.most])
 

@@ -2,12 +2,14 @@
 
 import asyncio
 import sys
+from random import Random
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.batch_header import CONTROL_BIT, TRANSACTIONAL_BIT
 from clusterlink_engine.core.copy_plan import Copy, Recode, read
 from clusterlink_engine.replication.memory_budget import Budget, Frame
@@ -59,9 +61,12 @@ def _seen(batches: list[Batch], aborted: Any, wanted: int) -> tuple[list[int], i
 
 
 @pytest.mark.parametrize("few", [0, 1000], ids=["as a long list", "as a short list"])
-@given(steps=_STEPS, most=st.integers(1, 7))
-def test_portions_mean_what_the_whole_means(few: int, steps: list[tuple[int, str, int]], most: int) -> None:
+@given(steps=_STEPS, most=st.integers(1, 7), order=st.randoms())
+def test_portions_mean_what_the_whole_means(
+    few: int, steps: list[tuple[int, str, int]], most: int, order: Random
+) -> None:
     data, aborted, end = _log(steps)
+    order.shuffle(aborted)
     entry = FetchedPartition("t", 0, 0, end, end, 0, memoryview(bytearray(data + data[:40])), aborted)
     expected = _seen(split(entry.records), aborted, 0)
     seen: list[int] = []
@@ -92,7 +97,7 @@ async def test_very_many_tiny_batches_do_not_keep_the_event_loop_busy(attributes
     copying = cursor(0, merges=True)
     frame = Frame(Budget(1 << 30), entry.records)
     with longest_step() as longest:
-        await copying.process_response(entry, len(data), frame)
+        await copying.process_response(entry, len(data), frame, Turns())
     assert copying.core.fetch_offset == 20_000
     assert longest.seconds < _MOST_SECONDS
 
@@ -113,7 +118,8 @@ async def test_chosen_producer_ids_do_not_keep_the_event_loop_busy() -> None:
     aborted = [(producer_id, 0) for producer_id in _colliding_with_zero(24_000) + [0] * 25_000]
     entry = FetchedPartition("t", 0, 0, end, end, 0, memoryview(bytearray(data)), aborted)
     copying = cursor(0)
+    frame = Frame(Budget(1 << 30), entry.records)
     with longest_step() as longest:
-        await asyncio.create_task(copying.process_response(entry, len(data), Frame(Budget(1 << 30), entry.records)))
+        await asyncio.create_task(copying.process_response(entry, len(data), frame, Turns()))
     assert copying.may_fill
     assert longest.seconds < _MOST_SECONDS

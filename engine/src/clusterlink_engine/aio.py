@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import random
+from collections import deque
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Self
 from weakref import WeakValueDictionary
@@ -96,17 +97,36 @@ class Backoff:
 
 
 class Turns:
-    """Shares the event loop with other tasks during long work, whose length a remote cluster determines."""
+    """Shares the event loop with other tasks during long work, whose length a remote cluster determines.
+
+    All tasks that use the same object have one turn together in each iteration of the event loop. So the
+    delay of other tasks does not grow with their number. The task that has waited longest begins the next turn.
+    """
 
     def __init__(self) -> None:
-        self._loop = asyncio.get_running_loop()
-        self._ends = self._loop.time() + _TURN_SECONDS
+        self._ends: float | None = None  # End of the current turn, on the loop's clock.
+        self._waiting: deque[object] = deque()
 
     async def share(self) -> None:
-        """Let other tasks run if this task has worked for a while. Call this once for each item."""
-        if self._loop.time() > self._ends:
-            await asyncio.sleep(0)
-            self._ends = self._loop.time() + _TURN_SECONDS
+        """Let other tasks run if the time of this turn is used up. Call this before each item."""
+        loop = asyncio.get_running_loop()
+        if not self._may_work(loop, is_first=not self._waiting):
+            ticket = object()
+            self._waiting.append(ticket)
+            try:
+                while not self._may_work(loop, is_first=self._waiting[0] is ticket):  # noqa: ASYNC110 - one iteration each
+                    await asyncio.sleep(0)
+            finally:
+                self._waiting.remove(ticket)
+        if self._ends is None:
+            self._ends = loop.time() + _TURN_SECONDS
+            loop.call_soon(self._end_turn)
+
+    def _may_work(self, loop: asyncio.AbstractEventLoop, *, is_first: bool) -> bool:
+        return is_first if self._ends is None else loop.time() <= self._ends
+
+    def _end_turn(self) -> None:
+        self._ends = None
 
 
 class CallerTurns:

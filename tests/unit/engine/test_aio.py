@@ -3,10 +3,11 @@
 import asyncio
 import logging
 from contextvars import ContextVar
+from itertools import pairwise
 
 import pytest
 
-from clusterlink_engine.aio import Backoff, CallerTurns, Tasks, run_all
+from clusterlink_engine.aio import Backoff, CallerTurns, Tasks, Turns, run_all
 
 
 def test_delays_double_up_to_the_longest_with_a_quarter_of_jitter() -> None:
@@ -52,6 +53,29 @@ async def test_a_cancelled_or_ended_task_is_no_failure() -> None:
     await tasks.cancel()
     assert staying.cancelled()
     assert errors == []
+
+
+async def test_tasks_share_one_turn_in_each_iteration_and_none_is_passed_over() -> None:
+    """Each item takes longer than a turn, by a clock that the work moves."""
+    loop, turns, worked = asyncio.get_running_loop(), Turns(), list[int]()
+    real = loop.time
+
+    async def work(number: int) -> None:
+        for _ in range(5):
+            await turns.share()
+            worked.append(number)
+
+    loop.time = lambda: real() + 0.02 * len(worked)  # type: ignore[method-assign]
+    tasks = [asyncio.create_task(work(number)) for number in range(4)]
+    await asyncio.sleep(0)
+    tasks.pop().cancel()
+    seen = [0, len(worked)]
+    while not all(task.done() for task in tasks):
+        await asyncio.sleep(0)
+        seen.append(len(worked))
+    assert max(later - earlier for earlier, later in pairwise(seen)) == 1
+    assert sorted(worked) == [0] * 5 + [1] * 5 + [2] * 5
+    assert all(set(worked[begin : begin + 4]) == {0, 1, 2} for begin in range(len(worked) - 4))
 
 
 async def test_callers_leave_half_of_the_event_loop_to_others() -> None:

@@ -10,6 +10,7 @@ from itertools import pairwise
 import pytest
 from kafka.protocol.metadata.metadata import MetadataResponse
 
+from clusterlink_engine.core.key_set import KeyRange, KeySet
 from clusterlink_engine.wire import validation
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.protocol.primitives import varint
@@ -29,7 +30,11 @@ def _fetch() -> fetch.FetchAnswer:
     return fetch.decode(13, memoryview(body), count)
 
 
-@pytest.mark.parametrize("decode", [_metadata, _fetch])
+def _keys() -> None:
+    KeySet(KeyRange(), 200_000, b"secret").update([(b"key", False)] * 300_000)
+
+
+@pytest.mark.parametrize("decode", [_metadata, _fetch, _keys])
 async def test_the_event_loop_runs_while_a_thread_decodes(decode: Callable[[], object]) -> None:
     times = [time.process_time()]
     decoding = asyncio.create_task(asyncio.to_thread(decode))

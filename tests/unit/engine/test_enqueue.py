@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
+from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.batch_header import BatchHeader, Refusal
 from clusterlink_engine.core.copy_plan import Copy, PlanStep, Recode
 from clusterlink_engine.core.events import ProbeResult, Producer, Step
@@ -33,7 +34,9 @@ class _Scene:
         self.offers += 1
 
     async def enqueue(self, *plan: PlanStep) -> Step | None:
-        return await enqueue(plan, self.batches, self.part, queue=self.queue, core=self.core, offer=self.offer)
+        return await enqueue(
+            plan, self.batches, self.part, queue=self.queue, core=self.core, turns=Turns(), offer=self.offer
+        )
 
 
 async def test_a_copied_batch_holds_the_frame_until_it_is_released() -> None:

@@ -73,6 +73,12 @@ def test_an_assignment_with_counts_that_cannot_be_names_no_topic() -> None:
     assert _assigned_topics(struct.pack(">hi", 0, 2**31 - 1) + _ZEROS) == set()
 
 
+def test_one_section_cannot_have_the_tagged_fields_of_all_partitions() -> None:
+    """Compiled code would read them without a break for the event loop, even in a thread."""
+    with pytest.raises(TooManyElementsError):
+        Reader(memoryview(varint(1000) + b"\1\0" * 1000), 50_000).tags()
+
+
 def test_tagged_fields_of_all_elements_are_bounded_together() -> None:
     section = varint(60) + b"\1\0" * 60
     reader = Reader(memoryview(section * 3), 0)

@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from clusterlink_engine.aio import Turns
 from clusterlink_engine.coordination.assignment import SHARDS
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.core.batch_header import BatchHeader
@@ -27,7 +28,7 @@ async def _fetch(mirrored: Cursor, *batches: bytearray, log_start: int = 0) -> N
     """Have the source answer with these batches, and its log start."""
     records = memoryview(bytearray(b"".join(batches)))
     fetched = FetchedPartition(mirrored.source_topic, 0, 0, _END, _END, log_start, records, [], None)
-    await mirrored.process_response(fetched, 1 << 20, Frame(Budget(1 << 20), memoryview(bytearray(1))))
+    await mirrored.process_response(fetched, 1 << 20, Frame(Budget(1 << 20), memoryview(bytearray(1))), Turns())
 
 
 def _write(mirrored: Cursor) -> int:

@@ -90,7 +90,7 @@ def _portions(entry: fetch.FetchedPartition | None) -> Iterator[tuple[list[batch
         batches = batch.split(portion.records)
         has_more = portions.advance(batches)
         if batches:
-            yield batches, portion.aborted
+            yield batches, list(portion.aborted)
 
 
 async def _fetch(connection: Connection, at: LogOffset) -> fetch.FetchAnswer:

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from abc import ABC, abstractmethod
+from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from time import monotonic
 
@@ -31,7 +32,8 @@ class ReadyQueue:
 
     def __init__(self) -> None:
         self._cursors: dict[Cursor, None] = {}
-        self._ready: dict[Cursor, None] = {}  # In the order in which they are served.
+        # In the order in which they are served. A plain dict would search its deleted entries for the first one.
+        self._ready: OrderedDict[Cursor, None] = OrderedDict()
         self._wake = asyncio.Event()
 
     def add(self, cursor: Cursor) -> None:
@@ -52,9 +54,7 @@ class ReadyQueue:
 
     def _pop_ready(self) -> Cursor:
         """Remove and return the next ready cursor. At least one cursor must be ready."""
-        cursor = next(iter(self._ready))
-        del self._ready[cursor]
-        return cursor
+        return self._ready.popitem(last=False)[0]
 
     def _doubted_lease(self) -> Lease | None:
         """Return the write lease if it has to be confirmed before the next request. A cursor must be ready."""

@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Sequence
 from time import monotonic, time_ns
 
-from clusterlink_engine.aio import Backoff, wait_for
+from clusterlink_engine.aio import Backoff, Turns, wait_for
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep
 from clusterlink_engine.core.events import AppendError, Fetched, LogState, Probe, ProbeResult, Producer, Step
@@ -50,10 +50,6 @@ _MAX_QUEUED_PIECES = 4096
 # Maximum number of waiting batches and gaps from one response. Each takes some hundred bytes of memory in
 # addition to the frame.
 _MOST_OF_AN_ANSWER = 32_768
-
-# If a partition has more batches in a response, processing them takes some milliseconds. Then other tasks
-# get the event loop first.
-_MANY_BATCHES = 500
 
 
 class Cursor:
@@ -239,24 +235,32 @@ class Cursor:
 
     # The source's side.
 
-    async def process_response(self, answer: FetchedPartition, most: int, frame: Frame) -> None:
+    async def process_response(self, answer: FetchedPartition, most: int, frame: Frame, turns: Turns) -> None:
         """Process the response to a fetch at the core's fetch offset, in portions.
 
         Args:
             answer: Response for this partition.
             most: Maximum bytes of its records to use.
             frame: Frame that contains the response.
+            turns: Share of the event loop, which is checked between portions.
 
         Raises:
             TornBatchError: The records are damaged. Earlier portions may have been processed.
         """
-        source, portions = self.source, Portions(answer, most)
+        source, offset, portions = self.source, self.core.fetch_offset, Portions(answer, most)
+        while portions.prepare():
+            await turns.share()
+            if self.source is not source or self.core.fetch_offset != offset:
+                return
         while True:
             portion = portions.next()
             cut = self.cut(portion)
             has_more = portions.advance(cut.batches)
-            await self.fetched(cut, frame, portion)
-            if not has_more or self.source is not source or not self._may_continue(cut):
+            await self.fetched(cut, frame, portion, turns)
+            if not has_more:
+                return
+            await turns.share()
+            if self.source is not source or not self._may_continue(cut):
                 return
 
     def _may_continue(self, cut: Cut) -> bool:
@@ -276,7 +280,7 @@ class Cursor:
         merges = self._merging.may_merge(self.core.fetch_offset, monotonic())
         return self._splitter(answer.records, aborting, merges=merges)
 
-    async def fetched(self, cut: Cut, frame: Frame, answer: FetchedPartition) -> None:
+    async def fetched(self, cut: Cut, frame: Frame, answer: FetchedPartition, turns: Turns) -> None:
         """Process batches from a fetch at the core's fetch offset. The next fetch starts after this returns."""
         self._fetch_backoff.reset()
         self.fetch_error = 0
@@ -293,7 +297,7 @@ class Cursor:
         step = core.fetched(
             Fetched(
                 headers,
-                answer.aborted,
+                list(answer.aborted),
                 answer.log_start_offset,
                 answer.high_watermark,
                 answer.last_stable_offset,
@@ -308,7 +312,8 @@ class Cursor:
         self._planning = True
         try:
             by_offset = {batch.header.base_offset: batch for batch in batches}
-            self._carry_out(await enqueue(plan, by_offset, part, queue=self._queue, core=core, offer=self.offer))
+            step = await enqueue(plan, by_offset, part, queue=self._queue, core=core, offer=self.offer, turns=turns)
+            self._carry_out(step)
         except TornBatchError as error:
             log.error("%s-%d: the source sent damaged records: %s", self.source_topic, self.index, error)
             self._carry_out(core.refetch())
@@ -325,9 +330,6 @@ class Cursor:
         if core.failure is None:
             self.settled.set()
         self.offer()
-        if cut.found + len(answer.aborted) > _MANY_BATCHES:
-            # A response can have many partitions. Yield, so that heartbeats and writes are not delayed.
-            await asyncio.sleep(0)
 
     def fetch_failed(self, code: int) -> None:
         """Back off after the source returned an error for this partition."""

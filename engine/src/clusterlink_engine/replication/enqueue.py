@@ -1,9 +1,8 @@
 """Put the plan for fetched batches into the write queue of their partition."""
 
-import asyncio
 from collections.abc import Callable, Iterable, Mapping
-from time import monotonic
 
+from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.copy_plan import Copy, Gap, PlanStep, Recode
 from clusterlink_engine.core.events import Step
 from clusterlink_engine.core.partition import Partition
@@ -11,9 +10,6 @@ from clusterlink_engine.replication.memory_budget import Part
 from clusterlink_engine.replication.recoding import recode
 from clusterlink_engine.replication.write_queue import WriteQueue
 from clusterlink_engine.wire.records.batch import Batch
-
-# Seconds after which re-encoding yields the event loop to other tasks.
-_TURN_SECONDS = 0.01
 
 
 async def enqueue(
@@ -24,6 +20,7 @@ async def enqueue(
     queue: WriteQueue,
     core: Partition,
     offer: Callable[[], None],
+    turns: Turns,
 ) -> Step | None:
     """Add the items of a plan to a queue, in order. Stop if the queue is discarded, because the plan is outdated then.
 
@@ -34,6 +31,7 @@ async def enqueue(
         queue: Write queue of the partition.
         core: State machine of the partition.
         offer: Called when re-encoded batches are in the queue, because the others may take long.
+        turns: Share of the event loop for re-encoding.
 
     Returns:
         Step of the core if a re-encoded batch shows that the partition cannot continue. Otherwise None.
@@ -42,7 +40,6 @@ async def enqueue(
         TornBatchError: A batch is damaged. The items before it are in the queue.
     """
     drops = queue.drops
-    turn_ends = monotonic() + _TURN_SECONDS
     for item in plan:
         if isinstance(item, Copy):
             if core.must_wait(item.end):
@@ -52,9 +49,7 @@ async def enqueue(
                 queue.add(batches[item.batch.base_offset], part)
         elif isinstance(item, Recode):
             runs = await recode(batches[item.batch.base_offset], item.first, part)
-            if monotonic() > turn_ends:
-                await asyncio.sleep(0)
-                turn_ends = monotonic() + _TURN_SECONDS
+            await turns.share()
             if queue.drops != drops:
                 return None
             if item.first < core.log_end:

@@ -11,7 +11,7 @@ from functools import partial
 from time import monotonic, time_ns
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.aio import Backoff, Turns, wait_for
+from clusterlink_engine.aio import Backoff, wait_for
 from clusterlink_engine.errors import KafkaError, ProtocolViolationError
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits, FetchSizes
@@ -24,6 +24,7 @@ from clusterlink_engine.wire.error_codes import Code, is_moved, name_of
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.protocol.fetch_session import FetchSession
 from clusterlink_engine.wire.records import batch
+from clusterlink_engine.wire.records.portions import extra_bytes
 
 log = logging.getLogger(__name__)
 
@@ -153,7 +154,7 @@ class Source:
                 await connection.drain()
                 self._update()
                 if self._session.wanted:
-                    await self._fetch(connection)
+                    await self._pause(*await self._fetch(connection))
                     backoff.reset()
                     self._faults = 0
                 else:
@@ -205,7 +206,11 @@ class Source:
         now = monotonic()
         await wait_for(self._work, self._look_again_at - now if self._crowded else None)
 
-    async def _fetch(self, connection: Connection) -> None:
+    async def _fetch(self, connection: Connection) -> tuple[int, float]:
+        """Fetch once, and return the broker's throttle time in milliseconds and the earliest time of the next fetch.
+
+        The caller has to do the waiting. In this function the response would stay in memory without being counted.
+        """
         limits, session = self._limits, self._session
         request = session.request()
         max_bytes = self._throttle.at_once(max(1, min(self._sizes.response_bytes, self._budget.room)))
@@ -231,12 +236,14 @@ class Source:
         self._sizes.answered(
             sizes, max_bytes, connection.answer_began_at - asked_at, came_at - connection.answer_began_at
         )
-        if self._budget.used + len(view) > self._budget.limit + _MOST_EXCESS:
+        extra = extra_bytes(answer.partitions)
+        if self._budget.used + len(view) + extra > self._budget.limit + _MOST_EXCESS:
             if not answer.error:
                 session.answered(answer.session_id)
             self._begin_session()  # The records are fetched again when there is memory for them.
-            return
+            return answer.throttle_ms, came_at
         frame = Frame(self._budget, view)
+        frame.count(extra)
         try:
             if answer.error:
                 if not session.failed(answer.error):
@@ -248,15 +255,19 @@ class Source:
                 # Afterwards, because a partition with an error has not been heard.
                 self._contact.answered(answered_at)
         finally:
+            frame.count(-extra)
             frame.finish()
         if has_moved:
             self._haste.reset()
         elif monotonic() - asked_at < max_wait_ms / 1000:
-            await self._haste.wait()
-        if answer.throttle_ms:
-            await self._throttle.obey(answer.throttle_ms)
-        if sizes and sum(sizes) < _SMALL_ANSWER_BYTES:
-            await asyncio.sleep(came_at + _GATHER_SECONDS - monotonic())
+            return answer.throttle_ms, monotonic() + self._haste.next()
+        return answer.throttle_ms, came_at + (_GATHER_SECONDS if 0 < sum(sizes) < _SMALL_ANSWER_BYTES else 0.0)
+
+    async def _pause(self, throttle_ms: int, until: float) -> None:
+        if throttle_ms:
+            await self._throttle.obey(throttle_ms)
+        if until > monotonic():
+            await asyncio.sleep(until - monotonic())
 
     async def _decoded(self, connection: Connection, view: memoryview, max_bytes: int) -> fetch.FetchAnswer:
         """Decode a response. Use a thread if it may contain very many partitions."""
@@ -271,9 +282,8 @@ class Source:
         """Pass the fetched records to the cursors. Return whether at least one cursor advanced."""
         out_of_range: list[Cursor] = []
         has_moved = False
-        turns = Turns()
         for entry in answer.partitions:
-            await turns.share()
+            await self._cluster.turns.share()
             asked = self._session.asked((entry.topic, entry.partition))
             if asked is None:
                 continue
@@ -314,7 +324,7 @@ class Source:
             # The requested size limits the records. Only the first batch can be larger.
             first = batch.peek(entry.records) if len(entry.records) > asked.max_bytes else None
             most = max(asked.max_bytes, first.size if first is not None else 0)
-            await cursor.process_response(entry, most, frame)
+            await cursor.process_response(entry, most, frame, self._cluster.turns)
         except batch.TornBatchError as error:
             log.error("%s-%d: the source sent damaged records: %s", cursor.source_topic, cursor.index, error)
             cursor.fetch_failed(Code.CORRUPT_MESSAGE)

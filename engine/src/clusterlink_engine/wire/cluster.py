@@ -16,6 +16,7 @@ from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 
 from clusterlink_engine import __version__
 from clusterlink_engine.address import bootstrap_addresses, format_address, parse_address
+from clusterlink_engine.aio import Turns
 from clusterlink_engine.errors import (
     ClusterTimeoutError,
     ClusterUnavailableError,
@@ -66,6 +67,7 @@ class Cluster:
         cluster_id: Expected cluster id. If it is empty, it is set by the first metadata response.
         answered_by: Advertised address of the broker that returned the last metadata. Empty if it is
             unknown, because a bootstrap server can be a second name of a broker, or lead to any.
+        turns: Share of the event loop for processing the records of all brokers together.
     """
 
     def __init__(
@@ -80,6 +82,7 @@ class Cluster:
         self.side = side
         self.cluster_id = cluster_id
         self.answered_by = ""
+        self.turns = Turns()
         self._bootstrap = _bootstrap(bootstrap_servers, security.security_protocol)
         self._authenticator = Authenticator(security.sasl, side) if security.sasl is not None else None
         self._tls = Contexts(security.tls or Tls(), side) if security.uses_tls else None

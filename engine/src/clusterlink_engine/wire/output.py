@@ -1,4 +1,4 @@
-"""Writes requests that consist of many buffers, without joining them first.
+"""Writes requests that consist of many buffers. Without TLS, they are not joined first.
 
 Before Python 3.12, asyncio joins the buffers, and makes another copy of the bytes that the socket
 did not accept.
@@ -33,7 +33,9 @@ class Output:
         size = sum(map(len, parts))
         self.position += size
         if self._socket is None:
-            self._transport.writelines(parts)
+            # The caller reuses its buffers after the response. But a broker can make TLS keep them unencrypted
+            # until after that, by starting a renegotiation. It would then get records of another link.
+            self._transport.write(b"".join(parts))
             return
         sent = self._write_now(parts) if not self._transport.get_write_buffer_size() else 0
         if sent == size:

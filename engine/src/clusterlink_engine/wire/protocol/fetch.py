@@ -10,7 +10,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from clusterlink_engine.wire.protocol.primitives import compact_string, varint
-from clusterlink_engine.wire.protocol.reader import Reader
+from clusterlink_engine.wire.protocol.reader import Reader, Rows
 
 API_KEY = 1
 LOWEST, HIGHEST = 12, 13
@@ -94,7 +94,7 @@ class FetchedPartition(NamedTuple):
     last_stable_offset: int
     log_start_offset: int
     records: "memoryview"  # mypyc does not accept this type without quotes
-    aborted: Sequence[tuple[int, int]] = ()
+    aborted: Rows | Sequence[tuple[int, int]] = ()
     diverging: tuple[int, int] | None = None
 
 

@@ -9,11 +9,11 @@ length:
 """
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-# Tagged fields that a message can have in addition to those of its elements. Kafka brokers send
-# only a few.
+# Tagged fields that a message can have in addition to those of its elements, and that one section can have.
+# Kafka brokers send only a few.
 _MOST_BESIDE = 64
 
 # Elements for each partition of a response: the partition, its topic, and two tagged fields.
@@ -28,6 +28,20 @@ _INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
 
 class TooManyElementsError(ValueError):
     """A message has more elements than the request allows."""
+
+
+class Rows:
+    """Rows of a fixed size in a message. They are unpacked only by an iteration, so they take no memory before."""
+
+    def __init__(self, view: memoryview, row: struct.Struct) -> None:
+        self._view = view
+        self._row = row
+
+    def __len__(self) -> int:
+        return len(self._view) // self._row.size
+
+    def __iter__(self) -> Iterator[Any]:
+        return self._row.iter_unpack(self._view)
 
 
 class Reader:
@@ -134,8 +148,8 @@ class Reader:
         """
         return self._charged(self.fixed(_INT32)[0], most)
 
-    def rows(self, row: struct.Struct, most: int) -> Sequence[Any]:
-        """Read a compact array of fixed-size rows without tagged fields, as fast as compiled code.
+    def rows(self, row: struct.Struct, most: int) -> Rows | tuple[()]:
+        """Read a compact array of fixed-size rows without tagged fields, and without a copy.
 
         Args:
             row: Layout of a row, with a pad byte at its end for the empty section of tagged fields.
@@ -151,7 +165,7 @@ class Reader:
         view = self.view[begin : self.position]
         if bytes(view[row.size - 1 :: row.size]).count(0) != count:
             raise ValueError("unexpected tagged fields")
-        return list(row.iter_unpack(view))
+        return Rows(view, row)
 
     def tags(self) -> Sequence[tuple[int, memoryview]]:
         """Read a section of tagged fields, and return the number and content of each."""
@@ -159,7 +173,7 @@ class Reader:
         if not view[position]:  # Usually there are none.
             self.position = position + 1
             return ()
-        return [(self.varint(), self._tag_content()) for _ in range(self._charged(self.varint(), self._allowance))]
+        return [(self.varint(), self._tag_content()) for _ in range(self._charged(self.varint(), _MOST_BESIDE))]
 
     def _tag_content(self) -> memoryview:
         size, begin = self.varint(), self.position

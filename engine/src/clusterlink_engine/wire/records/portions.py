@@ -5,9 +5,10 @@ contain 250,000 batches.
 """
 
 import struct
-from collections.abc import Sequence
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+from itertools import islice
 from math import inf
-from operator import itemgetter
 
 from clusterlink_engine.core.copy_plan import unended
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
@@ -22,7 +23,18 @@ MOST_BATCHES = 2000
 # is slower for a short list, but a response can list hundreds of thousands.
 _FEW_ABORTED = 1000
 
+# Memory of an aborted transaction in a long list, if each one has another producer.
+_ABORTED_BYTES = 256
+
 _INT64, _INT32 = struct.Struct(">q"), struct.Struct(">i")
+
+
+def extra_bytes(entries: Iterable[FetchedPartition]) -> int:
+    """Return the memory for dividing these partitions into portions, one partition after the other."""
+    longest = 0
+    for entry in entries:
+        longest = max(longest, len(entry.aborted))
+    return longest * _ABORTED_BYTES
 
 
 class Portions:
@@ -41,47 +53,34 @@ class Portions:
         """
         self._entry = entry if len(entry.records) <= most_bytes else entry._replace(records=entry.records[:most_bytes])
         self._position = 0
-        # Aborted transactions that start later, the last one first.
-        self._coming = sorted(entry.aborted, key=itemgetter(1), reverse=True)
-        # Aborted transactions that have started, by the bytes of their producer id. With integers as keys, a
-        # broker could choose ids whose hashes collide.
-        self._started: dict[bytes, tuple[int, int]] = {}
-        self._listed: Sequence[tuple[int, int]] = ()  # Aborted transactions of the last portion.
+        # Aborted transactions that later portions may need. They are either in the short list or in the long one.
+        self._long_list = _AbortedByProducer(entry.aborted) if len(entry.aborted) > _FEW_ABORTED else None
+        self._short_list: list[tuple[int, int]] = list(entry.aborted) if self._long_list is None else []
+        self._listed: list[tuple[int, int]] = []  # Aborted transactions of the last portion.
+
+    def prepare(self) -> bool:
+        """Do a short part of the work before the first portion. Return whether there was any left.
+
+        This is optional, because `next` does the rest at once.
+        """
+        return self._long_list is not None and self._long_list.add_some()
 
     def next(self) -> FetchedPartition:
         """Return the next portion. The last one may end with an incomplete batch."""
         begin, records = self._position, self._entry.records
         self._position = _skip(records, begin, MOST_BATCHES)
-        if self._position == len(records) and not begin and not self._coming:
+        if self._position == len(records) and not begin and not self._entry.aborted:
             return self._entry
         records = records[begin : self._position]
-        self._listed = self._pop_started() if len(self._entry.aborted) <= _FEW_ABORTED else self._pop_own(records)
+        self._listed = self._pop_started() if self._long_list is None else self._long_list.pop_own(records)
         return self._entry._replace(records=records, aborted=self._listed)
 
     def _pop_started(self) -> list[tuple[int, int]]:
-        """Remove and return all aborted transactions that start before the next portion."""
+        """Remove and return all transactions of the short list that start before the next portion."""
         records = self._entry.records
         following = inf if self._position == len(records) else _INT64.unpack_from(records, self._position)[0]
-        found = list(self._started.values())
-        self._started.clear()
-        while self._coming and self._coming[-1][1] < following:
-            found.append(self._coming.pop())
-        return found
-
-    def _pop_own(self, records: memoryview) -> list[tuple[int, int]]:
-        """Remove and return the aborted transactions whose producers have a batch in `records`, at most one for each."""
-        found: list[tuple[int, int]] = []
-        coming, started, position = self._coming, self._started, 0
-        while (coming or started) and len(records) - position >= HEADER_BYTES:
-            base_offset = _INT64.unpack_from(records, position)[0]
-            last_offset = base_offset + _INT32.unpack_from(records, position + LAST_DELTA_AT)[0]
-            while coming and coming[-1][1] <= last_offset:
-                transaction = coming.pop()
-                started[_INT64.pack(transaction[0])] = transaction
-            producer = bytes(records[position + PRODUCER_AT : position + PRODUCER_AT + _INT64.size])
-            if producer in started:
-                found.append(started.pop(producer))
-            position = _skip(records, position, 1)
+        found = [transaction for transaction in self._short_list if transaction[1] < following]
+        self._short_list = [transaction for transaction in self._short_list if transaction[1] >= following]
         return found
 
     def advance(self, batches: Sequence[Batch]) -> bool:
@@ -93,9 +92,55 @@ class Portions:
             return False
         self._entry = self._entry._replace(diverging=None)
         if self._listed:
-            for transaction in unended(self._listed, [without_owner(batch) for batch in batches]):
-                self._started.setdefault(_INT64.pack(transaction[0]), transaction)
+            still_open = unended(self._listed, [without_owner(batch) for batch in batches])
+            if self._long_list is None:
+                self._short_list += still_open
+            else:
+                self._long_list.put_back(still_open)
         return True
+
+
+class _AbortedByProducer:
+    """Long list of aborted transactions, of which no step processes more than those of one portion's producers."""
+
+    def __init__(self, aborted: Iterable[tuple[int, int]]) -> None:
+        self._remaining = iter(aborted)
+        # First offsets by the bytes of their producer id. With integers as keys, a broker could choose ids whose
+        # hashes collide. The offsets are negated, so that the earliest ones are at the end of a sorted list.
+        self._unsorted: dict[bytes, list[int]] = {}
+        self._sorted: dict[bytes, list[int]] = {}
+
+    def add_some(self) -> bool:
+        """Assign the next transactions to their producers. Return whether there were any left."""
+        some = list(islice(self._remaining, _FEW_ABORTED + 1))
+        for producer_id, first in some:
+            self._unsorted.setdefault(_INT64.pack(producer_id), []).append(-first)
+        return bool(some)
+
+    def pop_own(self, records: memoryview) -> list[tuple[int, int]]:
+        """Remove and return the transactions whose producers have a batch in `records`, at most one for each batch."""
+        while self.add_some():
+            pass
+        found: list[tuple[int, int]] = []
+        position = 0
+        while len(records) - position >= HEADER_BYTES:
+            producer = bytes(records[position + PRODUCER_AT : position + PRODUCER_AT + _INT64.size])
+            if producer in self._unsorted:
+                self._sorted[producer] = sorted(self._unsorted.pop(producer))
+            if firsts := self._sorted.get(producer):
+                base_offset = _INT64.unpack_from(records, position)[0]
+                last_offset = base_offset + _INT32.unpack_from(records, position + LAST_DELTA_AT)[0]
+                started = bisect_left(firsts, -last_offset)
+                if started < len(firsts):
+                    found.append((_INT64.unpack(producer)[0], -firsts[started]))
+                    del firsts[started:]
+            position = _skip(records, position, 1)
+        return found
+
+    def put_back(self, transactions: Sequence[tuple[int, int]]) -> None:
+        """Add transactions of the last `pop_own` again, in the order in which it returned them."""
+        for producer_id, first in reversed(transactions):
+            self._sorted[_INT64.pack(producer_id)].append(-first)
 
 
 def skip_in_python(records: memoryview, position: int, most: int) -> int:
