@@ -180,9 +180,9 @@ async def test_a_broker_that_has_nothing_and_does_not_wait_is_asked_less_and_les
     waits: list[float] = []
 
     class Watched(Backoff):
-        async def wait(self) -> None:
-            waits.append(self.next())
-            await asyncio.sleep(0)
+        def next(self) -> float:
+            waits.append(super().next())
+            return 0.0
 
     monkeypatch.setattr(running.source, "_haste", Watched(0.005, 1.0))
     broker.handlers[FETCH] = source_of(lambda *_: b"")

@@ -4,14 +4,17 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
+from kafka.protocol.consumer.fetch import FetchRequest
 
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
+from clusterlink_engine.errors import Side
 from clusterlink_engine.replication import source
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.source import Source
 from clusterlink_engine.replication.throttle import Bucket, Throttle
+from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
 from clusterlink_engine.wire.records import record
@@ -208,3 +211,25 @@ async def test_only_a_few_responses_are_read_ahead(
     assert slow.core.fetch_offset == responses
     write(slow)
     await until(lambda: slow.core.fetch_offset == responses + 1, "the next fetch")
+
+
+async def test_a_network_that_is_too_slow_for_large_responses_gets_small_ones(broker: FakeBroker) -> None:
+    async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
+        data = frame(request.correlation, fetch_answer(request, good))
+        is_small = FetchRequest.decode(request.body, version=request.version).max_bytes < 1 << 20
+        writer.write(data if is_small else data[:-1])
+
+    broker.handlers[FETCH] = handle
+    cluster = Cluster(Side.REMOTE, [broker.address], Security())
+    await cluster.metadata([TOPIC])
+    cluster.timeout = 0.3
+    fetching = Source(cluster, NODE, Budget(1 << 28), Throttle(Bucket()), FetchLimits.of({}), lambda: None)
+    partition = cursor(0)
+    fetching.add(partition)
+    task = asyncio.create_task(fetching.run())
+    try:
+        await until(lambda: partition.core.fetch_offset > 0, "the first records")
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+        cluster.close()

@@ -16,7 +16,17 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.records.batch import split
-from tests.fake_broker.broker import LIST_OFFSETS, NODE, PRODUCE, TOPIC, FakeBroker, Request, frame, sending
+from tests.fake_broker.broker import (
+    API_VERSIONS,
+    LIST_OFFSETS,
+    NODE,
+    PRODUCE,
+    TOPIC,
+    FakeBroker,
+    Request,
+    frame,
+    sending,
+)
 from tests.fake_broker.mirroring import (
     ABORTING,
     batch,
@@ -202,3 +212,31 @@ async def test_each_limit_ends_the_wait_for_a_stalled_partition(
     await _delay_second_between_gaps(writing)
     await written(writing.first)
     assert writing.second.core.log_end == 1
+
+
+async def test_a_pending_marker_is_not_given_up_when_another_connection_ends(
+    broker: FakeBroker, writing: Writing
+) -> None:
+    """It could arrive after the probe, and the gap would be filled twice."""
+    writing.go_on.clear()
+    await fetch(writing.first, _GAP)
+    await until(lambda: broker.count(MARKERS) == 1, "the marker to arrive")
+    writing.requests[0][0].close()
+    await until(lambda: writing.second.core.log_state is LogState.PROBING, "the end of the connection")
+    assert writing.first.is_filling
+    writing.go_on.set()
+    await until(lambda: writing.first.core.log_end == _SMALL + 1, "the gap to be filled")
+
+
+@pytest.mark.parametrize("size", [_LARGE, _GAP], ids=["batch", "marker"])
+async def test_a_refused_connection_does_not_stop_partitions_that_do_not_need_it(
+    broker: FakeBroker, writing: Writing, size: int
+) -> None:
+    """The broker has reached `max.connections.per.ip`, or the password has changed."""
+    broker.handlers[API_VERSIONS] = sending(lambda _: b"", then_close=True)
+    await fetch(writing.second, size)
+    await until(lambda: writing.second.core.log_state is LogState.PROBING, "the refusal")
+    assert writing.first.core.log_state is LogState.COPYING
+    await fetch(writing.first, _SMALL)
+    await written(writing.first)
+    assert writing.first.core.log_end == 2 * _SMALL

@@ -9,7 +9,8 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import produce, sources, topics
 from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
-from tests.support.proxy import FETCH, LIST_OFFSETS, PRODUCE, WRITE_MARKERS, Proxy
+from tests.support.proxy import FETCH, LIST_OFFSETS, METADATA, PRODUCE, WRITE_MARKERS, Proxy
+from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
@@ -17,6 +18,11 @@ _WRITING = frozenset({PRODUCE, WRITE_MARKERS})
 _READING = frozenset({FETCH, LIST_OFFSETS})
 # As many as bring the faults that a test is about: how many requests there are depends on how much goes into one.
 _ROUNDS, _MOST_ROUNDS, _FAULTS = 5, 25, 3
+
+# Topic id, is internal, number of partitions, error code and index, in a Metadata response of version 12.
+_BEFORE_LEADER_BYTES = 16 + 1 + 1 + 2 + 4
+# Longer than the interval at which the engine reads the destination's metadata.
+_READING_SECONDS = 2.5
 
 # Longer than the engine leaves a connection alone.
 _IDLE_SECONDS = 40
@@ -79,6 +85,61 @@ def test_a_bad_connection(
     )
     assert found.equal, str(found)
     assert proxy.faults >= _FAULTS or "delay" in what, f"only {proxy.faults} faults"
+
+
+def _hide_leader(proxy: Proxy, topic: str) -> None:
+    """Let the metadata say for a moment that the only partition of a topic has no leader."""
+    readings = 0
+
+    def without_leader(_: object, key: int, frame: bytes) -> bytes:
+        nonlocal readings
+        name = bytes([len(topic) + 1]) + topic.encode()
+        if key != METADATA or name not in frame:
+            return frame
+        readings += 1
+        at = frame.index(name) + len(name) + _BEFORE_LEADER_BYTES
+        return frame[:at] + b"\xff" * 4 + frame[at + 4 :]
+
+    proxy.damage(1.0, without_leader)
+    time.sleep(_READING_SECONDS)  # Several parts of the engine read metadata.
+    proxy.damage(0.0, without_leader)
+    assert readings
+
+
+@pytest.mark.parametrize("fault", ["another connection ends", "no leader for a moment"])
+def test_a_marker_that_is_delayed_on_an_open_connection_is_written_once(
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    start_engine: StartEngine,
+    behind: Callable[[str, int], Proxy],
+    topic_name: str,
+    fault: str,
+) -> None:
+    """The partition was probed meanwhile, its gap was filled again, and it was FAILED (FOREIGN_WRITE)."""
+    source, other, proxy = source_cluster.bootstrap_servers, f"other-{topic_name}", behind("destination", 1)
+    engine = start_engine(proxy.bootstrap_servers)
+    engine.create_link("link", source)
+    for topic in (topic_name, other):
+        topics.create(source, topic)
+        produce.write(source, topic, produce.varied(10))
+        engine.create_mirror("link", topic)
+        engine.wait_until_caught_up(topic, source_cluster)
+    proxy.stall(frozenset({WRITE_MARKERS}))
+    sources.abort(source, topic_name, partitions=1, records=1)
+    wait_until(lambda: proxy.held, 30, "the marker to be sent")
+    if fault == "another connection ends":
+        proxy.make_faults(frozenset({PRODUCE}), lose_answer=1.0)
+        produce.write(source, other, produce.varied(1))
+        wait_until(lambda: proxy.faults, 30, "the connection to end")
+        proxy.make_faults(frozenset())
+    else:
+        _hide_leader(proxy, topic_name)
+    time.sleep(_READING_SECONDS + 1)  # Time in which the partition could be probed.
+    proxy.heal()
+    produce.write(source, topic_name, produce.varied(10))
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    found = compare_topics(source, destination_cluster.bootstrap_servers, topic_name, raw=False)
+    assert found.equal, str(found)
 
 
 @pytest.mark.slow

@@ -31,6 +31,7 @@ class Proxy:
 
     Attributes:
         faults: How many faults it made.
+        held: Number of requests that `stall` has kept back.
     """
 
     def __init__(self, port: int, seed: int, *, own_port: int = 0, others: Mapping[int, int] | None = None) -> None:
@@ -44,6 +45,7 @@ class Proxy:
         """
         self.port = own_port or ports.free_port()
         self.faults = 0
+        self.held = 0
         self._target = port
         self._replaced = {**(others or {}), port: self.port}
         self._stalled: frozenset[int] = frozenset()
@@ -168,6 +170,7 @@ class Proxy:
             while True:
                 frame = await _frame(reader)
                 (key,) = struct.unpack_from(">h", frame, 4)
+                self.held += key in self._stalled
                 while key in self._stalled:  # noqa: ASYNC110 - another thread ends it
                     await asyncio.sleep(0.01)
                 if self._happens(key, self._cut_request):

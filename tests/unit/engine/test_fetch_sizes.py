@@ -105,3 +105,18 @@ def test_an_answer_is_shared_by_those_that_have_more_but_not_in_crumbs() -> None
     small = FetchSizes(FetchLimits(partition_bytes=1000, response_bytes=10_000_000, min_bytes=1, max_wait_ms=500))
     small.share(100_000)
     assert asked(small) == (1000, 10_000_000)
+
+
+def test_timeouts_reduce_the_size_until_responses_arrive_quickly_again() -> None:
+    sizes = FetchSizes(_SET, timeout=30.0)
+    seen = []
+    for _ in range(5):
+        sizes.timed_out()
+        seen.append(sizes.response_bytes)
+    assert seen == [2_500_000, 625_000, 156_250, 65_536, 65_536]
+    sizes.answered([65_536], 65_536, 0.05, 20.0)
+    sizes.answered([100], 65_536, 0.05, 0.0)  # This one says nothing about the network.
+    assert sizes.response_bytes == 65_536
+    for _ in range(12):
+        sizes.answered([sizes.response_bytes], sizes.response_bytes, 0.05, 1.0)
+    assert asked(sizes) == (5_000_000, 10_000_000)

@@ -14,6 +14,7 @@ from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lease import Lease
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
+from clusterlink_engine.wire.protocol.types import TopicPartition
 
 log = logging.getLogger(__name__)
 
@@ -28,9 +29,14 @@ Sent = Sequence[tuple[Cursor, int]]
 
 
 class ReadyQueue:
-    """Cursors of a writer. The cursors that are ready are served in turn."""
+    """Cursors of a writer. The cursors that are ready are served in turn.
+
+    Attributes:
+        filling: Partitions for which a request to fill a gap is pending, even if their cursors have given it up.
+    """
 
     def __init__(self) -> None:
+        self.filling: set[TopicPartition] = set()
         self._cursors: dict[Cursor, None] = {}
         # In the order in which they are served. A plain dict would search its deleted entries for the first one.
         self._ready: OrderedDict[Cursor, None] = OrderedDict()
@@ -115,9 +121,7 @@ class BrokerWriter(ReadyQueue, ABC):
             except KafkaError as error:
                 log.warning("cannot write to broker %d of the %s cluster: %s", self.node, self._cluster.side, error)
                 self.on_moved()
-                self._ready.clear()
-                self._wake.clear()  # The next ready cursor sets it again.
-                self._lose_all()
+                self._probe_idle()
             await self._backoff.wait()
 
     async def _use_connection(self) -> None:
@@ -141,7 +145,6 @@ class BrokerWriter(ReadyQueue, ABC):
                     self._wake.clear()
                     await self._wake.wait()
         finally:
-            self._connection = None
             keeper.cancel()
             connection.close()
 
@@ -149,10 +152,20 @@ class BrokerWriter(ReadyQueue, ABC):
         """Return the cursors that use this connection or may switch to it."""
         return self._cursors
 
-    def _lose_all(self) -> None:
-        """Make the cursors check their log ends, because the broker may have restarted with shorter logs."""
-        for cursor in list(self._possible_cursors()):
-            if cursor in self._cursors or cursor.core.is_idle:
+    def _probe_idle(self) -> None:
+        """Make idle cursors check their log ends after the connection has ended or could not be opened.
+
+        After an open connection has ended, the broker may have restarted with shorter logs. A failed attempt to
+        connect concerns only the cursors that waited for it.
+
+        Requests on other connections must not be given up, because they can still arrive after the probe.
+        """
+        cursors = list(self._ready if self._connection is None else self._possible_cursors())
+        self._connection = None
+        self._ready.clear()
+        self._wake.clear()  # The next ready cursor sets it again.
+        for cursor in cursors:
+            if cursor.core.is_idle:
                 cursor.lost()
 
     async def _check_log_ends(self, connection: Connection) -> None:

@@ -6,6 +6,10 @@ with a round trip of 50 ms, responses of 5 MB allow at most 100 MB/s, and respon
 times as much. On short round trips the responses stay small, because data that does not fit into the
 processor's cache is processed more slowly.
 
+A response must also arrive within the timeout of its request. So the size is reduced after a timeout, and
+grows again while responses arrive quickly. Otherwise a slow network would transfer the beginning of the same
+response for ever.
+
 The size of a response is divided among the partitions that have a backlog. A broker fills a response
 in the order of the partitions, so otherwise the first two partitions could take all of it. It is
 better to have records of many partitions, because a produce request contains one batch of each
@@ -25,6 +29,11 @@ MOST_BYTES = 32 * 1024 * 1024 - 64 * 1024
 # Minimum size per partition, for any number of partitions. A broker returns at most one batch that is
 # larger than the requested size, and truncates the last batch if it does not fit.
 _LEAST_BYTES = 1024 * 1024
+
+# A timeout divides the size of responses by this number, down to the second value. The size doubles again after a
+# full response that took at most this fraction of the timeout.
+_SLOW_DIVISOR = 4
+_LEAST_SLOW_BYTES = 64 * 1024
 
 # Minimum read-ahead of a partition. Two small responses may contain too few batches to keep five in flight.
 _LEAST_READ_AHEAD_BYTES = 16 * 1024 * 1024
@@ -77,19 +86,23 @@ class FetchLimits:
 
 
 class FetchSizes:
-    """Current sizes of the fetches from one broker.
+    """Current sizes of the fetches from one broker."""
 
-    Attributes:
-        response_bytes: Maximum bytes of a response.
-    """
-
-    def __init__(self, limits: FetchLimits) -> None:
+    def __init__(self, limits: FetchLimits, timeout: float = 30.0) -> None:
+        """Start with the initial sizes. `timeout` is the timeout of a request in seconds."""
         self._limits = limits
+        self._timeout = timeout
         self._factor = 1
         self._delays: deque[float] = deque(maxlen=_DELAYS)
         self._behind = 0
         self._most_partition_bytes = limits.partition_bytes
-        self.response_bytes = limits.response_bytes
+        self._response_bytes = limits.response_bytes
+        self._slow_bytes: int | None = None  # Reduced size of a response after a timeout.
+
+    @property
+    def response_bytes(self) -> int:
+        """Maximum bytes of a response."""
+        return self._response_bytes if self._slow_bytes is None else min(self._slow_bytes, self._response_bytes)
 
     @property
     def partition_bytes(self) -> int:
@@ -121,6 +134,8 @@ class FetchSizes:
         """
         is_full = sum(sizes) >= _FULL * asked or max(sizes, default=0) >= _FULL * self.partition_bytes
         is_needless = bool(sizes) and not is_full and sum(sizes) < _NEEDLESS * min(asked, self.partition_bytes)
+        if self._slow_bytes is not None and is_full and delay + transfer <= self._timeout / _SLOW_DIVISOR:
+            self._slow_bytes = 2 * self._slow_bytes if self._slow_bytes < MOST_BYTES else None
         self._delays.append(delay)
         round_trip = min(self._delays)
         is_far = round_trip >= _SHORTEST_DELAY_SECONDS
@@ -130,11 +145,15 @@ class FetchSizes:
         elif (is_needless or not is_far) and self._factor > 1:
             self._multiply(self._factor // 2)
 
+    def timed_out(self) -> None:
+        """Reduce the size of responses, because the last one may have been too large for the network."""
+        self._slow_bytes = max(self.response_bytes // _SLOW_DIVISOR, _LEAST_SLOW_BYTES)
+
     def _is_at_its_most(self) -> bool:
         limits = self._limits
         return (
             self._most_partition_bytes >= limits.most_partition_bytes
-            and self.response_bytes >= limits.most_response_bytes
+            and self._response_bytes >= limits.most_response_bytes
         )
 
     def _multiply(self, factor: int) -> None:
@@ -143,6 +162,6 @@ class FetchSizes:
         self._most_partition_bytes = max(
             limits.partition_bytes, min(limits.partition_bytes * factor, limits.most_partition_bytes)
         )
-        self.response_bytes = max(
+        self._response_bytes = max(
             limits.response_bytes, min(limits.response_bytes * factor, limits.most_response_bytes)
         )

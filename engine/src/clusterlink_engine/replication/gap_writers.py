@@ -153,7 +153,9 @@ class MarkerWriter(BrokerWriter):
         marked = connection.send(
             wire.API_KEY, version, [body], flexible=True, most=_MOST_ANSWER_BYTES, timeout=self._timeout
         )
-        ends = logs.ask_log_ends(connection, [filling.cursor.key for filling in fillings], timeout=self._timeout)
+        keys = [filling.cursor.key for filling in fillings]
+        ends = logs.ask_log_ends(connection, keys, timeout=self._timeout)
+        self.filling.update(keys)
         ends.add_done_callback(partial(self._answered, connection, fillings, marked))
 
     def _answered(
@@ -164,12 +166,13 @@ class MarkerWriter(BrokerWriter):
         asked: "asyncio.Future[memoryview]",
     ) -> None:
         self._wake_if_needed()
+        keys = [filling.cursor.key for filling in fillings]
+        self.filling.difference_update(keys)
         sent = [(filling.cursor, filling.generation) for filling in fillings]
         lost = [future.cancelled() or future.exception() is not None for future in (marked, asked)]
         if any(lost):
             self._lose(sent)
             return
-        keys = [filling.cursor.key for filling in fillings]
         try:
             codes, ends = wire.decode(marked.result(), keys), logs.read_offsets(connection, asked.result(), keys)
         except Exception as error:
@@ -263,6 +266,8 @@ class TransactionWriter(ReadyQueue):
                 fillings.append(_Filling(cursor, cursor.generation, gap, epoch))
         if not fillings:
             return
+        keys = [filling.cursor.key for filling in fillings]
+        self.filling.update(keys)
         try:
             added = await self._add(producer, fillings)
             if added:
@@ -273,6 +278,8 @@ class TransactionWriter(ReadyQueue):
                 if filling.is_current and filling.cursor.is_filling:
                     filling.cursor.lost()
             raise
+        finally:
+            self.filling.difference_update(keys)
 
     async def _add(self, producer: TransactionalProducer, fillings: Sequence[_Filling]) -> Sequence[_Filling]:
         """Add partitions to a transaction. Return the fillings whose partitions were added.

@@ -12,7 +12,7 @@ from time import monotonic, time_ns
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.aio import Backoff, wait_for
-from clusterlink_engine.errors import KafkaError, ProtocolViolationError
+from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, ProtocolViolationError
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits, FetchSizes
 from clusterlink_engine.replication.lag import Contact
@@ -78,7 +78,7 @@ class Source:
         self.node = node
         self._throttle = throttle
         self._limits = limits
-        self._sizes = FetchSizes(limits)
+        self._sizes = FetchSizes(limits, cluster.timeout)
         self._cluster = cluster
         self._budget = budget
         self._on_moved = on_moved
@@ -137,6 +137,8 @@ class Source:
             except KafkaError as error:
                 log.warning("cannot fetch from broker %d of the %s cluster: %s", self.node, self._cluster.side, error)
                 self._on_moved()
+                if isinstance(error, ClusterTimeoutError):
+                    self._sizes.timed_out()
                 self._faults += 1
                 if self._faults > 1:  # Each restart of a broker causes one error.
                     for cursor in self._cursors.values():

@@ -67,6 +67,7 @@ class Cluster:
         cluster_id: Expected cluster id. If it is empty, it is set by the first metadata response.
         answered_by: Advertised address of the broker that returned the last metadata. Empty if it is
             unknown, because a bootstrap server can be a second name of a broker, or lead to any.
+        timeout: Timeout of a request in seconds.
         turns: Share of the event loop for processing the records of all brokers together.
     """
 
@@ -86,7 +87,7 @@ class Cluster:
         self._bootstrap = _bootstrap(bootstrap_servers, security.security_protocol)
         self._authenticator = Authenticator(security.sasl, side) if security.sasl is not None else None
         self._tls = Contexts(security.tls or Tls(), side) if security.uses_tls else None
-        self._timeout = timeout
+        self.timeout = timeout
         self._brokers: dict[int, tuple[str, int]] = {}
         self._last_metadata: LastResult[Metadata] = LastResult()
         self._last_names: LastResult[list[str]] = LastResult()
@@ -361,7 +362,7 @@ class Cluster:
             self.side,
             host,
             port,
-            timeout=self._timeout,
+            timeout=self.timeout,
             frames=frames,
             tls=tls,
             dialer=self._dialer,
