@@ -86,13 +86,16 @@ def _light_commits(options: Options) -> Rows:
         return {**warm, **_highest_rate(options, clusters, f"{_LIGHT}, {_RESTARTED}", _light_writer), **fresh}
 
 
+def _arguments(rate: int, seconds: float) -> dict[str, float]:
+    return {"commits": rate, "seconds": seconds, "value_bytes": _VALUE_BYTES, "records": _RECORDS_PER_COMMIT}
+
+
 def _light_writer(rate: int, seconds: float) -> Load:
-    arguments = {"commits": rate, "seconds": seconds, "value_bytes": _VALUE_BYTES, "records": _RECORDS_PER_COMMIT}
-    return Load(light_commits.write_transactions, arguments, _RECORDS_PER_COMMIT)
+    return Load(light_commits.write_transactions, _arguments(rate, seconds), _RECORDS_PER_COMMIT)
 
 
 def _clients(rate: int, seconds: float) -> Load:
-    arguments = {**_light_writer(rate, seconds).arguments, "writers": math.ceil(rate / _COMMITS_PER_WRITER)}
+    arguments = {**_arguments(rate, seconds), "writers": math.ceil(rate / _COMMITS_PER_WRITER)}
     return Load(writing.write_transactions, arguments, _RECORDS_PER_COMMIT)
 
 

@@ -12,11 +12,14 @@ from kafka.record.default_records import DefaultRecordBatch
 from kafka.record.util import calc_crc32c
 
 from clusterlink_engine.core.events import ProbeResult, Producer
+from clusterlink_engine.errors import Side
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.source import Source
 from clusterlink_engine.replication.throttle import Bucket, Throttle
+from clusterlink_engine.security.connection import Security
+from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition, FetchPartition
 from clusterlink_engine.wire.protocol.primitives import read_signed_varint
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
@@ -99,7 +102,8 @@ def case() -> Case:
         entry = FetchedPartition("orders", 0, 0, ends, ends, 0, memoryview(data), aborted)
         budget = Budget(1 << 20)
         limits = FetchLimits(partition_bytes=1 << 16, response_bytes=1 << 16, min_bytes=1, max_wait_ms=10)
-        source = Source(None, 1, budget, Throttle(Bucket()), limits, lambda: None)  # type: ignore[arg-type]
+        cluster = Cluster(Side.REMOTE, [], Security())
+        source = Source(cluster, 1, budget, Throttle(Bucket()), limits, lambda: None)
         source.add(mirror)
         frame = Frame(budget, memoryview(data))
         asked = FetchPartition("orders", "0" * 32, 0, wanted, 1 << 16)

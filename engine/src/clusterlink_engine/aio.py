@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 
 log = logging.getLogger(__name__)
 
-# Maximum time in seconds for which one task may use the event loop without a break.
+# Length of a turn in seconds. After it, long work lets other tasks use the event loop.
 _TURN_SECONDS = 0.01
 
 FatalHandler = Callable[[BaseException], None]
@@ -99,8 +99,8 @@ class Backoff:
 class Turns:
     """Shares the event loop with other tasks during long work, whose length a remote cluster determines.
 
-    All tasks that use the same object have one turn together in each iteration of the event loop. So the
-    delay of other tasks does not grow with their number. The task that has waited longest begins the next turn.
+    Tasks that use the same object share one turn per iteration of the event loop. So adding such tasks does not
+    delay the rest of the process any further. The task that has waited longest begins the next turn.
     """
 
     def __init__(self) -> None:

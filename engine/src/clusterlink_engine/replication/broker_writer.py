@@ -20,8 +20,8 @@ log = logging.getLogger(__name__)
 
 # An idle connection is used after this time. Otherwise the broker closes it after
 # `connections.max.idle.ms` (ten minutes by default), and firewalls can drop it silently within a few
-# minutes. The next batch or marker on such a connection would be lost, and would put the requests on
-# other connections in doubt.
+# minutes. The next batch or marker on such a connection would be lost, and all idle partitions of the
+# broker would be probed.
 _QUIET_SECONDS = 30.0
 
 Sent = Sequence[tuple[Cursor, int]]
@@ -32,11 +32,11 @@ class ReadyQueue:
     """Cursors of a writer. The cursors that are ready are served in turn.
 
     Attributes:
-        filling: Partitions for which a request to fill a gap is pending, even if their cursors have given it up.
+        pending_gaps: Partitions with a pending request to fill a gap, even if their cursors have given it up.
     """
 
     def __init__(self) -> None:
-        self.filling: set[TopicPartition] = set()
+        self.pending_gaps: set[TopicPartition] = set()
         self._cursors: dict[Cursor, None] = {}
         # In the order in which they are served. A plain dict would search its deleted entries for the first one.
         self._ready: OrderedDict[Cursor, None] = OrderedDict()
@@ -153,15 +153,14 @@ class BrokerWriter(ReadyQueue, ABC):
         return self._cursors
 
     def _probe_idle(self) -> None:
-        """Make idle cursors check their log ends after the connection has ended or could not be opened.
+        """Make idle cursors check their log ends after a connection has failed.
 
-        After an open connection has ended, the broker may have restarted with shorter logs. A failed attempt to
-        connect concerns only the cursors that waited for it.
-
-        Requests on other connections must not be given up, because they can still arrive after the probe.
+        If a working connection has ended, the broker may have restarted with shorter logs, so all idle cursors are
+        probed. If a new connection failed before its first write, only the cursors that waited for it are probed.
+        Cursors with requests in flight are skipped, because those requests could arrive after the probe.
         """
-        cursors = list(self._ready if self._connection is None else self._possible_cursors())
-        self._connection = None
+        was_in_use, self._connection = self._connection is not None, None
+        cursors = list(self._possible_cursors() if was_in_use else self._ready)
         self._ready.clear()
         self._wake.clear()  # The next ready cursor sets it again.
         for cursor in cursors:
@@ -172,8 +171,11 @@ class BrokerWriter(ReadyQueue, ABC):
         """Compare the known log ends with those that a new connection reports, before anything is written to it.
 
         The broker may have restarted with shorter logs, and older connections may not have noticed that yet.
-        Cursors that write meanwhile are skipped, because their log ends move. After a restart, they get no
-        response on their old connections, and are probed.
+        Cursors that write during the check are skipped, because their log ends move. If the broker has restarted,
+        their requests on the old connections fail, which triggers a probe.
+
+        An empty log cannot be shorter, so it is not checked. Unlike in the prober's periodic check, an error also
+        triggers a probe, because the next write relies on the result.
         """
         await connection.drain()
         idle = {each: each.activity for each in self._possible_cursors() if each.core.is_idle and each.core.log_end}
@@ -201,7 +203,10 @@ class BrokerWriter(ReadyQueue, ABC):
 
     @abstractmethod
     def _may_send(self, connection: Connection) -> bool:
-        """Return whether the next request may be sent. Call `_wake_if_needed` when it may have become true."""
+        """Return whether the next request may be sent.
+
+        Subclasses must call `_wake_if_needed` whenever the result may change to True.
+        """
 
     @abstractmethod
     def _send(self, connection: Connection) -> None:

@@ -59,7 +59,7 @@ class Cursor:
 
     Attributes:
         source: Loop that fetches the partition. Set by the loop itself. None if there is no leader.
-        sink: Loop that writes batches. Set by the destination.
+        sink: Writer of batches. Set by the destination.
         gap_writer: Loop that fills gaps. Set by the destination.
         prober: Loop that reads the log end. Set by the loop itself.
         generation: Number that increases when all requests in flight are given up. Responses to
@@ -460,7 +460,7 @@ class Cursor:
         self.lost()
 
     def lost(self) -> None:
-        """Give up all requests in flight, because the connection broke."""
+        """Give up any requests in flight, and request a probe of the mirror's log."""
         self._carry_out(self.core.lost())
         self._give_up()
 

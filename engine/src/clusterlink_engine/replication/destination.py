@@ -141,9 +141,9 @@ class Destination:
                 cursor.gap_writer = None
             # Responses of the old leader could arrive after those of the new leader.
             cursor.lost()
-        if writer is None or cursor.key in writer.filling:
-            # A marker that was given up could arrive after the probe, and its gap would be filled twice. So the
-            # cursor waits for a later reading of the metadata, when this request has ended.
+        if writer is None or cursor.key in writer.pending_gaps:
+            # If a pending marker arrived after the probe, its gap would be filled twice. So the cursor stays
+            # unassigned until a metadata refresh after the marker's request has ended.
             return
         self._gaps.add(cursor)
         cursor.sink = self._sink(leader)

@@ -8,7 +8,7 @@ processor's cache is processed more slowly.
 
 A response must also arrive within the timeout of its request. So the size is reduced after a timeout, and
 grows again while responses arrive quickly. Otherwise a slow network would transfer the beginning of the same
-response for ever.
+response forever.
 
 The size of a response is divided among the partitions that have a backlog. A broker fills a response
 in the order of the partitions, so otherwise the first two partitions could take all of it. It is
@@ -30,8 +30,8 @@ MOST_BYTES = 32 * 1024 * 1024 - 64 * 1024
 # larger than the requested size, and truncates the last batch if it does not fit.
 _LEAST_BYTES = 1024 * 1024
 
-# A timeout divides the size of responses by this number, down to the second value. The size doubles again after a
-# full response that took at most this fraction of the timeout.
+# A timeout cuts the response size to a quarter, but not below `_LEAST_SLOW_BYTES`. The size doubles after each full
+# response that arrives within a quarter of the timeout.
 _SLOW_DIVISOR = 4
 _LEAST_SLOW_BYTES = 64 * 1024
 

@@ -155,7 +155,7 @@ class MarkerWriter(BrokerWriter):
         )
         keys = [filling.cursor.key for filling in fillings]
         ends = logs.ask_log_ends(connection, keys, timeout=self._timeout)
-        self.filling.update(keys)
+        self.pending_gaps.update(keys)
         ends.add_done_callback(partial(self._answered, connection, fillings, marked))
 
     def _answered(
@@ -167,7 +167,7 @@ class MarkerWriter(BrokerWriter):
     ) -> None:
         self._wake_if_needed()
         keys = [filling.cursor.key for filling in fillings]
-        self.filling.difference_update(keys)
+        self.pending_gaps.difference_update(keys)
         sent = [(filling.cursor, filling.generation) for filling in fillings]
         lost = [future.cancelled() or future.exception() is not None for future in (marked, asked)]
         if any(lost):
@@ -267,7 +267,7 @@ class TransactionWriter(ReadyQueue):
         if not fillings:
             return
         keys = [filling.cursor.key for filling in fillings]
-        self.filling.update(keys)
+        self.pending_gaps.update(keys)
         try:
             added = await self._add(producer, fillings)
             if added:
@@ -279,7 +279,7 @@ class TransactionWriter(ReadyQueue):
                     filling.cursor.lost()
             raise
         finally:
-            self.filling.difference_update(keys)
+            self.pending_gaps.difference_update(keys)
 
     async def _add(self, producer: TransactionalProducer, fillings: Sequence[_Filling]) -> Sequence[_Filling]:
         """Add partitions to a transaction. Return the fillings whose partitions were added.

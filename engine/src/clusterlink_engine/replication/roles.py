@@ -40,7 +40,7 @@ class Writer(Protocol[Served]):
 
 
 class BatchWriter(Writer[Served], Protocol[Served]):
-    """Loop that writes batches to one broker. `held` is the memory of the batches that wait for this broker."""
+    """Writer of batches to one broker. `held` is the memory of the batches that wait for this broker."""
 
     node: int
     held: BufferUsage

@@ -25,8 +25,8 @@ _REQUEST_BYTES = 4 * 1024 * 1024
 # Maximum size of a response, which can contain an error message for each refused record.
 _MOST_ANSWER_BYTES = 8 * 1024 * 1024
 
-# Maximum number of partitions that share the first connection although another one is free. The broker appends
-# the batches of a request one by one, so several connections are faster for more partitions than this.
+# Maximum number of ready partitions on the first connection. Beyond it, small batches use their home connections.
+# The broker appends the batches of a request one by one, so several connections are faster then.
 _MOST_SHARING = 32
 
 
@@ -35,7 +35,7 @@ class Sink:
 
     A broker processes the requests of a connection one after another. So the partitions are divided among
     the connections, and each partition has a home connection. Single small batches use the first connection
-    instead if it is idle, because a second request would cost more than the batches in it.
+    instead if it is idle, because an extra request costs the broker more time than a small batch.
 
     Batches stay in order only within one connection. So a partition changes its connection only while it
     has nothing in flight.

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable
 from functools import partial
 from time import monotonic, time_ns
+from typing import NamedTuple
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.aio import Backoff, wait_for
@@ -54,6 +55,13 @@ _LOOK_AGAIN_SECONDS_EACH = 20e-6
 # three processes. A record that arrives after a longer pause is not delayed.
 _SMALL_ANSWER_BYTES = 64 * 1024
 _GATHER_SECONDS = 0.003
+
+
+class _Pause(NamedTuple):
+    """Pause before the next fetch: the broker's throttle time, and the earliest time on the loop's clock."""
+
+    throttle_ms: int
+    until: float
 
 
 class Source:
@@ -156,7 +164,7 @@ class Source:
                 await connection.drain()
                 self._update()
                 if self._session.wanted:
-                    await self._pause(*await self._fetch(connection))
+                    await self._pause(await self._fetch(connection))
                     backoff.reset()
                     self._faults = 0
                 else:
@@ -208,10 +216,10 @@ class Source:
         now = monotonic()
         await wait_for(self._work, self._look_again_at - now if self._crowded else None)
 
-    async def _fetch(self, connection: Connection) -> tuple[int, float]:
-        """Fetch once, and return the broker's throttle time in milliseconds and the earliest time of the next fetch.
+    async def _fetch(self, connection: Connection) -> _Pause:
+        """Fetch once, and return the pause before the next fetch.
 
-        The caller has to do the waiting. In this function the response would stay in memory without being counted.
+        The caller waits, because waiting here would keep the response in memory after the budget has released it.
         """
         limits, session = self._limits, self._session
         request = session.request()
@@ -243,7 +251,7 @@ class Source:
             if not answer.error:
                 session.answered(answer.session_id)
             self._begin_session()  # The records are fetched again when there is memory for them.
-            return answer.throttle_ms, came_at
+            return _Pause(answer.throttle_ms, came_at)
         frame = Frame(self._budget, view)
         frame.count(extra)
         try:
@@ -262,14 +270,14 @@ class Source:
         if has_moved:
             self._haste.reset()
         elif monotonic() - asked_at < max_wait_ms / 1000:
-            return answer.throttle_ms, monotonic() + self._haste.next()
-        return answer.throttle_ms, came_at + (_GATHER_SECONDS if 0 < sum(sizes) < _SMALL_ANSWER_BYTES else 0.0)
+            return _Pause(answer.throttle_ms, monotonic() + self._haste.next())
+        return _Pause(answer.throttle_ms, came_at + (_GATHER_SECONDS if 0 < sum(sizes) < _SMALL_ANSWER_BYTES else 0.0))
 
-    async def _pause(self, throttle_ms: int, until: float) -> None:
-        if throttle_ms:
-            await self._throttle.obey(throttle_ms)
-        if until > monotonic():
-            await asyncio.sleep(until - monotonic())
+    async def _pause(self, pause: _Pause) -> None:
+        if pause.throttle_ms:
+            await self._throttle.obey(pause.throttle_ms)
+        if pause.until > monotonic():
+            await asyncio.sleep(pause.until - monotonic())
 
     async def _decoded(self, connection: Connection, view: memoryview, max_bytes: int) -> fetch.FetchAnswer:
         """Decode a response. Use a thread if it may contain very many partitions."""

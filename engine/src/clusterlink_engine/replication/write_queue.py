@@ -18,7 +18,7 @@ Fillers are temporary, because the engine or the broker's cleaner deletes them.
 # Maximum number of records in a filler batch. Larger batches need more time and memory in the broker.
 _FILLER_RECORDS = 100_000
 
-# A broker needs less time for a batch of this size than for the request that contains it.
+# Up to this size, the overhead of a request costs a broker more than appending the batch.
 _SMALL_BATCH_BYTES = 16 * 1024
 
 

@@ -33,8 +33,9 @@ class Output:
         size = sum(map(len, parts))
         self.position += size
         if self._socket is None:
-            # The caller reuses its buffers after the response. But a broker can make TLS keep them unencrypted
-            # until after that, by starting a renegotiation. It would then get records of another link.
+            # Copy the request, because the caller reuses its buffers after the response. During a renegotiation,
+            # the TLS layer queues the buffers and encrypts them later. A broker that responds early could then
+            # receive records of another link.
             self._transport.write(b"".join(parts))
             return
         sent = self._write_now(parts) if not self._transport.get_write_buffer_size() else 0

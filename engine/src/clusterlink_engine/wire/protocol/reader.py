@@ -12,8 +12,8 @@ import struct
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-# Tagged fields that a message can have in addition to those of its elements, and that one section can have.
-# Kafka brokers send only a few.
+# Maximum number of tagged fields in one section. A message may also have this many in addition to those of its
+# elements. Kafka brokers send only a few.
 _MOST_BESIDE = 64
 
 # Elements for each partition of a response: the partition, its topic, and two tagged fields.
@@ -31,7 +31,7 @@ class TooManyElementsError(ValueError):
 
 
 class Rows:
-    """Rows of a fixed size in a message. They are unpacked only by an iteration, so they take no memory before."""
+    """Fixed-size rows of a message, unpacked lazily during iteration."""
 
     def __init__(self, view: memoryview, row: struct.Struct) -> None:
         self._view = view

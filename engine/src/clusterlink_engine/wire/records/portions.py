@@ -8,7 +8,6 @@ import struct
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import islice
-from math import inf
 
 from clusterlink_engine.core.copy_plan import unended
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
@@ -19,18 +18,22 @@ from clusterlink_engine.wire.records.native import module as _compiled
 # Maximum number of batches in a portion. They take some milliseconds.
 MOST_BATCHES = 2000
 
-# With more aborted transactions in a response, each portion lists only those of its own producers. Finding them
-# is slower for a short list, but a response can list hundreds of thousands.
+# If a partition lists more aborted transactions than this, they are indexed by producer. For fewer, scanning the
+# list is faster. A response can list hundreds of thousands, so they are indexed in chunks.
 _FEW_ABORTED = 1000
+_INDEXED_AT_ONCE = 1000
 
-# Memory of an aborted transaction in a long list, if each one has another producer.
+# Memory of an indexed transaction in the worst case, in which each one has a different producer.
 _ABORTED_BYTES = 256
 
 _INT64, _INT32 = struct.Struct(">q"), struct.Struct(">i")
 
 
 def extra_bytes(entries: Iterable[FetchedPartition]) -> int:
-    """Return the memory for dividing these partitions into portions, one partition after the other."""
+    """Return the peak memory that `Portions` needs for these partitions.
+
+    Only the longest list of aborted transactions counts, because the partitions are processed one at a time.
+    """
     longest = 0
     for entry in entries:
         longest = max(longest, len(entry.aborted))
@@ -53,17 +56,18 @@ class Portions:
         """
         self._entry = entry if len(entry.records) <= most_bytes else entry._replace(records=entry.records[:most_bytes])
         self._position = 0
-        # Aborted transactions that later portions may need. They are either in the short list or in the long one.
-        self._long_list = _AbortedByProducer(entry.aborted) if len(entry.aborted) > _FEW_ABORTED else None
-        self._short_list: list[tuple[int, int]] = list(entry.aborted) if self._long_list is None else []
+        # Aborted transactions that later portions may need.
+        self._aborted: _ShortList | _IndexedList = (
+            _IndexedList(entry.aborted) if len(entry.aborted) > _FEW_ABORTED else _ShortList(entry.aborted)
+        )
         self._listed: list[tuple[int, int]] = []  # Aborted transactions of the last portion.
 
     def prepare(self) -> bool:
-        """Do a short part of the work before the first portion. Return whether there was any left.
+        """Index the next chunk of a long list of aborted transactions. Return False if none was left.
 
         This is optional, because `next` does the rest at once.
         """
-        return self._long_list is not None and self._long_list.add_some()
+        return self._aborted.prepare()
 
     def next(self) -> FetchedPartition:
         """Return the next portion. The last one may end with an incomplete batch."""
@@ -71,17 +75,10 @@ class Portions:
         self._position = _skip(records, begin, MOST_BATCHES)
         if self._position == len(records) and not begin and not self._entry.aborted:
             return self._entry
+        following = _INT64.unpack_from(records, self._position)[0] if self._position < len(records) else None
         records = records[begin : self._position]
-        self._listed = self._pop_started() if self._long_list is None else self._long_list.pop_own(records)
+        self._listed = self._aborted.pop(records, following)
         return self._entry._replace(records=records, aborted=self._listed)
-
-    def _pop_started(self) -> list[tuple[int, int]]:
-        """Remove and return all transactions of the short list that start before the next portion."""
-        records = self._entry.records
-        following = inf if self._position == len(records) else _INT64.unpack_from(records, self._position)[0]
-        found = [transaction for transaction in self._short_list if transaction[1] < following]
-        self._short_list = [transaction for transaction in self._short_list if transaction[1] >= following]
-        return found
 
     def advance(self, batches: Sequence[Batch]) -> bool:
         """Carry open aborted transactions over to the next portion, and return whether there is one.
@@ -92,16 +89,33 @@ class Portions:
             return False
         self._entry = self._entry._replace(diverging=None)
         if self._listed:
-            still_open = unended(self._listed, [without_owner(batch) for batch in batches])
-            if self._long_list is None:
-                self._short_list += still_open
-            else:
-                self._long_list.put_back(still_open)
+            self._aborted.put_back(unended(self._listed, [without_owner(batch) for batch in batches]))
         return True
 
 
-class _AbortedByProducer:
-    """Long list of aborted transactions, of which no step processes more than those of one portion's producers."""
+class _ShortList:
+    """Aborted transactions in a list, which each portion scans."""
+
+    def __init__(self, aborted: Iterable[tuple[int, int]]) -> None:
+        self._remaining = list(aborted)
+
+    def prepare(self) -> bool:
+        """Return False, because there is nothing to prepare."""
+        return False
+
+    def pop(self, _records: memoryview, following: int | None) -> list[tuple[int, int]]:
+        """Remove and return the transactions that start before the offset `following`, or all if it is None."""
+        found = [each for each in self._remaining if following is None or each[1] < following]
+        self._remaining = [each for each in self._remaining if following is not None and each[1] >= following]
+        return found
+
+    def put_back(self, transactions: Sequence[tuple[int, int]]) -> None:
+        """Add transactions of the last `pop` again."""
+        self._remaining += transactions
+
+
+class _IndexedList:
+    """Aborted transactions indexed by producer, so that a portion looks only at its own producers."""
 
     def __init__(self, aborted: Iterable[tuple[int, int]]) -> None:
         self._remaining = iter(aborted)
@@ -110,16 +124,16 @@ class _AbortedByProducer:
         self._unsorted: dict[bytes, list[int]] = {}
         self._sorted: dict[bytes, list[int]] = {}
 
-    def add_some(self) -> bool:
-        """Assign the next transactions to their producers. Return whether there were any left."""
-        some = list(islice(self._remaining, _FEW_ABORTED + 1))
+    def prepare(self) -> bool:
+        """Index the next chunk of transactions. Return False if none was left."""
+        some = list(islice(self._remaining, _INDEXED_AT_ONCE))
         for producer_id, first in some:
             self._unsorted.setdefault(_INT64.pack(producer_id), []).append(-first)
         return bool(some)
 
-    def pop_own(self, records: memoryview) -> list[tuple[int, int]]:
+    def pop(self, records: memoryview, _following: int | None) -> list[tuple[int, int]]:
         """Remove and return the transactions whose producers have a batch in `records`, at most one for each batch."""
-        while self.add_some():
+        while self.prepare():
             pass
         found: list[tuple[int, int]] = []
         position = 0
@@ -138,7 +152,7 @@ class _AbortedByProducer:
         return found
 
     def put_back(self, transactions: Sequence[tuple[int, int]]) -> None:
-        """Add transactions of the last `pop_own` again, in the order in which it returned them."""
+        """Add transactions of the last `pop` again, in the order in which it returned them."""
         for producer_id, first in reversed(transactions):
             self._sorted[_INT64.pack(producer_id)].append(-first)
 
