@@ -9,7 +9,16 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import produce, sources, topics
 from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
-from tests.support.proxy import FETCH, LIST_OFFSETS, METADATA, PRODUCE, WRITE_MARKERS, Proxy
+from tests.support.proxy import (
+    END_TRANSACTION,
+    FETCH,
+    INIT_PRODUCER_ID,
+    LIST_OFFSETS,
+    METADATA,
+    PRODUCE,
+    WRITE_MARKERS,
+    Proxy,
+)
 from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
@@ -23,6 +32,8 @@ _ROUNDS, _MOST_ROUNDS, _FAULTS = 5, 25, 3
 _BEFORE_LEADER_BYTES = 16 + 1 + 1 + 2 + 4
 # Longer than the interval at which the engine reads the destination's metadata.
 _READING_SECONDS = 2.5
+
+_LONGEST_BACKOFF_SECONDS = 5
 
 # Longer than the engine leaves a connection alone.
 _IDLE_SECONDS = 40
@@ -136,6 +147,35 @@ def test_a_marker_that_is_delayed_on_an_open_connection_is_written_once(
         _hide_leader(proxy, topic_name)
     time.sleep(_READING_SECONDS + 1)  # Time in which the partition could be probed.
     proxy.heal()
+    produce.write(source, topic_name, produce.varied(10))
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    found = compare_topics(source, destination_cluster.bootstrap_servers, topic_name, raw=False)
+    assert found.equal, str(found)
+
+
+def test_an_interrupted_transaction_fills_its_gap_once(
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    start_engine: StartEngine,
+    behind: Callable[[str, int], Proxy],
+    topic_name: str,
+) -> None:
+    """Another transactional id filled the gap, and later the abort of the first transaction wrote a marker, too."""
+    source, proxy = source_cluster.bootstrap_servers, behind("destination", 1)
+    engine = start_engine(proxy.bootstrap_servers, settings={"replication": {"gap_filling": "transactions"}})
+    engine.create_link("link", source)
+    topics.create(source, topic_name)
+    produce.write(source, topic_name, produce.varied(10))
+    engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    proxy.make_faults(frozenset({END_TRANSACTION, INIT_PRODUCER_ID}), cut_request=1.0)
+    sources.abort(source, topic_name, partitions=1, records=1)
+    wait_until(lambda: proxy.faults, 30, "the end of the transaction to be cut")
+    proxy.make_faults(frozenset({INIT_PRODUCER_ID}), cut_request=1.0)
+    produce.write(source, topic_name, produce.varied(10))
+    time.sleep(3)  # Time in which the partition could be probed, and its gap filled.
+    proxy.heal()
+    time.sleep(_LONGEST_BACKOFF_SECONDS)  # Time in which the first transaction is aborted.
     produce.write(source, topic_name, produce.varied(10))
     engine.wait_until_caught_up(topic_name, source_cluster)
     found = compare_topics(source, destination_cluster.bootstrap_servers, topic_name, raw=False)

@@ -17,6 +17,7 @@ from clusterlink_engine.devkit import ports
 from tests.support.waiting import PATIENCE
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, WRITE_MARKERS = 0, 1, 2, 3, 27
+INIT_PRODUCER_ID, END_TRANSACTION = 22, 26
 
 _SIZE = struct.Struct(">i")
 

@@ -14,7 +14,6 @@ from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lease import Lease
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
-from clusterlink_engine.wire.protocol.types import TopicPartition
 
 log = logging.getLogger(__name__)
 
@@ -29,14 +28,9 @@ Sent = Sequence[tuple[Cursor, int]]
 
 
 class ReadyQueue:
-    """Cursors of a writer. The cursors that are ready are served in turn.
-
-    Attributes:
-        pending_gaps: Partitions with a pending request to fill a gap, even if their cursors have given it up.
-    """
+    """Cursors of a writer. The cursors that are ready are served in turn."""
 
     def __init__(self) -> None:
-        self.pending_gaps: set[TopicPartition] = set()
         self._cursors: dict[Cursor, None] = {}
         # In the order in which they are served. A plain dict would search its deleted entries for the first one.
         self._ready: OrderedDict[Cursor, None] = OrderedDict()

@@ -141,9 +141,7 @@ class Destination:
                 cursor.gap_writer = None
             # Responses of the old leader could arrive after those of the new leader.
             cursor.lost()
-        if writer is None or cursor.key in writer.pending_gaps:
-            # If a pending marker arrived after the probe, its gap would be filled twice. So the cursor stays
-            # unassigned until a metadata refresh after the marker's request has ended.
+        if writer is None:
             return
         self._gaps.add(cursor)
         cursor.sink = self._sink(leader)
@@ -172,6 +170,7 @@ class Destination:
                 grace=self._settings.grace_ms / 1000,
                 watch_interval=self._settings.watch_interval_ms / 1000,
                 on_moved=self.watch.hurry,
+                pending=lambda: self._gaps.pending(node),
             )
 
         return self._probers.get(node, make)

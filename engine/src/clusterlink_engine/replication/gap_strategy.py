@@ -20,6 +20,7 @@ from clusterlink_engine.replication.gap_writers import MarkerWriter, Transaction
 from clusterlink_engine.replication.per_broker import PerBroker
 from clusterlink_engine.settings import Replication
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.protocol.types import TopicPartition
 
 log = logging.getLogger(__name__)
 
@@ -84,6 +85,10 @@ class GapStrategy:
             )
 
         return self._markers.get(node, make)
+
+    def pending(self, node: int) -> set[TopicPartition]:
+        """Return the partitions to which a broker can still append a marker, even if their cursors have given it up."""
+        return {key for writer in self._markers if writer.node == node for key in writer.pending}
 
     def end_others(self, nodes: Collection[int]) -> None:
         """End the writers of all other brokers. Their partitions must already have other writers."""
@@ -197,6 +202,10 @@ class LocalGapStrategy(GapStrategy):
         if self.method is not GapFillingMethod.MARKERS:
             return self._transactions
         return super().writer(node)
+
+    def pending(self, node: int) -> set[TopicPartition]:
+        """See GapStrategy. The marker of a transaction goes to any broker that leads the partition."""
+        return super().pending(node) | (self._transactions.pending if self._transactions is not None else set())
 
     def add(self, cursor: Cursor) -> None:
         """Register a cursor, and tell it now and after each change how its gaps are filled."""

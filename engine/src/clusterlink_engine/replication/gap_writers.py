@@ -81,6 +81,9 @@ class MarkerWriter(BrokerWriter):
     Partitions with a backlog of transactions alternate between a batch and a gap. After each response, the
     writer lingers until these partitions have reached their next gaps. So they stay in step and share all
     requests, which leaves a busy broker more time for appending. Without such a backlog, nothing waits.
+
+    Attributes:
+        pending: Partitions of the request in flight.
     """
 
     def __init__(
@@ -102,6 +105,7 @@ class MarkerWriter(BrokerWriter):
             on_forbidden: Called when the cluster refuses markers because of a missing permission.
         """
         super().__init__(cluster, node, timeout, on_moved)
+        self.pending: list[TopicPartition] = []
         self._on_forbidden = on_forbidden
         self._sent_at = 0.0
         # Cursors for whose next gaps the writer lingers, and the timer that ends this.
@@ -155,7 +159,7 @@ class MarkerWriter(BrokerWriter):
         )
         keys = [filling.cursor.key for filling in fillings]
         ends = logs.ask_log_ends(connection, keys, timeout=self._timeout)
-        self.pending_gaps.update(keys)
+        self.pending = keys
         ends.add_done_callback(partial(self._answered, connection, fillings, marked))
 
     def _answered(
@@ -166,8 +170,7 @@ class MarkerWriter(BrokerWriter):
         asked: "asyncio.Future[memoryview]",
     ) -> None:
         self._wake_if_needed()
-        keys = [filling.cursor.key for filling in fillings]
-        self.pending_gaps.difference_update(keys)
+        keys, self.pending = self.pending, []
         sent = [(filling.cursor, filling.generation) for filling in fillings]
         lost = [future.cancelled() or future.exception() is not None for future in (marked, asked)]
         if any(lost):
@@ -199,6 +202,9 @@ class TransactionWriter(ReadyQueue):
 
     A transaction writes one marker to each of its partitions. Several transactional ids are used in turn,
     because an id cannot start the next transaction until the markers of the last one are written.
+
+    A transaction that was interrupted still writes its markers, also if it is aborted. So its partitions are
+    pending until their markers are seen in the logs, or until the transactional id has been claimed again.
     """
 
     def __init__(
@@ -218,6 +224,12 @@ class TransactionWriter(ReadyQueue):
         self._cluster = cluster
         self._producers = producers
         self._on_claimed = on_claimed
+        self._pending: dict[str, set[TopicPartition]] = {producer.transactional_id: set() for producer in producers}
+
+    @property
+    def pending(self) -> set[TopicPartition]:
+        """Partitions that can still get the marker of a transaction."""
+        return {key for keys in self._pending.values() for key in keys}
 
     async def run(self) -> None:
         """Fill gaps until the task is cancelled. Back off and retry after errors."""
@@ -233,8 +245,8 @@ class TransactionWriter(ReadyQueue):
             producer = await self._again(producer, backoff)
 
     async def _use(self, producer: TransactionalProducer, backoff: Backoff) -> None:
-        """Fill gaps until a request fails."""
-        while True:
+        """Fill gaps until a request fails, or until a marker is in doubt."""
+        while not self._pending[producer.transactional_id]:
             if not self._ready:
                 self._wake.clear()
                 await self._wake.wait()
@@ -245,7 +257,7 @@ class TransactionWriter(ReadyQueue):
                 backoff.reset()
 
     async def _again(self, producer: TransactionalProducer, backoff: Backoff) -> TransactionalProducer:
-        """Claim the transactional id again. This fences its last transaction, so no late marker can follow."""
+        """Claim the transactional id again. This ends its last transaction, and waits for the markers."""
         while True:
             await backoff.wait()
             try:
@@ -253,6 +265,7 @@ class TransactionWriter(ReadyQueue):
             except KafkaError as error:
                 log.warning("cannot claim a transactional id to fill gaps: %s", error)
             else:
+                self._pending[producer.transactional_id].clear()
                 await self._on_claimed(claimed)
                 return claimed
 
@@ -266,20 +279,19 @@ class TransactionWriter(ReadyQueue):
                 fillings.append(_Filling(cursor, cursor.generation, gap, epoch))
         if not fillings:
             return
-        keys = [filling.cursor.key for filling in fillings]
-        self.pending_gaps.update(keys)
+        pending = self._pending[producer.transactional_id]
+        pending.update([filling.cursor.key for filling in fillings])
         try:
             added = await self._add(producer, fillings)
+            pending.intersection_update([filling.cursor.key for filling in added])
             if added:
                 await end_transaction(self._cluster, producer)
-                await self._wait_for_markers(added)
+                await self._wait_for_markers(added, pending)
         except BaseException:
             for filling in fillings:
                 if filling.is_current and filling.cursor.is_filling:
                     filling.cursor.lost()
             raise
-        finally:
-            self.pending_gaps.difference_update(keys)
 
     async def _add(self, producer: TransactionalProducer, fillings: Sequence[_Filling]) -> Sequence[_Filling]:
         """Add partitions to a transaction. Return the fillings whose partitions were added.
@@ -304,8 +316,11 @@ class TransactionWriter(ReadyQueue):
             await asyncio.sleep(_MARKER_POLL_SECONDS)
         return fillings
 
-    async def _wait_for_markers(self, fillings: Sequence[_Filling]) -> None:
-        """Wait until the log ends have moved, because EndTxn returns before the markers are written."""
+    async def _wait_for_markers(self, fillings: Sequence[_Filling], pending: set[TopicPartition]) -> None:
+        """Wait until the log ends have moved, because EndTxn returns before the markers are written.
+
+        Remove each partition from `pending` when its marker is in the log.
+        """
         deadline = monotonic() + _MARKER_SECONDS
         waiting = [filling for filling in fillings if filling.is_current]
         while waiting:
@@ -322,6 +337,8 @@ class TransactionWriter(ReadyQueue):
                     continue
                 end = ends.get(filling.cursor.key)
                 if end is not None and not end.error and (end.offset != filling.gap.first):
+                    if end.offset == filling.gap.end:
+                        pending.discard(filling.cursor.key)
                     filling.cursor.filled(end.offset)
                 elif is_late or end is None or end.error:
                     filling.cursor.fill_failed(end.error if end is not None else Code.REQUEST_TIMED_OUT)

@@ -39,7 +39,14 @@ class Prober:
     """
 
     def __init__(
-        self, cluster: Cluster, node: int, *, grace: float, watch_interval: float, on_moved: Callable[[], None]
+        self,
+        cluster: Cluster,
+        node: int,
+        *,
+        grace: float,
+        watch_interval: float,
+        on_moved: Callable[[], None],
+        pending: Callable[[], Collection[TopicPartition]],
     ) -> None:
         """Create a prober.
 
@@ -50,6 +57,7 @@ class Prober:
                 after the first response of the leader.
             watch_interval: Seconds between two checks of all logs. It is longer if there are very many.
             on_moved: Called when the broker reports that it is not the leader.
+            pending: Returns the partitions to which a marker of this process can still be appended.
         """
         self.node = node
         self.is_reachable = True
@@ -57,6 +65,7 @@ class Prober:
         self._grace = grace
         self._watch_interval = watch_interval
         self._on_moved = on_moved
+        self._pending = pending
         self._cursors: dict[tuple[str, int], Cursor] = {}
         # Cursors that need a probe or a deletion. Some of them may not need it any more.
         self._wanting: dict[Cursor, None] = {}
@@ -120,7 +129,17 @@ class Prober:
         """Read the log end, the producer state, the log start, the log end again, and then the high watermark.
 
         If both log ends are equal, the values in between belong to the same state of the log.
+
+        A partition with a pending marker is retried later. The marker could arrive after the grace period, and its
+        gap would then be filled twice.
         """
+        pending = self._pending()
+        for cursor in cursors:
+            if cursor.key in pending:
+                cursor.unreadable()
+        cursors = [cursor for cursor in cursors if cursor.key not in pending]
+        if not cursors:
+            return
         first = await partitions.log_ends(self._cluster, self.node, [cursor.key for cursor in cursors])
         self.is_reachable = True
         readable = [cursor for cursor in cursors if self._readable(cursor, first[cursor.key])]
