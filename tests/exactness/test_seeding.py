@@ -102,6 +102,19 @@ def test_a_compacted_topic_with_many_holes(
 
 
 @pytest.mark.slow
+def test_a_tail_that_is_one_hole_waits_for_a_cleaner_that_runs_rarely(
+    source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
+) -> None:
+    """The whole hole was filled before the first cleaning, so nothing closed a segment for the second one."""
+    destination = start_cluster(settings={"log.cleaner.backoff.ms": 15_000})  # Kafka's default.
+    visible = sources.many_holes(source_cluster, topic_name, 200_000)
+    engine = start_engine(destination.bootstrap_servers)
+    engine.create_link("link", source_cluster.bootstrap_servers)
+    engine.create_mirror("link", topic_name)
+    assert_exact(source_cluster, destination, engine, topic_name, visible, strict=False)
+
+
+@pytest.mark.slow
 def test_three_replicas_are_cleaned_before_the_mirror_is_active(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -63,6 +63,23 @@ async def test_tiny_batches_that_are_released_are_written_although_more_follow()
     assert ends == [0, 6, 7, 8]
 
 
+async def test_a_long_gap_is_released_in_halves() -> None:
+    """As one portion, it left nothing that could close a segment for the log cleaner."""
+    mirrored = cursor(0)
+    mirrored.hold_until(0)
+    await _fetch(mirrored, batch(8))
+    ends: list[int] = []
+    while mirrored.core.log_end < 8:
+        _write(mirrored)
+        assert not mirrored.may_fill
+        assert mirrored.waits_at is not None
+        mirrored.hold_until(mirrored.waits_at)
+        assert mirrored.waits_at is None
+        mirrored.filled(mirrored.next_gap(500)[0].end)
+        ends.append(mirrored.core.log_end)
+    assert ends == [4, 6, 7, 8]
+
+
 def _with_head() -> Cursor:
     """Return a partition that writes only fillers, up to the log start of its source."""
     mirrored = cursor(0)

@@ -197,8 +197,8 @@ class Cursor:
     @property
     def may_fill(self) -> bool:
         """Whether `next_gap` can return a gap."""
-        end = self._queue.next_gap_end
-        return end is not None and not self._stopping and self.core.may_fill(end) and self.grant.holds()
+        is_next = self._queue.next_gap_end is not None and not self._stopping
+        return is_next and self.core.may_fill(self.core.next_offset + 1) and self.grant.holds()
 
     @property
     def has_single_small_batch(self) -> bool:
@@ -212,10 +212,16 @@ class Cursor:
 
     @property
     def waits_at(self) -> int | None:
-        """End offset of the next batch or gap if only `core.hold_at` prevents its writing. Otherwise None."""
+        """End offset of the next portion if only `core.hold_at` prevents its writing. Otherwise None.
+
+        A portion is a batch, or the first half of a gap. The whole tail of a compacted topic can be one gap, and
+        seeding needs several portions. See `lifecycle.tail_release`.
+        """
         if not self._queue or not self.core.is_idle or self.core.waits_for_store:
             return None
-        end = self._queue.next_end
+        first, end = self.core.next_offset, self._queue.next_end
+        if self._queue.next_gap_end is not None:
+            return (first + end + 1) // 2 if self.core.must_wait(first + 1) else None
         return end if self.core.must_wait(end) else None
 
     @property
@@ -407,7 +413,8 @@ class Cursor:
 
     def next_gap(self, most: int) -> tuple[Gap, int]:
         """Return at most `most` offsets of the next gap, and the epoch for its markers. Requires `may_fill`."""
-        gap = self._queue.pop_gap(most)
+        hold_at = self.core.hold_at
+        gap = self._queue.pop_gap(most if hold_at is None else min(most, hold_at - self.core.next_offset))
         self.activity += 1
         self._filling = gap
         return gap, self.core.begin_fill(gap)
@@ -481,7 +488,7 @@ class Cursor:
         self._carry_out(self.core.refetch())
 
     def hold_until(self, offset: int | None) -> None:
-        """Write no batch or gap that ends above this offset. None removes the limit."""
+        """Write no batch that ends above this offset, and fill gaps only up to it. None removes the limit."""
         self.core.hold_at = offset
         postponed = self._queue.postponed_end
         if postponed is not None and not self.core.must_wait(postponed):

@@ -51,7 +51,7 @@ class PartitionStatus(NamedTuple):
         bulk_until: Offset below which the gaps of a compacted topic are filled with records.
         last_filler: Offset of the last of these records, or -1 if this process wrote none.
         hold_at: No batch or gap that ends above this offset is written. -1 means no limit.
-        waits_at: End offset of the next batch or gap if only `hold_at` prevents its writing. Otherwise -1.
+        waits_at: End offset of the next portion if only `hold_at` prevents its writing. Otherwise -1.
         is_sealed: Whether the last offset is written, after which the link never writes again.
         fillers_may_return: Whether a crash of the mirror's brokers could restore deleted fillers.
         behind_since: Time since which the mirror has been behind, in milliseconds since 1970. 0 if it is not
