@@ -165,6 +165,27 @@ async def test_the_log_end_is_asked_for_right_behind_the_markers(
     assert broker.opened == 2  # metadata, and one for all of these
 
 
+async def test_a_gap_that_is_ready_when_a_response_arrives_waits_until_it_is_processed(
+    broker: FakeBroker, log: Log, running: Running
+) -> None:
+    """The response was checked against the partitions of the next request, and the connection was closed."""
+    other = cursor(1)
+    await running.feed(other, 1)
+
+    def make_ready() -> None:
+        other.gap_writer = running.writer
+        other.offer()
+
+    async def list_ends(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
+        await log.list_ends(broker, request, writer)
+        asyncio.get_running_loop().call_soon(make_ready)
+
+    broker.handlers[LIST_OFFSETS] = list_ends
+    first = await running.begin(0)
+    await until(lambda: other.activity > 0 and not other.is_filling, "both responses")
+    assert (first.core.log_end, other.core.log_end) == (1, 1)
+
+
 async def test_nothing_lies_unread_behind_a_round_that_hangs(broker: FakeBroker, log: Log, running: Running) -> None:
     """A partition that is given up, looked at and begun again meanwhile would get its marker twice."""
     log.go_on.clear()

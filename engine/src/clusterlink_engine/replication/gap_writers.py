@@ -136,7 +136,8 @@ class MarkerWriter(BrokerWriter):
             self._wake_if_needed()
 
     def _may_send(self, connection: Connection) -> bool:
-        return not connection.pending and not self._expected
+        # The connection is free one iteration of the event loop before `_answered` has processed the response.
+        return not connection.pending and not self.pending and not self._expected
 
     def _send(self, connection: Connection) -> None:
         """Send markers for the next gaps, and request the log ends."""
