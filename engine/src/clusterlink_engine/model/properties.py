@@ -42,14 +42,14 @@ PROPERTIES: Mapping[str, Property] = {
             1,
             _INT32,
             "bytes per partition and fetch; reduced to as little as 1 MiB while several partitions have a backlog, "
-            "and by default increased up to 32 MiB if the latency to the source is high",
+            "and by default increased up to 48 MiB if the latency to the source is high",
         ),
         Property(
             "replica.fetch.response.max.bytes",
             10_485_760,
             1,
             _INT32,
-            "bytes per fetch; by default increased up to 32 MiB if the latency to the source is high",
+            "bytes per fetch; by default increased up to 48 MiB if the latency to the source is high",
         ),
         Property(
             "replica.fetch.min.bytes",

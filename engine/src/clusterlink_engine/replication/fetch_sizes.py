@@ -2,7 +2,7 @@
 
 Only one fetch is in flight at a time. So the connection is idle for one round trip between two
 responses. If the round trip is long, larger responses reduce the share of this idle time. For example,
-with a round trip of 50 ms, responses of 5 MB allow at most 100 MB/s, and responses of 32 MB allow six
+with a round trip of 50 ms, responses of 5 MB allow at most 100 MB/s, and responses of 50 MB allow ten
 times as much. On short round trips the responses stay small, because data that does not fit into the
 processor's cache is processed more slowly.
 
@@ -23,8 +23,8 @@ from dataclasses import dataclass
 from clusterlink_engine.model.properties import value_of
 
 # Maximum bytes of records in a response. With its other fields, the response still fits into a frame
-# buffer of 32 MiB. A partition can hold two of them with the default `replication.buffer_bytes`.
-MOST_BYTES = 32 * 1024 * 1024 - 64 * 1024
+# buffer of 48 MiB. A partition can hold two of them with the default `replication.buffer_bytes`.
+MOST_BYTES = 48 * 1024 * 1024 - 64 * 1024
 
 # Minimum size per partition, for any number of partitions. A broker returns at most one batch that is
 # larger than the requested size, and truncates the last batch if it does not fit.
