@@ -169,8 +169,8 @@ class Replication(Section):
 
     buffer_bytes: int = Field(default=256 * 1024 * 1024, ge=1024 * 1024)
     """Memory for fetched records that are not yet acknowledged, for all links of this process
-    together. Default 256 MiB. Records for a single local broker can use half of it. In addition,
-    each source broker can have one response in flight, up to 144 MiB together."""
+    together. Default 256 MiB. Records for a single local broker can use about half of it. In
+    addition, each source broker can have one response in flight, up to 144 MiB together."""
 
     produce_connections: int = Field(default=2, ge=1, le=16)
     """Connections to each local broker for writing records. One more is opened for filling

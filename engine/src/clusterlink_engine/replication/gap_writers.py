@@ -17,6 +17,7 @@ from clusterlink_engine.admin.transactions import (
 from clusterlink_engine.aio import Backoff, run_all
 from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.printable import some_of
 from clusterlink_engine.replication.broker_writer import BrokerWriter, ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.wire.cluster import Cluster
@@ -48,6 +49,7 @@ _OF_A_TOPIC = frozenset({Code.UNKNOWN_TOPIC_OR_PARTITION, Code.TOPIC_AUTHORIZATI
 
 _MARKER_SECONDS = 10.0
 _MARKER_POLL_SECONDS = 0.002
+_LATE_MARKER_POLL_SECONDS = 0.2
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,6 +200,62 @@ class MarkerWriter(BrokerWriter):
         self._linger(fillings)
 
 
+class _Transaction:
+    """Empty transaction, and the partitions that can still get its marker.
+
+    Attributes:
+        pending: Fillings whose markers were not seen yet, by partition.
+    """
+
+    def __init__(self, cluster: Cluster, fillings: Sequence[_Filling]) -> None:
+        self.pending = {filling.cursor.key: filling for filling in fillings}
+        self._cluster = cluster
+        # Only these leaders are asked. After a leader change, the coordinator may write a marker a second time.
+        self._by_leader: dict[int, list[TopicPartition]] = {}
+        for filling in fillings:
+            if filling.cursor.sink is not None:
+                self._by_leader.setdefault(filling.cursor.sink.node, []).append(filling.cursor.key)
+
+    async def wait_for_markers(self, interval: float) -> None:
+        """Read the log ends every `interval` seconds until they have moved, or cannot be read.
+
+        Each leader is asked separately, so a broker that is down does not delay the partitions of the others.
+        """
+        await run_all([self._poll(node, keys, interval) for node, keys in self._by_leader.items()])
+
+    def give_up(self) -> None:
+        """Tell the cursors that still wait for their markers to probe their logs."""
+        for filling in self.pending.values():
+            if filling.is_current and filling.cursor.is_filling:
+                filling.cursor.lost()
+
+    async def _poll(self, node: int, keys: Sequence[TopicPartition], interval: float) -> None:
+        waiting = [self.pending[key] for key in keys if key in self.pending]
+        while waiting:
+            try:
+                ends = await logs.log_ends(self._cluster, node, [filling.cursor.key for filling in waiting])
+            except KafkaError as error:
+                log.warning("cannot check whether broker %d has filled gaps: %s", node, error)
+                return
+            waiting = [filling for filling in waiting if not self._report(filling, ends[filling.cursor.key])]
+            if waiting:
+                await asyncio.sleep(interval)
+
+    def _report(self, filling: _Filling, end: logs.LogEnd) -> bool:
+        """Process the log end of a partition. Return False if its marker is still expected."""
+        if not end.error and end.offset == filling.gap.first:
+            return False
+        cursor = filling.cursor
+        if not end.error and end.offset == filling.gap.end:
+            del self.pending[cursor.key]
+        if filling.is_current and cursor.is_filling:
+            if end.error:
+                cursor.fill_failed(end.error)
+            else:
+                cursor.filled(end.offset)
+        return True
+
+
 class TransactionWriter(ReadyQueue):
     """Writer that fills gaps with empty transactions.
 
@@ -225,12 +283,13 @@ class TransactionWriter(ReadyQueue):
         self._cluster = cluster
         self._producers = producers
         self._on_claimed = on_claimed
-        self._pending: dict[str, set[TopicPartition]] = {producer.transactional_id: set() for producer in producers}
+        # Last transaction of each transactional id.
+        self._last = {producer.transactional_id: _Transaction(cluster, []) for producer in producers}
 
     @property
     def pending(self) -> set[TopicPartition]:
         """Partitions that can still get the marker of a transaction."""
-        return {key for keys in self._pending.values() for key in keys}
+        return {key for transaction in self._last.values() for key in transaction.pending}
 
     async def run(self) -> None:
         """Fill gaps until the task is cancelled. Back off and retry after errors."""
@@ -247,7 +306,7 @@ class TransactionWriter(ReadyQueue):
 
     async def _use(self, producer: TransactionalProducer, backoff: Backoff) -> None:
         """Fill gaps until a request fails, or until a marker is in doubt."""
-        while not self._pending[producer.transactional_id]:
+        while not self._last[producer.transactional_id].pending:
             if not self._ready:
                 self._wake.clear()
                 await self._wake.wait()
@@ -258,17 +317,33 @@ class TransactionWriter(ReadyQueue):
                 backoff.reset()
 
     async def _again(self, producer: TransactionalProducer, backoff: Backoff) -> TransactionalProducer:
-        """Claim the transactional id again. This ends its last transaction, and waits for the markers."""
+        """Claim the transactional id again. This ends its last transaction, and waits for the markers.
+
+        The claim fails as long as one partition of the transaction is offline. The others must not wait for
+        that, so their markers are looked for in the meantime.
+        """
+        name = producer.transactional_id
+        waiting = asyncio.create_task(self._last[name].wait_for_markers(_LATE_MARKER_POLL_SECONDS))
+        try:
+            claimed = await self._claim(name, backoff)
+        finally:
+            waiting.cancel()
+        self._last[name] = _Transaction(self._cluster, [])
+        await self._on_claimed(claimed)
+        return claimed
+
+    async def _claim(self, name: str, backoff: Backoff) -> TransactionalProducer:
         while True:
             await backoff.wait()
             try:
-                claimed = await init_producer(self._cluster, producer.transactional_id)
+                return await init_producer(self._cluster, name)
             except KafkaError as error:
-                log.warning("cannot claim a transactional id to fill gaps: %s", error)
-            else:
-                self._pending[producer.transactional_id].clear()
-                await self._on_claimed(claimed)
-                return claimed
+                waiting = [f"{topic}-{index}" for topic, index in self._last[name].pending]
+                log.warning(
+                    "cannot claim a transactional id to fill gaps: %s; partitions that wait for it: %s",
+                    error,
+                    some_of(waiting) or "none",
+                )
 
     async def _fill(self, producer: TransactionalProducer) -> None:
         """Fill one offset in each of several partitions."""
@@ -280,19 +355,19 @@ class TransactionWriter(ReadyQueue):
                 fillings.append(_Filling(cursor, cursor.generation, gap, epoch))
         if not fillings:
             return
-        pending = self._pending[producer.transactional_id]
-        pending.update([filling.cursor.key for filling in fillings])
+        transaction = self._last[producer.transactional_id] = _Transaction(self._cluster, fillings)
         try:
             added = await self._add(producer, fillings)
-            pending.intersection_update([filling.cursor.key for filling in added])
+            transaction.pending = {filling.cursor.key: filling for filling in added}
             if added:
                 await end_transaction(self._cluster, producer)
-                await self._wait_for_markers(added, pending)
-        except BaseException:
-            for filling in fillings:
-                if filling.is_current and filling.cursor.is_filling:
-                    filling.cursor.lost()
-            raise
+                # EndTxn returns before the markers are written.
+                async with asyncio.timeout(_MARKER_SECONDS):
+                    await transaction.wait_for_markers(_MARKER_POLL_SECONDS)
+        except TimeoutError:
+            log.info("%d gaps were not filled within %.0f seconds", len(transaction.pending), _MARKER_SECONDS)
+        finally:
+            transaction.give_up()
 
     async def _add(self, producer: TransactionalProducer, fillings: Sequence[_Filling]) -> Sequence[_Filling]:
         """Add partitions to a transaction. Return the fillings whose partitions were added.
@@ -316,36 +391,6 @@ class TransactionWriter(ReadyQueue):
                 raise broker_error(code, f'AddPartitionsToTxn of "{producer.transactional_id}"', self._cluster.side)
             await asyncio.sleep(_MARKER_POLL_SECONDS)
         return fillings
-
-    async def _wait_for_markers(self, fillings: Sequence[_Filling], pending: set[TopicPartition]) -> None:
-        """Wait until the log ends have moved, because EndTxn returns before the markers are written.
-
-        Remove each partition from `pending` when its marker is in the log.
-        """
-        deadline = monotonic() + _MARKER_SECONDS
-        waiting = [filling for filling in fillings if filling.is_current]
-        while waiting:
-            nodes: dict[int, list[TopicPartition]] = {}
-            for filling in waiting:
-                if filling.cursor.sink is not None:
-                    nodes.setdefault(filling.cursor.sink.node, []).append(filling.cursor.key)
-            ends: dict[TopicPartition, logs.LogEnd] = {}
-            for node, keys in nodes.items():
-                ends.update(await logs.log_ends(self._cluster, node, keys))
-            is_late = monotonic() > deadline
-            for filling in waiting:
-                if not filling.is_current:
-                    continue
-                end = ends.get(filling.cursor.key)
-                if end is not None and not end.error and (end.offset != filling.gap.first):
-                    if end.offset == filling.gap.end:
-                        pending.discard(filling.cursor.key)
-                    filling.cursor.filled(end.offset)
-                elif is_late or end is None or end.error:
-                    filling.cursor.fill_failed(end.error if end is not None else Code.REQUEST_TIMED_OUT)
-            waiting = [filling for filling in waiting if filling.is_current and filling.cursor.is_filling]
-            if waiting:
-                await asyncio.sleep(_MARKER_POLL_SECONDS)
 
 
 def _markers(fillings: Sequence[_Filling]) -> list[Marker]:

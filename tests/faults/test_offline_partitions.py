@@ -1,0 +1,107 @@
+"""A mirror partition goes offline during an empty transaction, and the other partitions of the transaction continue."""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
+
+import pytest
+
+from clusterlink_engine.admin.group_membership import GROUP, find_coordinator
+from clusterlink_engine.devkit import ports
+from clusterlink_engine.devkit.kafka import KafkaCluster
+from clusterlink_engine.errors import Side
+from clusterlink_engine.security.connection import Security
+from clusterlink_engine.wire.cluster import Cluster
+from tests.support import produce, sources, topics
+from tests.support.engine import EngineProcess
+from tests.support.equality import assert_becomes_equal
+from tests.support.proxy import END_TRANSACTION, FETCH, INIT_PRODUCER_ID, Proxy
+from tests.support.waiting import wait_until
+
+_NODES = 3
+_SECONDS = 90
+
+
+@pytest.fixture
+def destination(start_cluster: Callable[..., KafkaCluster]) -> KafkaCluster:
+    return start_cluster(nodes=_NODES)
+
+
+@pytest.fixture
+def proxies(destination: KafkaCluster) -> Iterator[list[Proxy]]:
+    """Return a proxy for each broker of the destination."""
+    before = {node.port: ports.free_port() for node in destination.nodes}
+    with ExitStack() as stack:
+        yield [stack.enter_context(Proxy(port, 1, own_port=own, others=before)) for port, own in before.items()]
+
+
+@pytest.fixture
+def source_proxy(source_cluster: KafkaCluster) -> Iterator[Proxy]:
+    with Proxy(source_cluster.nodes[0].port, 1) as proxy:
+        yield proxy
+
+
+def _leaders(cluster: KafkaCluster, topic: str) -> dict[int, int]:
+    found = topics.admin(cluster.bootstrap_servers).list_topics(topic, timeout=10).topics[topic].partitions
+    return {index: partition.leader for index, partition in found.items()}
+
+
+def _needed_by(engine: EngineProcess, cluster: KafkaCluster) -> set[int]:
+    """Return the brokers whose loss can end the engine's session."""
+
+    async def coordinator() -> int:
+        with closing(Cluster(Side.LOCAL, [cluster.nodes[0].address], Security(), timeout=_SECONDS)) as client:
+            return await find_coordinator(client, f"clusterlink-{engine.state_topic}", GROUP)
+
+    return {asyncio.run(coordinator()), *_leaders(cluster, engine.state_topic).values()}
+
+
+@pytest.mark.parametrize("commit", ["lost", pytest.param("delayed", marks=pytest.mark.slow)])
+def test_the_other_partitions_of_the_transaction_continue(
+    source_cluster: KafkaCluster,
+    source_proxy: Proxy,
+    destination: KafkaCluster,
+    proxies: list[Proxy],
+    start_engine: Callable[..., EngineProcess],
+    topic_name: str,
+    commit: str,
+) -> None:
+    """Kafka refuses to hand out the transactional id again until the offline partition has its marker."""
+    source = source_cluster.bootstrap_servers
+    addresses = ",".join(proxy.bootstrap_servers for proxy in proxies)
+    engine = start_engine(addresses, settings={"replication": {"gap_filling": "transactions"}})
+    engine.create_link("link", source_proxy.bootstrap_servers)
+    topics.create(source, topic_name, partitions=_NODES)
+    produce.write(source, topic_name, produce.varied(30, _NODES))
+    engine.create_mirror("link", topic_name, replication_factor=1)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    needed = _needed_by(engine, destination)
+    victim = next(node for node in destination.nodes if node.node_id not in needed)
+    online = [index for index, leader in _leaders(destination, topic_name).items() if leader != victim.node_id]
+    assert len(online) == _NODES - 1
+
+    # All gaps arrive in one response, so they are filled by one transaction.
+    source_proxy.stall(frozenset({FETCH}))
+    wait_until(lambda: source_proxy.held, _SECONDS, "a fetch to be held")
+    sources.abort(source, topic_name, partitions=_NODES, records=1)
+    produce.write(source, topic_name, produce.varied(30, _NODES))
+    for proxy in proxies:
+        if commit == "lost":
+            proxy.make_faults(frozenset({END_TRANSACTION, INIT_PRODUCER_ID}), cut_request=1.0)
+        else:
+            proxy.stall(frozenset({END_TRANSACTION}))
+    source_proxy.heal()
+    wait_until(lambda: any(proxy.faults or proxy.held for proxy in proxies), _SECONDS, "the commit to be sent")
+    victim.kill()
+    for proxy in proxies:
+        proxy.heal()
+
+    def have_caught_up() -> bool:
+        mirrored = {partition.partition: partition.log_end_offset for partition in engine.mirror(topic_name).partitions}
+        ends = topics.log_ends(source, topic_name)
+        return all(mirrored.get(index) == ends[index] for index in online)
+
+    wait_until(have_caught_up, _SECONDS, "the partitions that are online to catch up")
+    victim.start()
+    assert_becomes_equal(source_cluster, destination, topic_name, deadline=120, raw=False)
+    assert engine.state(topic_name) == "ACTIVE"
