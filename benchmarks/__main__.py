@@ -60,7 +60,9 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     default = Options()
-    parser.add_argument("cases", nargs="*", metavar="CASE", help="cases to run; default: all whose names begin with w")
+    parser.add_argument(
+        "cases", nargs="*", type=str.lower, metavar="CASE", help="cases to run; default: all whose names begin with w"
+    )
     parser.add_argument("--kafka", default=default.kafka, help=f"version of Kafka (default: {default.kafka})")
     parser.add_argument("--runs", type=int, default=default.runs, help=f"runs of each job (default: {default.runs})")
     parser.add_argument(
@@ -96,9 +98,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--no-mirror-maker", action="store_false", dest="mirror_maker", help="do not measure MirrorMaker 2"
     )
-    parser.add_argument(
-        "--save", action="store_true", help="store the results in docs/explanation/benchmark-results.md"
-    )
+    parser.add_argument("--save", action="store_true", help="store the tables and the picture in docs/ and README.md")
     options = parser.parse_args(arguments)
     unknown = sorted(set(options.cases) - set(CASES))
     if unknown:

@@ -33,6 +33,7 @@ def main(target: Path) -> None:
             "If a C compiler or the headers of Python are missing, install them and run `make clean`.", file=sys.stderr
         )
         return
+    print("Compiling the engine with mypyc. The first time, this takes a few minutes.", file=sys.stderr)
     compile_modules(target, work)
     shutil.copytree(
         _PACKAGE,

@@ -71,6 +71,7 @@ def test_written_records_offset_syncs_and_the_process_are_measured(
     assert totals["clusterlink_buffer_limit_bytes"] > totals["clusterlink_buffer_used_bytes"] >= 0
     assert totals["process_cpu_seconds_total"] > 0
     assert f'clusterlink_build_info{{modules="{MODULES}",python=' in engine.metrics()
+    assert f"; modules: {MODULES}" in engine.log()
     assert f'version="{__version__}"}} 1.0' in engine.metrics()
     assert 'clusterlink_link_paused{link="link"} 0.0' in engine.metrics()
 

@@ -24,6 +24,7 @@ from clusterlink_engine.api.audit import current_caller
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.server import Server
+from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.coordination.assignment import ASSIGNMENT, SHARDS
 from clusterlink_engine.coordination.group import GroupView, Member, Membership
 from clusterlink_engine.coordination.messages import WorkerReport
@@ -233,7 +234,13 @@ class Process:
         else:
             self._tasks.start("follow", self._follow(group_view))
         code = "compiled" if self._local.splitter is cut_compiled else "Python"
-        log.info("engine %s for cluster %s is running; record code: %s", __version__, self._cluster.cluster_id, code)
+        log.info(
+            "engine %s for cluster %s is running; record code: %s; modules: %s",
+            __version__,
+            self._cluster.cluster_id,
+            code,
+            MODULES,
+        )
         if self._supervised is not None:
             handlers = {"leads": self._leads, "metrics": self._metrics, "ready": self._is_ready}
             self._tasks.start("supervisor", self._supervised.run(handlers, self._transport.socket))
