@@ -7,12 +7,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 from kafka.protocol.consumer.offsets import ListOffsetsRequest
-from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
+from kafka.protocol.producer.transaction import (
+    AddPartitionsToTxnResponse,
+    WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
+)
 
 from clusterlink_engine.admin.transactions import TransactionalProducer
 from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.events import LogState, ProbeResult
-from clusterlink_engine.replication import broker_writer
+from clusterlink_engine.replication import broker_writer, gap_writers
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter, TransactionWriter
 from clusterlink_engine.replication.lease import now
@@ -35,7 +39,7 @@ from tests.fake_broker.broker import (
 from tests.fake_broker.mirroring import ABORTING, cursor, offsets_answer, transactional_batch
 from tests.support.waiting import until
 
-MARKERS = 27
+ADD_PARTITIONS, MARKERS = 24, 27
 
 Partitions = list[int]
 
@@ -313,6 +317,35 @@ async def test_no_transaction_begins_while_the_lease_is_in_doubt(cluster: Cluste
         assert not gap.activity
         gap.grant.lease.confirm(now())
         await until(lambda: gap.activity > 0, "the transaction to begin")
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+async def test_a_blocked_transactional_id_holds_no_partition(
+    broker: FakeBroker, cluster: Cluster, running: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The partition was not added to a transaction, so it need not wait until the id can be claimed again."""
+    monkeypatch.setattr(gap_writers, "_MARKER_SECONDS", 0.05)
+    topic = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
+    refused = topic.AddPartitionsToTxnPartitionResult(
+        partition_index=0, partition_error_code=Code.CONCURRENT_TRANSACTIONS
+    )
+    response = AddPartitionsToTxnResponse(
+        throttle_time_ms=0,
+        results_by_topic_v3_and_below=[topic(name=f"mirror-{TOPIC}", results_by_partition=[refused])],
+    )
+    broker.offered[ADD_PARTITIONS] = (0, 3)
+    broker.handlers[ADD_PARTITIONS] = answering(b"\0" + bytes(response.encode(version=3)))
+    writer = TransactionWriter(cluster, [TransactionalProducer("gaps", 1, 0, NODE)], AsyncMock())
+    gap = cursor(0)
+    gap.gap_writer = writer
+    await running.feed(gap, 1)
+    task = asyncio.create_task(writer.run())
+    try:
+        await until(lambda: gap.core.log_state is LogState.PROBING, "the transaction to be given up")
+        assert broker.count(ADD_PARTITIONS)
+        assert not writer.pending
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)

@@ -71,20 +71,24 @@ def test_the_other_partitions_of_the_transaction_continue(
     addresses = ",".join(proxy.bootstrap_servers for proxy in proxies)
     engine = start_engine(addresses, settings={"replication": {"gap_filling": "transactions"}})
     engine.create_link("link", source_proxy.bootstrap_servers)
-    topics.create(source, topic_name, partitions=_NODES)
-    produce.write(source, topic_name, produce.varied(30, _NODES))
-    engine.create_mirror("link", topic_name, replication_factor=1)
-    engine.wait_until_caught_up(topic_name, source_cluster)
+    replicated = f"{topic_name}-replicated"
+    for name, replicas in ((topic_name, 1), (replicated, _NODES)):
+        topics.create(source, name, partitions=_NODES)
+        produce.write(source, name, produce.varied(30, _NODES))
+        engine.create_mirror("link", name, replication_factor=replicas)
+        engine.wait_until_caught_up(name, source_cluster)
     needed = _needed_by(engine, destination)
     victim = next(node for node in destination.nodes if node.node_id not in needed)
     online = [index for index, leader in _leaders(destination, topic_name).items() if leader != victim.node_id]
     assert len(online) == _NODES - 1
+    assert victim.node_id in _leaders(destination, replicated).values(), "one partition gets a new leader"
 
     # All gaps arrive in one response, so they are filled by one transaction.
     source_proxy.stall(frozenset({FETCH}))
     wait_until(lambda: source_proxy.held, _SECONDS, "a fetch to be held")
-    sources.abort(source, topic_name, partitions=_NODES, records=1)
-    produce.write(source, topic_name, produce.varied(30, _NODES))
+    for name in (topic_name, replicated):
+        sources.abort(source, name, partitions=_NODES, records=1)
+        produce.write(source, name, produce.varied(30, _NODES))
     for proxy in proxies:
         if commit == "lost":
             proxy.make_faults(frozenset({END_TRANSACTION, INIT_PRODUCER_ID}), cut_request=1.0)
@@ -102,6 +106,8 @@ def test_the_other_partitions_of_the_transaction_continue(
         return all(mirrored.get(index) == ends[index] for index in online)
 
     wait_until(have_caught_up, _SECONDS, "the partitions that are online to catch up")
+    engine.wait_until_caught_up(replicated, source_cluster)
     victim.start()
-    assert_becomes_equal(source_cluster, destination, topic_name, deadline=120, raw=False)
-    assert engine.state(topic_name) == "ACTIVE"
+    for name in (topic_name, replicated):
+        assert_becomes_equal(source_cluster, destination, name, deadline=120, raw=False)
+        assert engine.state(name) == "ACTIVE"

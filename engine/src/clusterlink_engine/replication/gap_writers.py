@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from time import monotonic
@@ -16,7 +16,7 @@ from clusterlink_engine.admin.transactions import (
 )
 from clusterlink_engine.aio import Backoff, run_all
 from clusterlink_engine.core.copy_plan import Gap
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.replication.broker_writer import BrokerWriter, ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor
@@ -210,18 +210,14 @@ class _Transaction:
     def __init__(self, cluster: Cluster, fillings: Sequence[_Filling]) -> None:
         self.pending = {filling.cursor.key: filling for filling in fillings}
         self._cluster = cluster
-        # Only these leaders are asked. After a leader change, the coordinator may write a marker a second time.
-        self._by_leader: dict[int, list[TopicPartition]] = {}
-        for filling in fillings:
-            if filling.cursor.sink is not None:
-                self._by_leader.setdefault(filling.cursor.sink.node, []).append(filling.cursor.key)
 
-    async def wait_for_markers(self, interval: float) -> None:
-        """Read the log ends every `interval` seconds until they have moved, or cannot be read.
+    async def wait_for_markers(self) -> None:
+        """Read the log ends until they have moved or cannot be read, and pass them to the cursors.
 
         Each leader is asked separately, so a broker that is down does not delay the partitions of the others.
         """
-        await run_all([self._poll(node, keys, interval) for node, keys in self._by_leader.items()])
+        current = [filling for filling in self.pending.values() if filling.is_current]
+        await run_all([self._wait_at(node, fillings) for node, fillings in _by_leader(current).items()])
 
     def give_up(self) -> None:
         """Tell the cursors that still wait for their markers to probe their logs."""
@@ -229,31 +225,50 @@ class _Transaction:
             if filling.is_current and filling.cursor.is_filling:
                 filling.cursor.lost()
 
-    async def _poll(self, node: int, keys: Sequence[TopicPartition], interval: float) -> None:
-        waiting = [self.pending[key] for key in keys if key in self.pending]
+    async def watch_late_markers(self) -> None:
+        """Release each partition when its marker is replicated, after the cursors have given up.
+
+        Leaders are likely to change now. A new leader can lack a marker that was only in the log of the old one,
+        and the coordinator then writes it again. So the high watermark counts here, and not the log end.
+        """
+        while self.pending:
+            leaders = _by_leader(self.pending.values())
+            await run_all([self._release_replicated(node, fillings) for node, fillings in leaders.items()])
+            await asyncio.sleep(_LATE_MARKER_POLL_SECONDS)
+
+    async def _wait_at(self, node: int, waiting: Sequence[_Filling]) -> None:
         while waiting:
             try:
                 ends = await logs.log_ends(self._cluster, node, [filling.cursor.key for filling in waiting])
             except KafkaError as error:
                 log.warning("cannot check whether broker %d has filled gaps: %s", node, error)
                 return
-            waiting = [filling for filling in waiting if not self._report(filling, ends[filling.cursor.key])]
+            for filling in waiting:
+                self._report(filling, ends[filling.cursor.key])
+            waiting = [filling for filling in waiting if filling.is_current and filling.cursor.is_filling]
             if waiting:
-                await asyncio.sleep(interval)
+                await asyncio.sleep(_MARKER_POLL_SECONDS)
 
-    def _report(self, filling: _Filling, end: logs.LogEnd) -> bool:
-        """Process the log end of a partition. Return False if its marker is still expected."""
-        if not end.error and end.offset == filling.gap.first:
-            return False
-        cursor = filling.cursor
-        if not end.error and end.offset == filling.gap.end:
-            del self.pending[cursor.key]
-        if filling.is_current and cursor.is_filling:
-            if end.error:
-                cursor.fill_failed(end.error)
-            else:
-                cursor.filled(end.offset)
-        return True
+    def _report(self, filling: _Filling, end: logs.LogEnd) -> None:
+        if not filling.is_current:
+            return
+        if end.error:
+            filling.cursor.fill_failed(end.error)
+        elif end.offset != filling.gap.first:
+            if end.offset == filling.gap.end:
+                del self.pending[filling.cursor.key]
+            filling.cursor.filled(end.offset)
+
+    async def _release_replicated(self, node: int, fillings: Sequence[_Filling]) -> None:
+        try:
+            ends = await logs.high_watermarks(self._cluster, node, [filling.cursor.key for filling in fillings])
+        except KafkaError as error:
+            log.debug("cannot check whether broker %d has filled gaps: %s", node, error)
+            return
+        for filling in fillings:
+            end = ends[filling.cursor.key]
+            if not end.error and end.offset == filling.gap.end:
+                del self.pending[filling.cursor.key]
 
 
 class TransactionWriter(ReadyQueue):
@@ -323,11 +338,11 @@ class TransactionWriter(ReadyQueue):
         that, so their markers are looked for in the meantime.
         """
         name = producer.transactional_id
-        waiting = asyncio.create_task(self._last[name].wait_for_markers(_LATE_MARKER_POLL_SECONDS))
+        watching = asyncio.create_task(self._last[name].watch_late_markers())
         try:
             claimed = await self._claim(name, backoff)
         finally:
-            waiting.cancel()
+            watching.cancel()
         self._last[name] = _Transaction(self._cluster, [])
         await self._on_claimed(claimed)
         return claimed
@@ -356,6 +371,7 @@ class TransactionWriter(ReadyQueue):
         if not fillings:
             return
         transaction = self._last[producer.transactional_id] = _Transaction(self._cluster, fillings)
+        added: Sequence[_Filling] = []
         try:
             added = await self._add(producer, fillings)
             transaction.pending = {filling.cursor.key: filling for filling in added}
@@ -363,7 +379,13 @@ class TransactionWriter(ReadyQueue):
                 await end_transaction(self._cluster, producer)
                 # EndTxn returns before the markers are written.
                 async with asyncio.timeout(_MARKER_SECONDS):
-                    await transaction.wait_for_markers(_MARKER_POLL_SECONDS)
+                    await transaction.wait_for_markers()
+        except BrokerRefusedError as error:
+            if not added and error.code == Code.CONCURRENT_TRANSACTIONS:
+                # The previous transaction still blocks the id, so this one has not begun and writes no markers.
+                transaction.give_up()
+                transaction.pending.clear()
+            raise
         except TimeoutError:
             log.info("%d gaps were not filled within %.0f seconds", len(transaction.pending), _MARKER_SECONDS)
         finally:
@@ -391,6 +413,15 @@ class TransactionWriter(ReadyQueue):
                 raise broker_error(code, f'AddPartitionsToTxn of "{producer.transactional_id}"', self._cluster.side)
             await asyncio.sleep(_MARKER_POLL_SECONDS)
         return fillings
+
+
+def _by_leader(fillings: Iterable[_Filling]) -> dict[int, list[_Filling]]:
+    """Group fillings by the node id of their present leader. Omit partitions without a leader."""
+    groups: dict[int, list[_Filling]] = {}
+    for filling in fillings:
+        if filling.cursor.sink is not None:
+            groups.setdefault(filling.cursor.sink.node, []).append(filling)
+    return groups
 
 
 def _markers(fillings: Sequence[_Filling]) -> list[Marker]:
