@@ -103,7 +103,8 @@ services:
         condition: service_healthy
     network_mode: service:gateway
     healthcheck:
-      test: ["CMD", "clusterlink", "health"]
+      # `clusterlink health` succeeds a moment before the engine accepts commands.
+      test: ["CMD", "clusterlink", "link", "list"]
       interval: 5s
       timeout: 10s
       retries: 24
