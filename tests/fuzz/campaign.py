@@ -17,6 +17,7 @@ import traceback
 import warnings
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import NamedTuple
 
 warnings.filterwarnings("ignore", category=DeprecationWarning)  # kafka-python, on Python 3.11 and 3.12
@@ -66,8 +67,16 @@ async def _run(kind: str, seed: int, cases: range) -> Outcome:
             if len(failures) >= _MOST_FAILURES:
                 break
         slowest = max(slowest, time.monotonic() - at)
-    resident = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
-    return Outcome(len(cases), time.monotonic() - began, resident, slowest, dict(outcomes), failures)
+    return Outcome(len(cases), time.monotonic() - began, _peak_resident(), slowest, dict(outcomes), failures)
+
+
+def _peak_resident() -> int:
+    """Return the peak resident size of this process in bytes. On Linux, `ru_maxrss` includes the peak of its parent."""
+    try:
+        with Path("/proc/self/status").open(encoding="utf-8") as status:
+            return next(int(line.split()[1]) for line in status if line.startswith("VmHWM:")) * 1024
+    except FileNotFoundError:
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
 
 
 def _case_of(kind: str) -> Case:
