@@ -41,11 +41,6 @@ def source_proxy(source_cluster: KafkaCluster) -> Iterator[Proxy]:
         yield proxy
 
 
-def _leaders(cluster: KafkaCluster, topic: str) -> dict[int, int]:
-    found = topics.admin(cluster.bootstrap_servers).list_topics(topic, timeout=10).topics[topic].partitions
-    return {index: partition.leader for index, partition in found.items()}
-
-
 def _needed_by(engine: EngineProcess, cluster: KafkaCluster) -> set[int]:
     """Return the brokers whose loss can end the engine's session."""
 
@@ -53,7 +48,7 @@ def _needed_by(engine: EngineProcess, cluster: KafkaCluster) -> set[int]:
         with closing(Cluster(Side.LOCAL, [cluster.nodes[0].address], Security(), timeout=_SECONDS)) as client:
             return await find_coordinator(client, f"clusterlink-{engine.state_topic}", GROUP)
 
-    return {asyncio.run(coordinator()), *_leaders(cluster, engine.state_topic).values()}
+    return {asyncio.run(coordinator()), *topics.leaders(cluster.bootstrap_servers, engine.state_topic).values()}
 
 
 @pytest.mark.parametrize("commit", ["lost", pytest.param("delayed", marks=pytest.mark.slow)])
@@ -79,9 +74,15 @@ def test_the_other_partitions_of_the_transaction_continue(
         engine.wait_until_caught_up(name, source_cluster)
     needed = _needed_by(engine, destination)
     victim = next(node for node in destination.nodes if node.node_id not in needed)
-    online = [index for index, leader in _leaders(destination, topic_name).items() if leader != victim.node_id]
+    online = [
+        index
+        for index, leader in topics.leaders(destination.bootstrap_servers, topic_name).items()
+        if leader != victim.node_id
+    ]
     assert len(online) == _NODES - 1
-    assert victim.node_id in _leaders(destination, replicated).values(), "one partition gets a new leader"
+    assert victim.node_id in topics.leaders(destination.bootstrap_servers, replicated).values(), (
+        "one partition gets a new leader"
+    )
 
     # All gaps arrive in one response, so they are filled by one transaction.
     source_proxy.stall(frozenset({FETCH}))

@@ -37,11 +37,6 @@ def two_nodes(start_cluster: Callable[..., KafkaCluster]) -> Iterator[tuple[Kafk
         )
 
 
-def _leaders(cluster: KafkaCluster, topic: str) -> dict[int, int]:
-    found = topics.admin(cluster.bootstrap_servers).list_topics(topic, timeout=10).topics[topic].partitions
-    return {number: partition.leader for number, partition in found.items()}
-
-
 def test_the_partitions_of_the_other_broker_go_on(
     source_cluster: KafkaCluster,
     two_nodes: tuple[KafkaCluster, dict[int, Proxy]],
@@ -56,8 +51,10 @@ def test_the_partitions_of_the_other_broker_go_on(
     engine = start_engine(",".join(proxy.bootstrap_servers for proxy in proxies.values()), settings=settings)
     engine.create_link("link", source, config=_FETCH)
     engine.create_mirror("link", topic_name)
-    leaders = _leaders(destination, topic_name)
-    (keeper,) = _leaders(destination, engine.state_topic).values()  # the engine's own state is written there
+    leaders = topics.leaders(destination.bootstrap_servers, topic_name)
+    (keeper,) = topics.leaders(
+        destination.bootstrap_servers, engine.state_topic
+    ).values()  # the engine's own state is written there
     stalled = [number for number, leader in leaders.items() if leader != keeper]
     others = [number for number in leaders if number not in stalled]
     assert stalled, leaders

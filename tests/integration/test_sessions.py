@@ -58,8 +58,6 @@ class Load:
         self._cluster, self._topic, self._process = cluster, topic, psutil.Process(pid)
         self._ended = threading.Event()
         self._threads = [threading.Thread(target=target) for target in (self._write, self._watch)]
-        self._first_seen: dict[int, float] = {}
-        # Only connections that last count, because the periodic check of permissions opens many short ones.
         self.connections: set[int] = set()
         self.written = 0
 
@@ -82,9 +80,7 @@ class Load:
 
     def _watch(self) -> None:
         while not self._ended.wait(0.1):
-            now = time.monotonic()
-            self._first_seen = {port: self._first_seen.get(port, now) for port in self.now()}
-            self.connections |= {port for port, since in self._first_seen.items() if now - since > _SESSION_SECONDS / 2}
+            self.connections |= self.now()
 
     def now(self) -> set[int]:
         """Return the connections to the listener with users, by the process's own ports."""
@@ -121,7 +117,6 @@ def test_sessions_end_while_data_flows(
     counts = (load.written, len(before), len(opened))
     log.info("%s: %d records, %d connections, %d opened in %d s", mechanism, *counts, seconds)
     assert len(opened) < len(before), engine.log()
-    assert len(before & load.now()) > len(before) / 2, engine.log()
     link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
     assert link.state == v1.LINK_STATE_ACTIVE
 

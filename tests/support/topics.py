@@ -47,6 +47,12 @@ def create_many(bootstrap: str, names: Iterable[str], partitions: int = 1) -> No
         future.result(_TIMEOUT)
 
 
+def leaders(bootstrap: str, topic: str) -> dict[int, int]:
+    """Return the node id of the leader of each partition."""
+    found = admin(bootstrap).list_topics(topic, timeout=_TIMEOUT).topics[topic].partitions
+    return {index: partition.leader for index, partition in found.items()}
+
+
 def log_ends(bootstrap: str, topic: str) -> dict[int, int]:
     """Return the high watermark of each partition."""
     return _offsets(bootstrap, topic, OffsetSpec.latest())  # type: ignore[no-untyped-call]
