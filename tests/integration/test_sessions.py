@@ -108,6 +108,9 @@ def test_sessions_end_while_data_flows(
     engine.create_mirror("link", topic_name)
     produce.write(secured.bootstrap_servers, topic_name, produce.varied(100, 2))
     assert_becomes_equal(secured, secured, topic_name, mirror, raw=False)
+    # The periodic check of permissions opens connections of its own, which would count as lost sessions.
+    # A check on request postpones it by ten minutes.
+    engine.links.CheckLink(v1.CheckLinkRequest(name="link"), timeout=30)
     with Load(secured, topic_name, engine.pid) as load:
         before = load.now()
         until = time.monotonic() + seconds
