@@ -20,7 +20,7 @@ def build(sources: Path, output: Path, base: str = "") -> Path:
 
     Raises:
         MissingToolError: buildah is not installed.
-        ReleaseError: The build failed, for example because the record code cannot be compiled.
+        ReleaseError: The build failed, for example because the engine cannot be compiled.
     """
     containerfile = sources / "engine/deploy/Containerfile"
     base = base or re.findall(r"^ARG PYTHON=(\S+)", containerfile.read_text(), re.MULTILINE)[0]

@@ -104,6 +104,7 @@ def test_a_container_mirrors_a_topic_and_stops_in_time(
         )
         assert options.startswith("ro")
         assert "record code: compiled" in engine.log()
+        assert "modules: compiled" in engine.log()
         engine.create_link("link", source_cluster.bootstrap_servers)
         engine.create_mirror("link", topic_name)
         assert_becomes_equal(source_cluster, destination_cluster, topic_name)
