@@ -1,11 +1,18 @@
 """Connections that break in the middle of a request or an answer, answers that are lost after the append, and slow ones."""
 
+import asyncio
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 
 import pytest
 
+from clusterlink_engine.admin.transactions import add_partitions, end_transaction, init_producer
 from clusterlink_engine.devkit.kafka import KafkaCluster
+from clusterlink_engine.errors import Side
+from clusterlink_engine.replication.gap_strategy import transactional_ids
+from clusterlink_engine.security.connection import Security
+from clusterlink_engine.wire.cluster import Cluster
 from tests.support import produce, sources, topics
 from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
@@ -180,6 +187,64 @@ def test_an_interrupted_transaction_fills_its_gap_once(
     engine.wait_until_caught_up(topic_name, source_cluster)
     found = compare_topics(source, destination_cluster.bootstrap_servers, topic_name, raw=False)
     assert found.equal, str(found)
+
+
+def test_a_connection_can_break_after_transactions_have_filled_the_first_gap(
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    start_engine: StartEngine,
+    behind: Callable[[str, int], Proxy],
+    topic_name: str,
+) -> None:
+    """The broker still reports the producer as it was before the gap, so the markers looked like foreign records."""
+    source, proxy = source_cluster.bootstrap_servers, behind("destination", 1)
+    engine = start_engine(proxy.bootstrap_servers, settings={"replication": {"gap_filling": "transactions"}})
+    engine.create_link("link", source)
+    topics.create(source, topic_name)
+    produce.write(source, topic_name, produce.varied(3))
+    sources.abort(source, topic_name, partitions=1, records=1)
+    engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    proxy.make_faults(frozenset({PRODUCE}), cut_request=1.0)
+    produce.write(source, topic_name, produce.varied(1))
+    wait_until(lambda: proxy.faults, 30, "the next batch to be cut")
+    proxy.heal()
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    found = compare_topics(source, destination_cluster.bootstrap_servers, topic_name, raw=False)
+    assert found.equal, str(found)
+
+
+def test_a_surplus_marker_is_noticed_although_the_broker_does_not_know_the_producer(
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    start_engine: StartEngine,
+    behind: Callable[[str, int], Proxy],
+    topic_name: str,
+) -> None:
+    """The marker has a producer id of the engine, so it was accepted, and the record at its offset was skipped."""
+    source, proxy = source_cluster.bootstrap_servers, behind("source", 1)
+    engine = start_engine(
+        destination_cluster.bootstrap_servers, settings={"replication": {"gap_filling": "transactions"}}
+    )
+    engine.create_link("link", proxy.bootstrap_servers)
+    topics.create(source, topic_name)
+    sources.abort(source, topic_name, partitions=1, records=1)
+    engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    proxy.stall(frozenset({FETCH}))
+    wait_until(lambda: proxy.held, 30, "a fetch to be held")
+    produce.write(source, topic_name, produce.varied(3))
+
+    async def write_surplus_marker() -> None:
+        with closing(Cluster(Side.LOCAL, [destination_cluster.bootstrap_servers], Security())) as cluster:
+            await cluster.metadata([])
+            producer = await init_producer(cluster, transactional_ids(engine.state_topic, 0)[0])
+            await add_partitions(cluster, producer, [(topic_name, 0)])
+            await end_transaction(cluster, producer)
+
+    asyncio.run(write_surplus_marker())
+    wait_until(lambda: engine.state(topic_name) == "FAILED", 20, "the marker to be noticed")
+    assert "Another client wrote offset 2 of" in engine.log()
 
 
 @pytest.mark.slow

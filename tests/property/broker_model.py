@@ -3,7 +3,8 @@
 The broker's rules are those of Kafka's `ProducerAppendInfo` and `ProducerStateEntry`: a batch with the sequences of one of the
 last five is answered as a duplicate, else its first sequence must follow the last one in its epoch; a lower epoch is refused, a
 higher one begins with sequence 0; `FirstSequence` says what a broker takes that remembers nothing of the producer id. A marker
-takes one offset, is never a duplicate, and is refused if its epoch or its generation is below what is remembered.
+takes one offset, is never a duplicate, and is refused if its epoch or its generation is below what is remembered. The marker
+of an empty transaction has another producer id, so it is always appended and leaves no trace in what is remembered.
 """
 
 from collections import deque
@@ -16,6 +17,7 @@ from clusterlink_engine.core.events import AppendError, Producer
 from clusterlink_engine.core.memory import Memory
 
 PRODUCER_ID = 7
+TRANSACTION_PRODUCER_ID = 8
 MODULUS = 2**31
 
 MARKER = -2
@@ -42,6 +44,7 @@ class Entry(NamedTuple):
     sequence: int
     epoch: int = 0
     is_filler: bool = False
+    producer_id: int = PRODUCER_ID
 
 
 class Request(NamedTuple):
@@ -53,6 +56,7 @@ class Request(NamedTuple):
     sequence: int
     generation: int = 0
     is_filler: bool = False
+    producer_id: int = PRODUCER_ID
 
 
 class Answer(NamedTuple):
@@ -67,10 +71,12 @@ class Answer(NamedTuple):
 class Broker:
     """The log and what is remembered of our producer id: the last batches in order, none if it is forgotten.
 
-    `memory` is what the state topic has of the partition, and `warnings` what operators see.
+    `memory` is what the state topic has of the partition, and `warnings` what operators see. Without
+    `allows_markers`, writers fill gaps with empty transactions.
     """
 
     first_sequence: FirstSequence = FirstSequence.ANY
+    allows_markers: bool = True
     log_start: int = 0
     log_start_on_disk: int = 0
     memory: Memory = field(default_factory=Memory)
@@ -131,12 +137,13 @@ class Broker:
         return None, entry.base
 
     def _mark(self, request: Request) -> tuple[AppendError | None, int]:
-        if request.epoch < self.epoch or request.generation < self.generation:
-            return AppendError.NOT_NOW, -1  # INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED
-        if request.epoch > self.epoch:
-            self.remembered.clear()
-        self.epoch, self.generation = request.epoch, request.generation
-        self.entries.append(Entry(self.end, 1, request.source, MARKER, request.epoch))
+        if request.producer_id == PRODUCER_ID:
+            if request.epoch < self.epoch or request.generation < self.generation:
+                return AppendError.NOT_NOW, -1  # INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED
+            if request.epoch > self.epoch:
+                self.remembered.clear()
+            self.epoch, self.generation = request.epoch, request.generation
+        self.entries.append(Entry(self.end, 1, request.source, MARKER, request.epoch, producer_id=request.producer_id))
         self.misplaced += self.entries[-1].base in self.visible
         return None, self.entries[-1].base
 
@@ -145,7 +152,7 @@ class Broker:
         last = self.entries[-1] if self.entries else None
         if last is None or last.sequence != MARKER:
             return False
-        self._mark(Request(self.end, 1, last.epoch, MARKER, self.generation))
+        self._mark(Request(self.end, 1, last.epoch, MARKER, self.generation, producer_id=last.producer_id))
         self.watermark = self.end
         return True
 
@@ -153,7 +160,7 @@ class Broker:
         """Write as another client."""
         if self.foreign_from is None:
             self.foreign_from = self.end
-        self.entries.append(Entry(self.end, count, -1, -1))
+        self.entries.append(Entry(self.end, count, -1, -1, producer_id=99))
 
     def crash(self) -> None:
         """Restart the only replica. Its log starts where the disk says."""
@@ -167,7 +174,7 @@ class Broker:
     def truncate(self) -> None:
         """Lose the last batch by an unclean election. The producer state is rebuilt from the log."""
         self.entries.pop()
-        ours = [entry for entry in self.entries if entry.source >= 0]
+        ours = [entry for entry in self.entries if entry.producer_id == PRODUCER_ID]
         self.epoch = ours[-1].epoch if ours else -1
         of_epoch = (entry for entry in ours if entry.epoch == self.epoch and entry.sequence != MARKER)
         self.remembered = deque(of_epoch, maxlen=5)
@@ -178,7 +185,6 @@ class Broker:
         if not self.entries:
             return None
         last = self.entries[-1]
-        ours = last.source >= 0
         is_marker = last.sequence == MARKER
         return BatchHeader(
             base_offset=last.base,
@@ -187,7 +193,7 @@ class Broker:
             attributes=CONTROL_BIT if is_marker else 0,
             magic=2,
             size=100,
-            producer_id=PRODUCER_ID if ours else 99,
+            producer_id=last.producer_id,
             producer_epoch=last.epoch,
             base_sequence=-1 if is_marker else last.sequence,
         )

@@ -110,6 +110,12 @@ def _happen(event: Event, broker: Broker, writers: list[Writer]) -> None:  # noq
             if not writer.in_flight:
                 writer.restart()
                 broker.forget()
+        case "permission":
+            # A process changes to transactions when markers are refused. Only its successor can change back.
+            if not writer.in_flight:
+                broker.allows_markers = not broker.allows_markers
+                if not broker.allows_markers:
+                    writer.choose_filling()
         case "truncate":
             quiet = not any(other.in_flight or other.stale for other in writers)
             if quiet and len(broker.remembered) > 1:
@@ -331,18 +337,21 @@ def _assert_exact_with_gaps(broker: Broker, source: list[BatchHeader], writer: W
     assert broker.end == source[-1].last_offset + 1
 
 
-@settings(max_examples=400)
+@settings(max_examples=800)
 @given(
     start=st.sampled_from([0, 1000]),
     kinds=_KINDS,
     cuts=_CUTS,
     rule=_RULES,
-    events=_events([*_WORK, *_WORK, *_LOSS, "refuse", "doubt", "restart", "succeed", "truncate_and_lose"]),
+    markers=st.booleans(),
+    events=_events(
+        [*_WORK, *_WORK, *_LOSS, "refuse", "doubt", "restart", "succeed", "truncate_and_lose", "permission"]
+    ),
 )
 def test_gaps_are_filled_once_and_data_is_never_shifted_whatever_fails(
-    start: int, kinds: list[str], cuts: list[int], rule: FirstSequence, events: list[Event]
+    start: int, kinds: list[str], cuts: list[int], rule: FirstSequence, markers: bool, events: list[Event]
 ) -> None:
-    broker, writers = _begin_log(start, kinds, cuts, rule)
+    broker, writers = _begin_log(start, kinds, cuts, rule, markers=markers)
     for event in events:
         _happen(event, broker, writers)
         assert broker.misplaced == 0
@@ -350,17 +359,18 @@ def test_gaps_are_filled_once_and_data_is_never_shifted_whatever_fails(
     _assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])
 
 
-@settings(max_examples=200)
+@settings(max_examples=400)
 @given(
     kinds=_KINDS,
     cuts=_CUTS,
     rule=_RULES,
-    events=_events([*_WORK, *_WORK, *_LOSS, "doubt", "restart", "succeed", "forget"]),
+    markers=st.booleans(),
+    events=_events([*_WORK, *_WORK, *_LOSS, "doubt", "restart", "succeed", "forget", "permission"]),
 )
 def test_gaps_are_filled_once_even_if_the_broker_forgets(
-    kinds: list[str], cuts: list[int], rule: FirstSequence, events: list[Event]
+    kinds: list[str], cuts: list[int], rule: FirstSequence, markers: bool, events: list[Event]
 ) -> None:
-    broker, writers = _begin_log(0, kinds, cuts, rule)
+    broker, writers = _begin_log(0, kinds, cuts, rule, markers=markers)
     for event in events:
         _happen(event, broker, writers)
         assert broker.misplaced == 0
@@ -368,20 +378,27 @@ def test_gaps_are_filled_once_even_if_the_broker_forgets(
     _assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])
 
 
-@settings(max_examples=200)
+@settings(max_examples=400)
 @given(
     kinds=_KINDS,
     cuts=_CUTS,
     rule=_RULES,
+    markers=st.booleans(),
     before=_events([*_WORK, *_WORK, "commit"]),
     foreign=st.integers(0, 3),
     after=_events([*_WORK, *_WORK, "commit", "watch"]),
 )
 def test_a_foreign_write_is_found_in_a_log_with_gaps(
-    kinds: list[str], cuts: list[int], rule: FirstSequence, before: list[Event], foreign: int, after: list[Event]
+    kinds: list[str],
+    cuts: list[int],
+    rule: FirstSequence,
+    markers: bool,
+    before: list[Event],
+    foreign: int,
+    after: list[Event],
 ) -> None:
     """Unless, in the same moment, a connection breaks, and as many markers are lost as another client wrote."""
-    broker, writers = _begin_log(0, kinds, cuts, rule)
+    broker, writers = _begin_log(0, kinds, cuts, rule, markers=markers)
     for event in before:
         _happen(event, broker, writers)
     broker.foreign(foreign + 1)
@@ -393,10 +410,55 @@ def test_a_foreign_write_is_found_in_a_log_with_gaps(
     assert failure.error is MirrorError.FOREIGN_WRITE
 
 
-def _begin_log(start: int, kinds: list[str], cuts: list[int], rule: FirstSequence) -> tuple[Broker, list[Writer]]:
+@settings(max_examples=400)
+@given(
+    kinds=_KINDS,
+    rule=_RULES,
+    markers=st.booleans(),
+    events=_events(["work", "work", "work", "send", "lose_again", "forget"]),
+)
+def test_a_connection_can_break_after_any_write(
+    kinds: list[str], rule: FirstSequence, markers: bool, events: list[Event]
+) -> None:
+    """Whole rounds of work get further than single steps do, for example past the first gap."""
+    broker, writers = _begin_log(0, kinds, [1], rule, markers=markers)
+    for event in events:
+        if event[0] == "forget" and writers[0].in_flight:
+            continue  # After a refused batch, the next one would be accepted. See "What remains" on the page on exactness.
+        _happen(event, broker, writers)
+        if event[0] == "lose_again":
+            for _ in range(4):
+                writers[0].probe()
+    _finish(broker, writers)
+    _assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])
+
+
+@settings(max_examples=200)
+@given(kinds=_KINDS, rule=_RULES, rounds=st.integers(0, 20), forgets=st.booleans())
+def test_a_marker_that_a_coordinator_writes_twice_is_found(
+    kinds: list[str], rule: FirstSequence, rounds: int, forgets: bool
+) -> None:
+    """The second marker takes the offset of the next record, which must not be skipped."""
+    broker, (writer,) = _begin_log(0, [*kinds, "m", "1"], [1], rule, markers=False)
+    for _ in range(rounds):
+        if broker.end < writer.source.end - 2:
+            writer.work()
+    while not (writer.partition.is_idle and broker.repeat_marker()):
+        writer.work()
+    if forgets:
+        broker.forget()
+    writer.watch()
+    _finish(broker, [writer])
+    assert writer.partition.failure is not None
+    assert writer.partition.failure.error is MirrorError.FOREIGN_WRITE
+
+
+def _begin_log(
+    start: int, kinds: list[str], cuts: list[int], rule: FirstSequence, *, markers: bool
+) -> tuple[Broker, list[Writer]]:
     broker, writers = _begin(start, [1], 1, cuts, rule)
     source = Source(_log(start, kinds))
-    broker.visible = source.visible
+    broker.visible, broker.allows_markers = source.visible, markers
     writers = [Writer(broker, source, cuts=cycle(cuts))]
     for step in (writers[0].probe, writers[0].probe, writers[0].probe, writers[0].fetch):
         step()

@@ -7,9 +7,10 @@ from itertools import islice, repeat
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.copy_plan import Copy, Filler, Gap, PlanStep, Recode
 from clusterlink_engine.core.events import AppendError, Fetched, LogState, Probe, ProbeResult, Producer, Step
+from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.core.send_window import WINDOW
-from tests.property.broker_model import MARKER, PRODUCER_ID, Answer, Broker, Request
+from tests.property.broker_model import MARKER, PRODUCER_ID, TRANSACTION_PRODUCER_ID, Answer, Broker, Request
 from tests.property.source_model import Source, kept
 
 _PATIENCE = 8
@@ -44,6 +45,7 @@ class Writer:
         self.cuts = cuts or repeat(1)
         self.generation = generation
         self.partition = Partition("model-0", PRODUCER_ID, settled=settled, memory=broker.memory)
+        self.choose_filling()
         self.wanted: Probe | None = self.partition.first_probe
         self.settled = False
         self.first_end: int | None = None
@@ -59,6 +61,12 @@ class Writer:
         self.warnings: list[str] = []
         self.is_sealed = False
         self._sealed_end = -1
+
+    def choose_filling(self) -> None:
+        """Fill gaps as the broker allows it now. The transactional ids are known with both methods."""
+        self.uses_markers = self.broker.allows_markers
+        filling = MarkerFilling if self.uses_markers else TransactionFilling
+        self.partition.fill_by(filling([TRANSACTION_PRODUCER_ID]))
 
     @property
     def in_flight(self) -> int:
@@ -166,10 +174,19 @@ class Writer:
             assert self.in_flight <= WINDOW
         elif isinstance(piece, Gap) and self.partition.may_fill(piece.end):
             del self.queue[0]
-            epoch = self.partition.begin_fill(piece)
-            self.requests.extend(
-                Request(offset, 1, epoch, MARKER, self.generation) for offset in range(piece.first, piece.end)
-            )
+            self._fill(piece)
+
+    def _fill(self, gap: Gap) -> None:
+        """Send markers for a whole gap, or an empty transaction for its first offset."""
+        end = gap.end if self.uses_markers else gap.first + 1
+        if end < gap.end:
+            self.queue.appendleft(gap._replace(first=end))
+        epoch = self.partition.begin_fill(gap._replace(end=end))
+        producer_id = PRODUCER_ID if self.uses_markers else TRANSACTION_PRODUCER_ID
+        self.requests.extend(
+            Request(offset, 1, epoch, MARKER, self.generation, producer_id=producer_id)
+            for offset in range(gap.first, end)
+        )
 
     def arrive(self) -> None:
         """Let the broker process the oldest request."""

@@ -100,6 +100,8 @@ class LogOwnership:
         if result.last_batch is None and end > result.log_start:
             # The writer of the last batch is not known yet.
             return Probe(settle=in_doubt or producer is None, later=True)
+        if self.certain is not None and self._is_surplus_marker(result.last_batch, self.certain):
+            return failures.foreign_records(self._name, self.certain.offset, end)
         if self.is_ours(result.last_batch):
             return self.position_after(result.last_batch, producer, end)
         foreign = result.last_batch.base_offset if result.last_batch is not None else result.log_start
@@ -111,9 +113,15 @@ class LogOwnership:
         """Return the largest log end, up to `log_end`, that the writes of this link explain. None if unknown."""
         if producer is None:
             return None
-        if producer.epoch == 0:
-            return min(self._end_in_epoch_0(producer, log_end) + self._filled_in_doubt(), log_end)
         certain = self.certain
+        if producer.epoch == 0:
+            written = self._end_in_epoch_0(producer, log_end)
+            if certain is not None and certain.epoch > 0 and written < log_end:
+                # Transactions have filled the first gap. The broker sees the new epoch only with the next batch.
+                if log_end < certain.offset:
+                    return None  # The log was truncated.
+                written = max(written, certain.offset)
+            return min(written + self._filled_in_doubt(), log_end)
         if certain is None:
             return None
         if producer.epoch == certain.epoch:
@@ -148,6 +156,16 @@ class LogOwnership:
         """
         return explained is None or (explained != log_end and self.certain is None and bool(self.filling.other_ids))
 
+    def _is_surplus_marker(self, last: BatchHeader | None, certain: Certainty) -> bool:
+        """Return whether the last batch is the marker of an empty transaction, beyond the gaps of this owner.
+
+        A gap is filled only after everything before it is acknowledged. So either the marker was written
+        twice, or the records of another client have displaced it.
+        """
+        if last is None or last.producer_id not in self.filling.other_ids:
+            return False
+        return last.base_offset >= (certain.offset if self.doubtful_fill is None else self.doubtful_fill.end)
+
     def is_ours(self, last: BatchHeader | None) -> bool:
         """Return whether this link wrote the last batch, according to the batch header."""
         if last is None:
@@ -162,8 +180,7 @@ class LogOwnership:
     def position(self, producer: Producer | None, end: int) -> Certainty:
         """Return how to continue at a log end that the producer state explains."""
         if producer is None or producer.epoch == 0:
-            doubtful = self.doubtful_fill
-            if producer is not None and doubtful is not None and end > doubtful.first:
+            if producer is not None and end > max(self._end_in_epoch_0(producer, end), self._start_offset):
                 return Certainty(end, 1, 0)  # A transaction filled the first gap.
             return self._in_epoch_0(end, is_remembered=producer is not None)
         return Certainty(end, producer.epoch, producer.next_sequence)
