@@ -21,6 +21,8 @@ from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter, TransactionWriter
 from clusterlink_engine.replication.lease import now
 from clusterlink_engine.replication.memory_budget import Budget, Frame
+from clusterlink_engine.replication.prober import Prober
+from clusterlink_engine.replication.sink import Sink
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
@@ -349,3 +351,50 @@ async def test_a_blocked_transactional_id_holds_no_partition(
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+
+
+async def test_the_marker_of_a_transaction_counts_only_when_it_is_replicated(
+    broker: FakeBroker, cluster: Cluster, running: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A new leader could lack it. Later it releases the partition, also if that has a new cursor after a pause."""
+    high_watermarks = {0: 0}
+
+    async def list_ends(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
+        is_consumer = ListOffsetsRequest.decode(request.body, version=request.version).replica_id == -1
+        writer.write(frame(request.correlation, offsets_answer(request, high_watermarks if is_consumer else {0: 1})))
+
+    broker.handlers[LIST_OFFSETS] = list_ends
+    monkeypatch.setattr(gap_writers, "_MARKER_SECONDS", 0.05)
+    monkeypatch.setattr(gap_writers, "add_partitions", AsyncMock(return_value={}))
+    monkeypatch.setattr(gap_writers, "end_transaction", AsyncMock())
+    monkeypatch.setattr(gap_writers, "init_producer", lambda *_: asyncio.Event().wait())  # The id stays blocked.
+    writer = TransactionWriter(cluster, [TransactionalProducer("gaps", 1, 0, NODE)], AsyncMock())
+    prober = Prober(
+        cluster,
+        NODE,
+        grace=3600,
+        watch_interval=3600,
+        on_moved=lambda: None,
+        pending=lambda: writer.pending,
+        on_replicated=writer.replicated,
+    )
+    gap = cursor(0)
+    gap.gap_writer, gap.sink = writer, Sink(cluster, NODE, 3.0, lambda: None, 1)
+    await running.feed(gap, 1)
+    tasks = [asyncio.create_task(writer.run()), asyncio.create_task(prober.run())]
+    try:
+        await until(lambda: gap.activity > 0 and not gap.is_filling, "the transaction to end")
+        assert (gap.offsets_filled, writer.pending) == (0, {gap.key})
+        gap.sink = None
+        resumed = cursor(0)
+        prober.add(resumed)
+        resumed.lost()
+        seen = broker.count(LIST_OFFSETS)
+        await until(lambda: broker.count(LIST_OFFSETS) > seen + 2, "the high watermark to be read again")
+        assert writer.pending == {gap.key}
+        high_watermarks[0] = 1
+        await until(lambda: not writer.pending, "the partition to be released")
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

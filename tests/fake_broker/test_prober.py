@@ -81,7 +81,15 @@ async def prober(broker: FakeBroker, cluster: Cluster) -> AsyncIterator[Prober]:
         FETCH: damaged_partition_0,
     }
     await cluster.metadata([TOPIC])
-    made = Prober(cluster, NODE, grace=0.01, watch_interval=3600, on_moved=lambda: None, pending=set)
+    made = Prober(
+        cluster,
+        NODE,
+        grace=0.01,
+        watch_interval=3600,
+        on_moved=lambda: None,
+        pending=set,
+        on_replicated=lambda *_: None,
+    )
     task = asyncio.ensure_future(made.run())
     yield made
     assert not task.done(), "a prober comes back from everything"

@@ -171,6 +171,7 @@ class Destination:
                 watch_interval=self._settings.watch_interval_ms / 1000,
                 on_moved=self.watch.hurry,
                 pending=lambda: self._gaps.pending(node),
+                on_replicated=self._gaps.replicated,
             )
 
         return self._probers.get(node, make)

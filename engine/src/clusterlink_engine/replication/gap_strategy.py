@@ -90,6 +90,9 @@ class GapStrategy:
         """Return the partitions to which a broker can still append a marker, even if their cursors have given it up."""
         return {key for writer in self._markers if writer.node == node for key in writer.pending}
 
+    def replicated(self, key: TopicPartition, high_watermark: int) -> None:
+        """Process the high watermark of a pending partition. A marker request is pending until its response."""
+
     def end_others(self, nodes: Collection[int]) -> None:
         """End the writers of all other brokers. Their partitions must already have other writers."""
         self._markers.end_others(nodes)
@@ -206,6 +209,11 @@ class LocalGapStrategy(GapStrategy):
     def pending(self, node: int) -> set[TopicPartition]:
         """See GapStrategy. The marker of a transaction goes to any broker that leads the partition."""
         return super().pending(node) | (self._transactions.pending if self._transactions is not None else set())
+
+    def replicated(self, key: TopicPartition, high_watermark: int) -> None:
+        """See GapStrategy. The marker of a transaction is pending until it is replicated."""
+        if self._transactions is not None:
+            self._transactions.replicated(key, high_watermark)
 
     def add(self, cursor: Cursor) -> None:
         """Register a cursor, and tell it now and after each change how its gaps are filled."""

@@ -49,7 +49,6 @@ _OF_A_TOPIC = frozenset({Code.UNKNOWN_TOPIC_OR_PARTITION, Code.TOPIC_AUTHORIZATI
 
 _MARKER_SECONDS = 10.0
 _MARKER_POLL_SECONDS = 0.002
-_LATE_MARKER_POLL_SECONDS = 0.2
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,7 +211,10 @@ class _Transaction:
         self._cluster = cluster
 
     async def wait_for_markers(self) -> None:
-        """Read the log ends until they have moved or cannot be read, and pass them to the cursors.
+        """Read the high watermarks until they have moved or cannot be read, and pass them to the cursors.
+
+        The log end would not be enough. A new leader can lack a marker that was only in the log of the old one,
+        and the coordinator then writes it again.
 
         Each leader is asked separately, so a broker that is down does not delay the partitions of the others.
         """
@@ -225,21 +227,16 @@ class _Transaction:
             if filling.is_current and filling.cursor.is_filling:
                 filling.cursor.lost()
 
-    async def watch_late_markers(self) -> None:
-        """Release each partition when its marker is replicated, after the cursors have given up.
-
-        Leaders are likely to change now. A new leader can lack a marker that was only in the log of the old one,
-        and the coordinator then writes it again. So the high watermark counts here, and not the log end.
-        """
-        while self.pending:
-            leaders = _by_leader(self.pending.values())
-            await run_all([self._release_replicated(node, fillings) for node, fillings in leaders.items()])
-            await asyncio.sleep(_LATE_MARKER_POLL_SECONDS)
+    def replicated(self, key: TopicPartition, high_watermark: int) -> None:
+        """Release a partition if its high watermark shows that it has the marker."""
+        filling = self.pending.get(key)
+        if filling is not None and high_watermark == filling.gap.end:
+            del self.pending[key]
 
     async def _wait_at(self, node: int, waiting: Sequence[_Filling]) -> None:
         while waiting:
             try:
-                ends = await logs.log_ends(self._cluster, node, [filling.cursor.key for filling in waiting])
+                ends = await logs.high_watermarks(self._cluster, node, [filling.cursor.key for filling in waiting])
             except KafkaError as error:
                 log.warning("cannot check whether broker %d has filled gaps: %s", node, error)
                 return
@@ -255,20 +252,8 @@ class _Transaction:
         if end.error:
             filling.cursor.fill_failed(end.error)
         elif end.offset != filling.gap.first:
-            if end.offset == filling.gap.end:
-                del self.pending[filling.cursor.key]
+            self.replicated(filling.cursor.key, end.offset)
             filling.cursor.filled(end.offset)
-
-    async def _release_replicated(self, node: int, fillings: Sequence[_Filling]) -> None:
-        try:
-            ends = await logs.high_watermarks(self._cluster, node, [filling.cursor.key for filling in fillings])
-        except KafkaError as error:
-            log.debug("cannot check whether broker %d has filled gaps: %s", node, error)
-            return
-        for filling in fillings:
-            end = ends[filling.cursor.key]
-            if not end.error and end.offset == filling.gap.end:
-                del self.pending[filling.cursor.key]
 
 
 class TransactionWriter(ReadyQueue):
@@ -278,7 +263,7 @@ class TransactionWriter(ReadyQueue):
     because an id cannot start the next transaction until the markers of the last one are written.
 
     A transaction that was interrupted still writes its markers, also if it is aborted. So its partitions are
-    pending until their markers are seen in the logs, or until the transactional id has been claimed again.
+    pending until their markers are replicated, or until the transactional id has been claimed again.
     """
 
     def __init__(
@@ -305,6 +290,11 @@ class TransactionWriter(ReadyQueue):
     def pending(self) -> set[TopicPartition]:
         """Partitions that can still get the marker of a transaction."""
         return {key for transaction in self._last.values() for key in transaction.pending}
+
+    def replicated(self, key: TopicPartition, high_watermark: int) -> None:
+        """Process the high watermark of a pending partition, which can show that it has its marker."""
+        for transaction in self._last.values():
+            transaction.replicated(key, high_watermark)
 
     async def run(self) -> None:
         """Fill gaps until the task is cancelled. Back off and retry after errors."""
@@ -335,14 +325,10 @@ class TransactionWriter(ReadyQueue):
         """Claim the transactional id again. This ends its last transaction, and waits for the markers.
 
         The claim fails as long as one partition of the transaction is offline. The others must not wait for
-        that, so their markers are looked for in the meantime.
+        that, so the probers report their high watermarks to `replicated` in the meantime.
         """
         name = producer.transactional_id
-        watching = asyncio.create_task(self._last[name].watch_late_markers())
-        try:
-            claimed = await self._claim(name, backoff)
-        finally:
-            watching.cancel()
+        claimed = await self._claim(name, backoff)
         self._last[name] = _Transaction(self._cluster, [])
         await self._on_claimed(claimed)
         return claimed

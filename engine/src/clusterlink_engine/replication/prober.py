@@ -47,6 +47,7 @@ class Prober:
         watch_interval: float,
         on_moved: Callable[[], None],
         pending: Callable[[], Collection[TopicPartition]],
+        on_replicated: Callable[[TopicPartition, int], None],
     ) -> None:
         """Create a prober.
 
@@ -58,6 +59,7 @@ class Prober:
             watch_interval: Seconds between two checks of all logs. It is longer if there are very many.
             on_moved: Called when the broker reports that it is not the leader.
             pending: Returns the partitions to which a marker of this process can still be appended.
+            on_replicated: Called with such a partition and its high watermark, which can show the marker.
         """
         self.node = node
         self.is_reachable = True
@@ -66,6 +68,7 @@ class Prober:
         self._watch_interval = watch_interval
         self._on_moved = on_moved
         self._pending = pending
+        self._on_replicated = on_replicated
         self._cursors: dict[tuple[str, int], Cursor] = {}
         # Cursors that need a probe or a deletion. Some of them may not need it any more.
         self._wanting: dict[Cursor, None] = {}
@@ -129,15 +132,8 @@ class Prober:
         """Read the log end, the producer state, the log start, the log end again, and then the high watermark.
 
         If both log ends are equal, the values in between belong to the same state of the log.
-
-        A partition with a pending marker is retried later. The marker could arrive after the grace period, and its
-        gap would then be filled twice.
         """
-        pending = self._pending()
-        for cursor in cursors:
-            if cursor.key in pending:
-                cursor.unreadable()
-        cursors = [cursor for cursor in cursors if cursor.key not in pending]
+        cursors = await self._without_pending(cursors)
         if not cursors:
             return
         first = await partitions.log_ends(self._cluster, self.node, [cursor.key for cursor in cursors])
@@ -186,6 +182,23 @@ class Prober:
                 result = ProbeResult(end, watermarks[key].offset, starts[key].offset, producer, None, is_settled)
                 steady.append((cursor, result))
         await self._read(steady)
+
+    async def _without_pending(self, cursors: Collection[Cursor]) -> list[Cursor]:
+        """Return the cursors without a pending marker. Retry the others later, and check whether it has arrived.
+
+        The marker could arrive after the grace period, and its gap would then be filled twice.
+        """
+        pending = self._pending()
+        held = [cursor for cursor in cursors if cursor.key in pending]
+        free = [cursor for cursor in cursors if cursor.key not in pending]
+        for cursor in held:
+            cursor.unreadable()
+        if held:
+            ends = await partitions.high_watermarks(self._cluster, self.node, [cursor.key for cursor in held])
+            for key, end in ends.items():
+                if not end.error:
+                    self._on_replicated(key, end.offset)
+        return free
 
     async def _read(self, readings: Collection[tuple[Cursor, ProbeResult]]) -> None:
         """Pass the results to the core. Read the last batch first if only this batch shows who wrote the log end."""
