@@ -6,7 +6,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import produce, topics
+from tests.support import produce, sources, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -186,6 +186,24 @@ def test_a_detached_topic_is_taken_up_again_where_it_stopped(
     with pytest.raises(Exception, match=r"its log ends have changed since it was detached \(partition 0: "):
         engine.create_mirror("other", topic_name)
     assert topics.exists(destination_cluster.bootstrap_servers, topic_name)
+
+
+def test_a_detached_topic_continues_after_empty_transactions(
+    source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
+) -> None:
+    """The broker still knows the link's producer from before the first gap, and refused its next sequence."""
+    source = source_cluster.bootstrap_servers
+    topics.create(source, topic_name)
+    produce.write(source, topic_name, produce.varied(3))
+    sources.abort(source, topic_name, partitions=1, records=1)
+    engine = start_engine(settings={"replication": {"gap_filling": "transactions"}})
+    engine.create_link("link", source)
+    engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    engine.delete_mirror(topic_name, keep=True)
+    produce.write(source, topic_name, produce.varied(3))
+    engine.create_mirror("link", topic_name)
+    assert_becomes_equal(source_cluster, destination_cluster, topic_name, raw=False)
 
 
 def test_a_source_that_grows_is_followed(

@@ -1,31 +1,20 @@
 """The core against a model of a broker's log, with faults in any order: a batch never comes to another offset than its own."""
 
-from itertools import accumulate, cycle
-
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
+from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.model.states import MirrorError
-from tests.property.broker_model import MARKER, MODULUS, Broker, Entry, FirstSequence
-from tests.property.source_model import Source
+from tests.property.broker_model import MODULUS, Broker, FirstSequence
+from tests.property.histories import KINDS, RULES, assert_exact_with_gaps, begin, begin_log, finish
 from tests.property.writer_model import Writer
 
 _WORK = ["fetch", "send", "send", "arrive", "answer", "probe", "probe"]
 _LOSS = ["cut", "stale", "lose_again", "watch", "commit"]
-_ROUNDS = 2000
 
 Event = tuple[str, int, int]
-
-
-def _source(start: int, counts: list[int]) -> list[BatchHeader]:
-    ends = list(accumulate(counts, initial=start))
-    return [
-        BatchHeader(base, base + count - 1, count, 0, 2, 100, -1, -1, -1)
-        for base, count in zip(ends, counts, strict=False)
-    ]
 
 
 def _events(kinds: list[str]) -> st.SearchStrategy[list[Event]]:
@@ -46,29 +35,6 @@ _COUNTS = st.lists(st.integers(1, 4), min_size=8, max_size=25)
 
 # How many batches each fetch merges at most: none, or another number each time, so that the next owner splits differently.
 _CUTS = st.just([1]) | st.lists(st.integers(1, 10), min_size=2, max_size=6)
-
-
-# What a broker takes from a producer id that it has forgotten: each version of Kafka has to do.
-_RULES = st.sampled_from(FirstSequence)
-
-
-def _begin(
-    start: int, counts: list[int], writers: int, cuts: list[int], rule: FirstSequence
-) -> tuple[Broker, list[Writer]]:
-    broker = Broker(first_sequence=rule)
-    if start:
-        copied = Entry(0, start, 0, 0)
-        broker.epoch = 0
-        broker.entries.append(copied)
-        broker.remembered.append(copied)
-    broker.watermark = broker.end
-    source = Source(_source(start, counts))
-    cutting = cycle(cuts)
-    begun = [Writer(broker, source, cuts=cutting) for _ in range(writers)]
-    for writer in begun:
-        for step in (writer.probe, writer.probe, writer.probe, writer.fetch):
-            step()
-    return broker, begun
 
 
 def _happen(event: Event, broker: Broker, writers: list[Writer]) -> None:  # noqa: C901 - a table, in truth
@@ -130,20 +96,6 @@ def _happen(event: Event, broker: Broker, writers: list[Writer]) -> None:  # noq
             getattr(writer, kind)()
 
 
-def _finish(broker: Broker, writers: list[Writer]) -> None:
-    """No more faults: everything under way arrives, and all writers come to rest."""
-    for _ in range(_ROUNDS):
-        for writer in writers:
-            writer.work()
-        if all(writer.is_done for writer in writers):
-            break
-    else:
-        raise AssertionError(f"never done: {[writer.partition for writer in writers]}")
-    for writer in writers:
-        for step in (writer.watch, *[writer.probe] * 8):
-            step()
-
-
 def _assert_exact(broker: Broker, source: list[BatchHeader], writers: list[Writer]) -> None:
     assert [writer.partition.failure for writer in writers] == [None] * len(writers)
     assert broker.misplaced == 0
@@ -159,18 +111,18 @@ def _assert_exact(broker: Broker, source: list[BatchHeader], writers: list[Write
     start=_STARTS,
     counts=_COUNTS,
     cuts=_CUTS,
-    rule=_RULES,
+    rule=RULES,
     number=st.integers(1, 3),
     events=_events([*_WORK, *_LOSS, "refuse", "doubt", "restart", "truncate"]),
 )
 def test_uncoordinated_writers_with_every_fault_leave_an_exact_log(
     start: int, counts: list[int], cuts: list[int], rule: FirstSequence, number: int, events: list[Event]
 ) -> None:
-    broker, writers = _begin(start, counts, number, cuts, rule)
+    broker, writers = begin(start, counts, number, cuts, rule)
     for event in events:
         _happen(event, broker, writers)
         assert broker.misplaced == 0
-    _finish(broker, writers)
+    finish(broker, writers)
     _assert_exact(broker, writers[0].source.batches, writers)
 
 
@@ -179,17 +131,17 @@ def test_uncoordinated_writers_with_every_fault_leave_an_exact_log(
     start=_STARTS,
     counts=_COUNTS,
     cuts=_CUTS,
-    rule=_RULES,
+    rule=RULES,
     events=_events([*_WORK, *_LOSS, "reconnect", "doubt", "restart", "forget", "forget_and_stale"]),
 )
 def test_a_broker_that_forgets_at_any_time_does_not_shift_the_only_writer(
     start: int, counts: list[int], cuts: list[int], rule: FirstSequence, events: list[Event]
 ) -> None:
-    broker, writers = _begin(start, counts, 1, cuts, rule)
+    broker, writers = begin(start, counts, 1, cuts, rule)
     for event in events:
         _happen(event, broker, writers)
         assert broker.misplaced == 0
-    _finish(broker, writers)
+    finish(broker, writers)
     _assert_exact(broker, writers[0].source.batches, writers)
 
 
@@ -198,17 +150,17 @@ def test_a_broker_that_forgets_at_any_time_does_not_shift_the_only_writer(
     start=_STARTS,
     counts=_COUNTS,
     cuts=_CUTS,
-    rule=_RULES,
+    rule=RULES,
     events=_events([*_WORK, *_LOSS, "refuse", "doubt", "forget_and_restart"]),
 )
 def test_a_restart_after_the_broker_forgot_is_exact_whatever_is_refused(
     start: int, counts: list[int], cuts: list[int], rule: FirstSequence, events: list[Event]
 ) -> None:
-    broker, writers = _begin(start, counts, 1, cuts, rule)
+    broker, writers = begin(start, counts, 1, cuts, rule)
     for event in events:
         _happen(event, broker, writers)
         assert broker.misplaced == 0
-    _finish(broker, writers)
+    finish(broker, writers)
     _assert_exact(broker, writers[0].source.batches, writers)
 
 
@@ -217,7 +169,7 @@ def test_a_restart_after_the_broker_forgot_is_exact_whatever_is_refused(
     start=_STARTS,
     counts=_COUNTS,
     cuts=_CUTS,
-    rule=_RULES,
+    rule=RULES,
     number=st.integers(1, 2),
     before=_events([*_WORK, *_LOSS, "doubt"]),
     foreign=st.integers(0, 3),
@@ -233,14 +185,14 @@ def test_a_foreign_write_shifts_what_is_in_flight_at_most_and_is_found(
     foreign: int,
     after: list[Event],
 ) -> None:
-    broker, writers = _begin(start, counts, number, cuts, rule)
+    broker, writers = begin(start, counts, number, cuts, rule)
     for event in before:
         _happen(event, broker, writers)
     assert broker.misplaced == 0
     broker.foreign(foreign + 1)
     for event in after:
         _happen(event, broker, writers)
-    _finish(broker, writers)
+    finish(broker, writers)
     assert broker.misplaced <= WINDOW * number
     for writer in writers:
         assert writer.partition.log_state is LogState.FAILED, writer.partition
@@ -255,7 +207,7 @@ def test_a_foreign_write_shifts_what_is_in_flight_at_most_and_is_found(
     start=_STARTS,
     counts=_COUNTS,
     cuts=_CUTS,
-    rule=_RULES,
+    rule=RULES,
     before=_events([*_WORK, *_LOSS, "doubt", "forget", "restart"]),
     foreign=st.integers(0, 3),
     after=_events([*_WORK, *_LOSS, "doubt", "forget", "restart", "foreign"]),
@@ -287,62 +239,26 @@ def test_a_foreign_write_is_found_even_if_the_broker_forgets(
     after: list[Event],
 ) -> None:
     """The last batch decides: it is from another client, or ours at another offset than its sequence says."""
-    broker, writers = _begin(start, counts, 1, cuts, rule)
+    broker, writers = begin(start, counts, 1, cuts, rule)
     for event in before:
         _happen(event, broker, writers)
     assert broker.misplaced == 0
     broker.foreign(foreign + 1)
     for event in after:
         _happen(event, broker, writers)
-    _finish(broker, writers)
+    finish(broker, writers)
     assert broker.misplaced <= WINDOW
     failure = writers[0].partition.failure
     assert failure is not None
     assert failure.error is MirrorError.FOREIGN_WRITE
 
 
-# What a log can hold, one letter a batch: whole ones of 1 to 4 records, one with every second record of 5, a marker, a hole
-# of 3 before a whole one, and an emptied batch of 2.
-_KINDS = st.lists(st.sampled_from("1234hm_e"), min_size=8, max_size=25)
-
-
-def _log(start: int, kinds: list[str]) -> list[BatchHeader]:
-    batches: list[BatchHeader] = []
-    base = start
-    for kind in kinds:
-        size = {"h": 5, "m": 1, "_": 1, "e": 2}.get(kind) or int(kind)
-        base += 3 if kind == "_" else 0
-        records = {"h": 3, "e": 0}.get(kind, size)
-        attributes = CONTROL_BIT if kind == "m" else 0
-        batches.append(
-            BatchHeader(base, base + size - 1, records, attributes, 2, 100, -1, -1, -1, leader_epoch=len(batches) // 5)
-        )
-        base += size
-    return batches
-
-
-def _assert_exact_with_gaps(broker: Broker, source: list[BatchHeader], writer: Writer) -> None:
-    assert writer.partition.failure is None
-    assert broker.misplaced == 0
-    start = source[0].base_offset
-    visible = broker.visible
-    written = [entry for entry in broker.entries if entry.base + entry.size > start]
-    filled = [entry.base for entry in written if entry.sequence == MARKER]
-    copied = [
-        offset for entry in written if entry.sequence != MARKER for offset in range(entry.base, entry.base + entry.size)
-    ]
-    assert sorted(offset for offset in copied if offset >= start) == sorted(visible)
-    assert len(filled) == len(set(filled))
-    assert not visible.intersection(filled)
-    assert broker.end == source[-1].last_offset + 1
-
-
 @settings(max_examples=800)
 @given(
     start=st.sampled_from([0, 1000]),
-    kinds=_KINDS,
+    kinds=KINDS,
     cuts=_CUTS,
-    rule=_RULES,
+    rule=RULES,
     markers=st.booleans(),
     events=_events(
         [*_WORK, *_WORK, *_LOSS, "refuse", "doubt", "restart", "succeed", "truncate_and_lose", "permission"]
@@ -351,38 +267,38 @@ def _assert_exact_with_gaps(broker: Broker, source: list[BatchHeader], writer: W
 def test_gaps_are_filled_once_and_data_is_never_shifted_whatever_fails(
     start: int, kinds: list[str], cuts: list[int], rule: FirstSequence, markers: bool, events: list[Event]
 ) -> None:
-    broker, writers = _begin_log(start, kinds, cuts, rule, markers=markers)
+    broker, writers = begin_log(start, kinds, cuts, rule, markers=markers)
     for event in events:
         _happen(event, broker, writers)
         assert broker.misplaced == 0
-    _finish(broker, writers)
-    _assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])
+    finish(broker, writers)
+    assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])
 
 
 @settings(max_examples=400)
 @given(
-    kinds=_KINDS,
+    kinds=KINDS,
     cuts=_CUTS,
-    rule=_RULES,
+    rule=RULES,
     markers=st.booleans(),
     events=_events([*_WORK, *_WORK, *_LOSS, "doubt", "restart", "succeed", "forget", "permission"]),
 )
 def test_gaps_are_filled_once_even_if_the_broker_forgets(
     kinds: list[str], cuts: list[int], rule: FirstSequence, markers: bool, events: list[Event]
 ) -> None:
-    broker, writers = _begin_log(0, kinds, cuts, rule, markers=markers)
+    broker, writers = begin_log(0, kinds, cuts, rule, markers=markers)
     for event in events:
         _happen(event, broker, writers)
         assert broker.misplaced == 0
-    _finish(broker, writers)
-    _assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])
+    finish(broker, writers)
+    assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])
 
 
 @settings(max_examples=400)
 @given(
-    kinds=_KINDS,
+    kinds=KINDS,
     cuts=_CUTS,
-    rule=_RULES,
+    rule=RULES,
     markers=st.booleans(),
     before=_events([*_WORK, *_WORK, "commit"]),
     foreign=st.integers(0, 3),
@@ -398,13 +314,13 @@ def test_a_foreign_write_is_found_in_a_log_with_gaps(
     after: list[Event],
 ) -> None:
     """Unless, in the same moment, a connection breaks, and as many markers are lost as another client wrote."""
-    broker, writers = _begin_log(0, kinds, cuts, rule, markers=markers)
+    broker, writers = begin_log(0, kinds, cuts, rule, markers=markers)
     for event in before:
         _happen(event, broker, writers)
     broker.foreign(foreign + 1)
     for event in after:
         _happen(event, broker, writers)
-    _finish(broker, writers)
+    finish(broker, writers)
     failure = writers[0].partition.failure
     assert failure is not None
     assert failure.error is MirrorError.FOREIGN_WRITE
@@ -412,8 +328,8 @@ def test_a_foreign_write_is_found_in_a_log_with_gaps(
 
 @settings(max_examples=400)
 @given(
-    kinds=_KINDS,
-    rule=_RULES,
+    kinds=KINDS,
+    rule=RULES,
     markers=st.booleans(),
     events=_events(["work", "work", "work", "send", "lose_again", "forget"]),
 )
@@ -421,7 +337,7 @@ def test_a_connection_can_break_after_any_write(
     kinds: list[str], rule: FirstSequence, markers: bool, events: list[Event]
 ) -> None:
     """Whole rounds of work get further than single steps do, for example past the first gap."""
-    broker, writers = _begin_log(0, kinds, [1], rule, markers=markers)
+    broker, writers = begin_log(0, kinds, [1], rule, markers=markers)
     for event in events:
         if event[0] == "forget" and writers[0].in_flight:
             continue  # After a refused batch, the next one would be accepted. See "What remains" on the page on exactness.
@@ -429,37 +345,5 @@ def test_a_connection_can_break_after_any_write(
         if event[0] == "lose_again":
             for _ in range(4):
                 writers[0].probe()
-    _finish(broker, writers)
-    _assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])
-
-
-@settings(max_examples=200)
-@given(kinds=_KINDS, rule=_RULES, rounds=st.integers(0, 20), forgets=st.booleans())
-def test_a_marker_that_a_coordinator_writes_twice_is_found(
-    kinds: list[str], rule: FirstSequence, rounds: int, forgets: bool
-) -> None:
-    """The second marker takes the offset of the next record, which must not be skipped."""
-    broker, (writer,) = _begin_log(0, [*kinds, "m", "1"], [1], rule, markers=False)
-    for _ in range(rounds):
-        if broker.end < writer.source.end - 2:
-            writer.work()
-    while not (writer.partition.is_idle and broker.repeat_marker()):
-        writer.work()
-    if forgets:
-        broker.forget()
-    writer.watch()
-    _finish(broker, [writer])
-    assert writer.partition.failure is not None
-    assert writer.partition.failure.error is MirrorError.FOREIGN_WRITE
-
-
-def _begin_log(
-    start: int, kinds: list[str], cuts: list[int], rule: FirstSequence, *, markers: bool
-) -> tuple[Broker, list[Writer]]:
-    broker, writers = _begin(start, [1], 1, cuts, rule)
-    source = Source(_log(start, kinds))
-    broker.visible, broker.allows_markers = source.visible, markers
-    writers = [Writer(broker, source, cuts=cycle(cuts))]
-    for step in (writers[0].probe, writers[0].probe, writers[0].probe, writers[0].fetch):
-        step()
-    return broker, writers
+    finish(broker, writers)
+    assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])

@@ -29,6 +29,7 @@ class Writer:
         settled: bool = True,
         cuts: Iterator[int] | None = None,
         stores_late: bool = False,
+        start_offset: int = 0,
     ) -> None:
         """Begin to copy `source`.
 
@@ -39,12 +40,14 @@ class Writer:
             settled: Whether nothing of an earlier writer can be pending.
             cuts: For each fetch, how many batches that follow each other are merged at most.
             stores_late: Whether `store` is called by the test, and not with each fetch.
+            start_offset: Log end when the link started to write.
         """
         self.broker = broker
         self.source = source
         self.cuts = cuts or repeat(1)
         self.generation = generation
-        self.partition = Partition("model-0", PRODUCER_ID, settled=settled, memory=broker.memory)
+        self.start_offset = start_offset
+        self.partition = Partition("model-0", PRODUCER_ID, start_offset, settled=settled, memory=broker.memory)
         self.choose_filling()
         self.wanted: Probe | None = self.partition.first_probe
         self.settled = False
@@ -256,6 +259,7 @@ class Writer:
             generation=self.generation + 1,
             cuts=self.cuts,
             stores_late=self.stores_late,
+            start_offset=self.start_offset,
         )
 
     def succeed(self) -> "Writer":
@@ -267,6 +271,7 @@ class Writer:
             settled=False,
             cuts=self.cuts,
             stores_late=self.stores_late,
+            start_offset=self.start_offset,
         )
         successor.stale = deque([*self.stale, *self.requests])
         self.requests.clear()

@@ -42,7 +42,7 @@ def marker_displaced(log_end: int) -> Refusal:
     return Refusal(
         MirrorError.FOREIGN_WRITE,
         f"the mirror has a transaction marker at offset {log_end - 1}, where the source has a record. The marker was written "
-        "twice or too late.",
+        "twice or too late, or the mirror lost the record.",
     )
 
 

@@ -113,15 +113,9 @@ class LogOwnership:
         """Return the largest log end, up to `log_end`, that the writes of this link explain. None if unknown."""
         if producer is None:
             return None
-        certain = self.certain
         if producer.epoch == 0:
-            written = self._end_in_epoch_0(producer, log_end)
-            if certain is not None and certain.epoch > 0 and written < log_end:
-                # Transactions have filled the first gap. The broker sees the new epoch only with the next batch.
-                if log_end < certain.offset:
-                    return None  # The log was truncated.
-                written = max(written, certain.offset)
-            return min(written + self._filled_in_doubt(), log_end)
+            return self._explained_in_epoch_0(producer, log_end)
+        certain = self.certain
         if certain is None:
             return None
         if producer.epoch == certain.epoch:
@@ -133,6 +127,17 @@ class LogOwnership:
         if doubtful is not None and producer.epoch == doubtful.epoch and producer.last_sequence < 0:
             return min(doubtful.end, log_end)
         return None  # Another owner used this epoch.
+
+    def _explained_in_epoch_0(self, producer: Producer, log_end: int) -> int | None:
+        written = max(self._end_in_epoch_0(producer, log_end), self._start_offset)
+        certain = self.certain
+        if certain is not None and written < min(certain.offset, log_end):
+            # The broker sees the epoch after empty transactions only with the next batch.
+            only_gaps_follow = certain.epoch > 0 and certain.next_sequence == 0
+            if not only_gaps_follow or log_end < certain.offset:
+                return None  # The log was truncated.
+            written = certain.offset
+        return min(written + self._filled_in_doubt(), log_end)
 
     def _filled_in_doubt(self) -> int:
         """Return how many offsets a doubtful fill may have filled without a trace in the producer state."""
@@ -180,8 +185,8 @@ class LogOwnership:
     def position(self, producer: Producer | None, end: int) -> Certainty:
         """Return how to continue at a log end that the producer state explains."""
         if producer is None or producer.epoch == 0:
-            if producer is not None and end > max(self._end_in_epoch_0(producer, end), self._start_offset):
-                return Certainty(end, 1, 0)  # A transaction filled the first gap.
+            if producer is not None and end > self._end_in_epoch_0(producer, end):
+                return Certainty(end, 1, 0)  # A transaction filled the first gap, or sealed an earlier mirror.
             return self._in_epoch_0(end, is_remembered=producer is not None)
         return Certainty(end, producer.epoch, producer.next_sequence)
 

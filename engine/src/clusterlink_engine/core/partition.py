@@ -543,6 +543,9 @@ class Partition:
             self.began_at = result.log_end
         last, is_first = result.last_batch, self._ownership.certain is None
         ends_in_marker = last is not None and bool(last.attributes & CONTROL_BIT)
+        # The last batch is read only if the producer state does not explain the log end. A comparison that has
+        # not happened yet is kept, because the next probe no longer reads that batch.
+        compares_last = ends_in_marker or (self._source.compares_last and result.log_end == self.log_end)
         if last is not None and not ends_in_marker and result.log_end > self.gaps.bulk_until:
             # Only source records have usable timestamps. Markers and fillers have different ones.
             self._newest_timestamp = last.max_timestamp
@@ -566,7 +569,7 @@ class Partition:
             self._source.move(self.log_end)
             return self._seed(self._first_offset, lost=0)
         else:
-            self._source.move(self.log_end, compares_last=is_first and ends_in_marker)
+            self._source.move(self.log_end, compares_last=compares_last)
         return self._trim_if_due()
 
     # Transitions.

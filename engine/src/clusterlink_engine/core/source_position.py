@@ -19,6 +19,7 @@ class SourcePosition:
         offset: Offset of the next fetch. -1 before the first probe.
         refusal: Reason why the records at `offset` cannot be mirrored. None if they can.
         newest_timestamp: Newest timestamp in the last batch before `offset`, in milliseconds. -1 if unknown.
+        compares_last: Whether the last offset of the mirror still has to be compared with the source. See `move`.
     """
 
     def __init__(self, epochs: Epochs, store_request: StoreRequest) -> None:
@@ -26,9 +27,9 @@ class SourcePosition:
         self.offset = -1
         self.refusal: Refusal | None = None
         self.newest_timestamp = -1
+        self.compares_last = False
         self._history = SourceHistory(epochs)
         self._store_request = store_request
-        self._compares_last = False
 
     @property
     def last_epoch(self) -> int:
@@ -45,12 +46,12 @@ class SourcePosition:
 
         Args:
             offset: Log end of the mirror, or a planned one.
-            compares_last: Whether to fetch the offset before it, too. An earlier owner filled this offset
-                with a marker. If the marker was written late or twice, it has the offset of a record.
+            compares_last: Whether to fetch the offset before it, too. The mirror has a marker there. If
+                the marker was written late or twice, or after the mirror lost a record, it has the offset of a record.
         """
         self.offset = offset - compares_last
         self.refusal = self._history.dispute = None
-        self._compares_last = compares_last
+        self.compares_last = compares_last
 
     def skip(self, end: int) -> None:
         """Continue at the offset `end`, because the source has no records before it any more."""
@@ -67,8 +68,8 @@ class SourcePosition:
         if self._history.dispute is not None:
             self.offset = self._history.skip_below(log_start, self.offset)
             self._store_unless_disputed()
-        if self._compares_last and log_start > self.offset:
-            self._compares_last = False
+        if self.compares_last and log_start > self.offset:
+            self.compares_last = False
             self.offset = log_end
 
     def diverged(self, epoch: int, end_offset: int) -> Refusal | None:
@@ -118,8 +119,8 @@ class SourcePosition:
                 self.newest_timestamp = batch.max_timestamp
                 break
         steps = reading.pieces
-        if self._compares_last and steps:
-            self._compares_last = False
+        if self.compares_last and steps:
+            self.compares_last = False
             rest = _behind_gap(steps[0], log_end)
             if rest is None:
                 self.offset, self.refusal = log_end, marker_displaced(log_end)

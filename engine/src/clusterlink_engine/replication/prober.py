@@ -133,7 +133,7 @@ class Prober:
 
         If both log ends are equal, the values in between belong to the same state of the log.
         """
-        cursors = await self._without_pending(cursors)
+        cursors = await self._hold_pending(cursors)
         if not cursors:
             return
         first = await partitions.log_ends(self._cluster, self.node, [cursor.key for cursor in cursors])
@@ -183,21 +183,21 @@ class Prober:
                 steady.append((cursor, result))
         await self._read(steady)
 
-    async def _without_pending(self, cursors: Collection[Cursor]) -> list[Cursor]:
-        """Return the cursors without a pending marker. Retry the others later, and check whether it has arrived.
+    async def _hold_pending(self, cursors: Collection[Cursor]) -> list[Cursor]:
+        """Postpone the cursors with a pending marker, and check whether it has arrived. Return the other cursors.
 
         The marker could arrive after the grace period, and its gap would then be filled twice.
         """
         pending = self._pending()
         held = [cursor for cursor in cursors if cursor.key in pending]
         free = [cursor for cursor in cursors if cursor.key not in pending]
-        for cursor in held:
-            cursor.unreadable()
         if held:
             ends = await partitions.high_watermarks(self._cluster, self.node, [cursor.key for cursor in held])
-            for key, end in ends.items():
-                if not end.error:
-                    self._on_replicated(key, end.offset)
+            self.is_reachable = True
+            for cursor in held:
+                if self._readable(cursor, ends[cursor.key]):
+                    self._on_replicated(cursor.key, ends[cursor.key].offset)
+                    cursor.unreadable()
         return free
 
     async def _read(self, readings: Collection[tuple[Cursor, ProbeResult]]) -> None:

@@ -1,0 +1,109 @@
+"""The core against a model of a broker's log, if gaps are filled with empty transactions.
+
+Their markers leave no trace in the state of the link's producer. So they must not hide what else happened to the log.
+"""
+
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from clusterlink_engine.model.states import MirrorError
+from tests.property.broker_model import MARKER, TRANSACTION_PRODUCER_ID, Broker, FirstSequence, Request
+from tests.property.histories import KINDS, RULES, assert_exact_with_gaps, begin_log, finish, log
+from tests.property.source_model import Source
+from tests.property.writer_model import Writer
+
+# The beginning of a log, in the letters of `KINDS`. It is short, because the first gap is a special case.
+_BEFORE = st.lists(st.sampled_from("12m_"), max_size=5)
+
+
+def _copied(before: list[str], after: list[str], rule: FirstSequence) -> tuple[Broker, Writer]:
+    """Copy a log up to the end of its part `before`."""
+    broker, (writer,) = begin_log(0, [*before, *after], [1], rule, markers=False)
+    writer.partition.hold_at = end = log(0, before)[-1].last_offset + 1
+    while writer.partition.log_end < end:
+        writer.work()
+    writer.partition.hold_at = None
+    return broker, writer
+
+
+def _assert_foreign_write(writer: Writer) -> None:
+    assert writer.partition.failure is not None
+    assert writer.partition.failure.error is MirrorError.FOREIGN_WRITE
+
+
+@settings(max_examples=200)
+@given(kinds=KINDS, rule=RULES, rounds=st.integers(0, 20), forgets=st.booleans())
+def test_a_marker_that_a_coordinator_writes_twice_is_found(
+    kinds: list[str], rule: FirstSequence, rounds: int, forgets: bool
+) -> None:
+    """The second marker takes the offset of the next record, which must not be skipped."""
+    broker, (writer,) = begin_log(0, [*kinds, "m", "1"], [1], rule, markers=False)
+    for _ in range(rounds):
+        if broker.end < writer.source.end - 2:
+            writer.work()
+    while not (writer.partition.is_idle and broker.repeat_marker()):
+        writer.work()
+    if forgets:
+        broker.forget()
+    writer.watch()
+    finish(broker, [writer])
+    _assert_foreign_write(writer)
+
+
+@settings(max_examples=200)
+@given(before=_BEFORE, rule=RULES, probes=st.integers(1, 3), forgets=st.booleans(), restarts=st.booleans())
+@example(before=["2", "m"], rule=FirstSequence.ANY, probes=1, forgets=False, restarts=False)
+def test_a_marker_that_takes_the_offset_of_a_lost_record_is_found(
+    before: list[str], rule: FirstSequence, probes: int, forgets: bool, restarts: bool
+) -> None:
+    """The log has the expected length again. Further probes before the next fetch must not hide the loss."""
+    broker, writer = _copied([*before, "1"], ["m", "1"], rule)
+    writer.fetch()
+    writer.send()
+    broker.truncate()
+    writer.arrive()
+    if forgets:
+        broker.forget()
+    if restarts:
+        writer.restart()
+    broker.watermark = broker.end
+    for _ in range(probes):
+        writer.cut(0)
+        for _ in range(8):
+            writer.probe()
+    finish(broker, [writer])
+    _assert_foreign_write(writer)
+
+
+@settings(max_examples=100)
+@given(before=_BEFORE, rule=RULES)
+@example(before=["2", "m"], rule=FirstSequence.ANY)
+def test_foreign_records_that_replace_lost_ones_are_found(before: list[str], rule: FirstSequence) -> None:
+    broker, writer = _copied([*before, "2"], ["1"], rule)
+    broker.truncate()
+    broker.foreign(2)
+    writer.cut(0)
+    finish(broker, [writer])
+    _assert_foreign_write(writer)
+
+
+@settings(max_examples=100)
+@given(kinds=KINDS, rule=RULES, foreign=st.integers(0, 2), loses_responses=st.booleans())
+def test_a_link_continues_behind_its_own_seal(
+    kinds: list[str], rule: FirstSequence, foreign: int, loses_responses: bool
+) -> None:
+    """The broker still remembers the link's producer in epoch 0, with a sequence that is not the log end."""
+    broker = Broker(first_sequence=rule, allows_markers=False)
+    broker.produce(Request(0, 3, 0, 0))
+    broker.produce(Request(3, 1, 1, MARKER, producer_id=TRANSACTION_PRODUCER_ID))
+    if foreign:
+        broker.foreign(foreign)
+    source = Source(log(broker.end, kinds))
+    broker.visible, broker.watermark = source.visible, broker.end
+    writer = Writer(broker, source, start_offset=broker.end)
+    if loses_responses:
+        for step in (*[writer.probe] * 4, writer.fetch, writer.store, writer.send, writer.arrive):
+            step()
+        writer.cut(0)
+    finish(broker, [writer])
+    assert_exact_with_gaps(broker, source.batches, writer)
