@@ -178,3 +178,13 @@ async def test_an_epoch_that_no_batch_can_have_is_not_used(broker: FakeBroker, c
     await cluster.metadata([TOPIC])
     with pytest.raises(ProtocolViolationError, match=f"the producer epoch {epoch}"):
         await producer_states(cluster, NODE, {(TOPIC, 0): PRODUCER_ID})
+
+
+async def test_a_late_error_of_a_former_leader_does_not_discard_what_is_queued() -> None:
+    """The partition has continued with its new leader. Nothing would fetch the discarded records again."""
+    made = cursor(0)
+    made.seal()
+    assert made.is_waiting
+    made.unreadable()
+    assert made.is_waiting
+    assert made.probe.wanted is None

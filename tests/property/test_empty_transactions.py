@@ -26,9 +26,9 @@ def _copied(before: list[str], after: list[str], rule: FirstSequence) -> tuple[B
     return broker, writer
 
 
-def _assert_foreign_write(writer: Writer) -> None:
+def _assert_failed(writer: Writer, error: MirrorError) -> None:
     assert writer.partition.failure is not None
-    assert writer.partition.failure.error is MirrorError.FOREIGN_WRITE
+    assert writer.partition.failure.error is error
 
 
 @settings(max_examples=200)
@@ -47,32 +47,42 @@ def test_a_marker_that_a_coordinator_writes_twice_is_found(
         broker.forget()
     writer.watch()
     finish(broker, [writer])
-    _assert_foreign_write(writer)
+    _assert_failed(writer, MirrorError.FOREIGN_WRITE)
 
 
 @settings(max_examples=200)
-@given(before=_BEFORE, rule=RULES, probes=st.integers(1, 3), forgets=st.booleans(), restarts=st.booleans())
-@example(before=["2", "m"], rule=FirstSequence.ANY, probes=1, forgets=False, restarts=False)
-def test_a_marker_that_takes_the_offset_of_a_lost_record_is_found(
-    before: list[str], rule: FirstSequence, probes: int, forgets: bool, restarts: bool
-) -> None:
-    """The log has the expected length again. Further probes before the next fetch must not hide the loss."""
-    broker, writer = _copied([*before, "1"], ["m", "1"], rule)
+@given(before=_BEFORE, rule=RULES, foreign=st.booleans())
+@example(before=["m"], rule=FirstSequence.ANY, foreign=False)
+@example(before=[], rule=FirstSequence.ANY, foreign=True)
+def test_a_marker_does_not_hide_a_lost_record(before: list[str], rule: FirstSequence, foreign: bool) -> None:
+    """The marker or a foreign record takes the offset, so the log is not too short. The producer state shows the loss."""
+    broker, writer = _copied(["1", *before, "1"], ["m", "1"], rule)
     writer.fetch()
     writer.send()
     broker.truncate()
+    if foreign:
+        broker.foreign(1)
     writer.arrive()
-    if forgets:
-        broker.forget()
-    if restarts:
-        writer.restart()
-    broker.watermark = broker.end
+    writer.cut(0)
+    finish(broker, [writer])
+    _assert_failed(writer, MirrorError.MIRROR_TOPIC_CHANGED)
+
+
+@settings(max_examples=100)
+@given(before=_BEFORE, rule=RULES, probes=st.integers(1, 3))
+def test_the_next_owner_finds_a_marker_at_the_offset_of_a_record(
+    before: list[str], rule: FirstSequence, probes: int
+) -> None:
+    """Further probes before its first fetch must not end the comparison with the source."""
+    broker, writer = _copied([*before, "m"], ["1", "1"], rule)
+    broker.repeat_marker()
+    writer.restart()
     for _ in range(probes):
         writer.cut(0)
         for _ in range(8):
             writer.probe()
     finish(broker, [writer])
-    _assert_foreign_write(writer)
+    _assert_failed(writer, MirrorError.FOREIGN_WRITE)
 
 
 @settings(max_examples=100)
@@ -84,7 +94,7 @@ def test_foreign_records_that_replace_lost_ones_are_found(before: list[str], rul
     broker.foreign(2)
     writer.cut(0)
     finish(broker, [writer])
-    _assert_foreign_write(writer)
+    _assert_failed(writer, MirrorError.FOREIGN_WRITE)
 
 
 @settings(max_examples=100)

@@ -42,7 +42,7 @@ def marker_displaced(log_end: int) -> Refusal:
     return Refusal(
         MirrorError.FOREIGN_WRITE,
         f"the mirror has a transaction marker at offset {log_end - 1}, where the source has a record. The marker was written "
-        "twice or too late, or the mirror lost the record.",
+        "twice or too late.",
     )
 
 
@@ -59,7 +59,7 @@ def mirror_lost_records_at_gap(name: str, log_end: int, gap: int) -> Refusal:
     """Return the reason for a mirror that lost records while the gap at the offset `gap` was being filled."""
     return Refusal(
         MirrorError.MIRROR_TOPIC_CHANGED,
-        f"{name}: the mirror lost its records from offset {log_end} on while the gap at offset {gap} was being filled, so "
+        f"{name}: the mirror lost records while the gap at offset {gap} was being filled. It ends at offset {log_end}, but "
         f"markers may have taken the place of records. {_rebuild(name)}",
     )
 

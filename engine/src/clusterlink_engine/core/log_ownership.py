@@ -90,7 +90,7 @@ class LogOwnership:
             # The broker forgot the link's producer id, because its newest record is at least a day
             # old. So sequences do not protect against late requests now.
             return Probe(settle=True)
-        if self.doubtful_fill is not None and end < self.doubtful_fill.first:
+        if self.doubtful_fill is not None and (end < self.doubtful_fill.first or self._lacks_batches(producer)):
             return failures.mirror_lost_records_at_gap(self._name, end, self.doubtful_fill.first)
         explained = self.explained(producer, end)
         if explained == end or end == self._start_offset:
@@ -138,6 +138,19 @@ class LogOwnership:
                 return None  # The log was truncated.
             written = certain.offset
         return min(written + self._filled_in_doubt(), log_end)
+
+    def _lacks_batches(self, producer: Producer | None) -> bool:
+        """Return whether the producer state is older than an acknowledged batch, because the log was truncated.
+
+        The log end does not always show this, because markers can have taken the offsets of the lost records.
+        """
+        certain = self.certain
+        if certain is None or producer is None:
+            return False
+        if producer.epoch != certain.epoch:
+            return producer.epoch < certain.epoch and certain.next_sequence > 0
+        # A broker that has forgotten the producer has no sequence after the next marker.
+        return producer.last_sequence >= 0 and _difference(producer.next_sequence, certain.next_sequence) < 0
 
     def _filled_in_doubt(self) -> int:
         """Return how many offsets a doubtful fill may have filled without a trace in the producer state."""

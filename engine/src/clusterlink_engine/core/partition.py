@@ -352,7 +352,7 @@ class Partition:
     def _settle_refusal(self) -> Step | None:
         """Fail the partition if a source batch cannot be mirrored and everything before it is acknowledged."""
         refusal = self._source.refusal
-        if refusal is None or self.log_state is not LogState.COPYING or self.log_end != self.fetch_offset:
+        if refusal is None or self.log_state is not LogState.COPYING or self.log_end < self.fetch_offset:
             return None
         return self._fail_with_name(refusal)
 
@@ -543,9 +543,8 @@ class Partition:
             self.began_at = result.log_end
         last, is_first = result.last_batch, self._ownership.certain is None
         ends_in_marker = last is not None and bool(last.attributes & CONTROL_BIT)
-        # The last batch is read only if the producer state does not explain the log end. A comparison that has
-        # not happened yet is kept, because the next probe no longer reads that batch.
-        compares_last = ends_in_marker or (self._source.compares_last and result.log_end == self.log_end)
+        # A comparison that has not happened yet is kept, because later probes do not read the last batch.
+        compares_last = ends_in_marker if is_first else self._source.compares_last and result.log_end == self.log_end
         if last is not None and not ends_in_marker and result.log_end > self.gaps.bulk_until:
             # Only source records have usable timestamps. Markers and fillers have different ones.
             self._newest_timestamp = last.max_timestamp

@@ -46,8 +46,8 @@ class SourcePosition:
 
         Args:
             offset: Log end of the mirror, or a planned one.
-            compares_last: Whether to fetch the offset before it, too. The mirror has a marker there. If
-                the marker was written late or twice, or after the mirror lost a record, it has the offset of a record.
+            compares_last: Whether to fetch the offset before it, too. An earlier owner filled this offset
+                with a marker. If the marker was written late or twice, it has the offset of a record.
         """
         self.offset = offset - compares_last
         self.refusal = self._history.dispute = None

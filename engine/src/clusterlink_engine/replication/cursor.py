@@ -587,7 +587,9 @@ class Cursor:
 
     def unreadable(self) -> None:
         """Retry the probe later, because the mirror's log could not be read."""
-        self._request_probe(None)
+        # A former leader can respond after the probe of the new leader has finished. The queue must remain then.
+        if self.core.log_state is LogState.PROBING:
+            self._request_probe(None)
 
     def log_start_seen(self, log_start: int) -> None:
         """Process the start of the mirror's log."""
