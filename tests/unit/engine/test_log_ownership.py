@@ -70,7 +70,7 @@ def test_records_that_are_lost_while_a_gap_is_filled_may_be_replaced_by_markers(
     assert ownership.judge(_read(21, Producer(1, -1)), in_doubt=False) == Certainty(21, 1, 0)
     found = ownership.judge(_read(18, Producer(0, 17)), in_doubt=False)
     assert isinstance(found, Refusal)
-    assert "from offset 18 on while the gap at offset 20 was being filled" in found.message
+    assert "while the gap at offset 20 was being filled. It ends at offset 18" in found.message
 
 
 def test_nothing_is_decided_while_requests_may_be_pending() -> None:
