@@ -71,9 +71,10 @@ def test_tiny_batches_are_merged_and_consumers_see_no_difference(
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
+    # Only the backlog is counted. An engine that keeps up with the producer has nothing to merge.
+    assert _batches(destination_cluster, topic_name) < _batches(source_cluster, topic_name) / 10
     _write(source_cluster.bootstrap_servers, topic_name, 800, 2, seed=2)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
-    assert _batches(destination_cluster, topic_name) < _batches(source_cluster, topic_name) / 10
     engine.verify("link", "--at-rest")
     with reading.consumer(source_cluster.bootstrap_servers, "read_committed") as reader:
         end = topics.log_ends(source_cluster.bootstrap_servers, topic_name)[0]
