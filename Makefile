@@ -51,6 +51,7 @@ check: setup ## Format, lint, words, types, layers.
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/codespell
+	$(BIN)/python docs/check_words.py
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache
 

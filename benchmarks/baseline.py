@@ -1,7 +1,7 @@
 """The limits for any copier: only reading all records, or only writing them.
 
 This uses the engine's own modules for the protocol, without checking CRCs, so it measures the
-minimal cost of moving the bytes through Python. It runs in its own process, so that its processor
+minimal cost of moving the bytes through Python. It runs in its own process, so that its CPU
 time can be measured.
 """
 
@@ -35,7 +35,7 @@ Batches = dict[int, list[memoryview]]
 
 @dataclass(frozen=True)
 class Moved:
-    """Number of bytes and batches that were moved, with the time and the processor time in seconds."""
+    """Number of bytes and batches that were moved, with the time and the CPU time in seconds."""
 
     size: int
     batches: int
@@ -86,7 +86,7 @@ async def read(topic: Topic, ends: list[int], keep: Batches | None) -> tuple[int
             fetch.FetchPartition(topic.name, topic.topic_id, p, offsets[p], _PARTITION_BYTES) for p in open_partitions
         ]
         body = fetch.encode(version, wanted, max_wait_ms=500, min_bytes=1, max_bytes=_RESPONSE_BYTES)
-        most = fetch.largest_answer(_RESPONSE_BYTES)
+        most = fetch.largest_response(_RESPONSE_BYTES)
         frame = await connection.send(fetch.API_KEY, version, [body], flexible=True, most=most)
         response = fetch.decode(version, frame, len(wanted))
         assert response.error == 0, f"fetch: error {response.error}"
@@ -156,9 +156,9 @@ def _run(function: Any, *args: object) -> Moved:
 
 
 async def _fetch_only(source: str, topic: str, ends: list[int]) -> Moved:
-    begun, used = time.monotonic(), _processor_seconds()
+    begun, used = time.monotonic(), _cpu_seconds()
     size, count = await read(Topic(source, topic), ends, None)
-    return Moved(size, count, time.monotonic() - begun, _processor_seconds() - used)
+    return Moved(size, count, time.monotonic() - begun, _cpu_seconds() - used)
 
 
 async def _produce_only(source: str, topic: str, ends: list[int], destination: str, target: str) -> Moved:
@@ -167,13 +167,13 @@ async def _produce_only(source: str, topic: str, ends: list[int], destination: s
     written = Topic(destination, target)
     connections = [await written.open() for _ in range(_CONNECTIONS)]
     shares = [written.partitions[i::_CONNECTIONS] for i in range(_CONNECTIONS)]
-    begun, used = time.monotonic(), _processor_seconds()
+    begun, used = time.monotonic(), _cpu_seconds()
     sizes = await asyncio.gather(
         *(write(written, c, share, batches) for c, share in zip(connections, shares, strict=True) if share)
     )
-    return Moved(sum(sizes), count, time.monotonic() - begun, _processor_seconds() - used)
+    return Moved(sum(sizes), count, time.monotonic() - begun, _cpu_seconds() - used)
 
 
-def _processor_seconds() -> float:
+def _cpu_seconds() -> float:
     usage = resource.getrusage(resource.RUSAGE_SELF)
     return usage.ru_utime + usage.ru_stime

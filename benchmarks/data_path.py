@@ -3,7 +3,7 @@
     python -m benchmarks.data_path PORT SECONDS [--no-c]
 
 It has the engine's fetch loop, cursors, produce loops and connections, with the default settings. It prints the
-acknowledged bytes, the seconds and the processor seconds as a JSON array.
+acknowledged bytes, the seconds and the CPU seconds as a JSON array.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The limit of the machine: the processor time that the kernel needs to receive bytes and to send them again.
+"""The limit of the machine: the CPU time that the kernel needs to receive bytes and to send them again.
 
 A thread reads from one connection and writes to another, over loopback, as a copier does between two
 brokers. It moves a megabyte with each call. So almost all of its time is spent in the kernel, although
@@ -20,7 +20,7 @@ def receive_and_send(size: int) -> tuple[float, float]:
         size: Number of bytes. It is rounded up to megabytes.
 
     Returns:
-        Seconds, and seconds of processor time of the thread that moves them.
+        Seconds, and seconds of CPU time of the thread that moves them.
     """
     with ExitStack() as stack:
         source, incoming = _connection(stack)

@@ -1,4 +1,4 @@
-"""A writer of transactions that needs little processor time, because it writes the commit markers itself.
+"""A writer of transactions that needs little CPU time, because it writes the commit markers itself.
 
 Transactional clients and their coordinator need more than a core for 1,000 commits per second, and a broker that
 has just started does not reach that rate. This writer leaves the same batches and markers in the source's log

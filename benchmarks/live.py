@@ -93,7 +93,7 @@ class Flow:
         self.start_seconds = start_seconds
 
     def idle(self, seconds: float) -> dict[str, float]:
-        """Measure the processor time without any load, as parts of a core by column."""
+        """Measure the CPU time without any load, as parts of a core by column."""
         before, began = measuring.usage(self.pair, self.pid), time.monotonic()
         time.sleep(seconds)
         used, passed = measuring.usage(self.pair, self.pid) - before, time.monotonic() - began

@@ -1,4 +1,4 @@
-"""Measurement of processor time and memory, and of the load on the machine."""
+"""Measurement of CPU time and memory, and of the load on the machine."""
 
 import time
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ _SPINS = 2_000_000
 
 @dataclass(frozen=True)
 class Usage:
-    """Processor seconds (user and system) of the copier and of the two brokers."""
+    """CPU seconds (user and system) of the copier and of the two brokers."""
 
     copier: float
     source: float

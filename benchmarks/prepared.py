@@ -1,4 +1,4 @@
-"""A source and a destination that answer with prepared responses, so that they are faster than any copier."""
+"""A source and a destination that respond with prepared responses, so that they are faster than any copier."""
 
 import os
 import socket
@@ -15,8 +15,8 @@ from clusterlink_engine.wire.records.layout import ATTRIBUTES_AT, CRC, CRC_AT, H
 
 _RECORDS = 16  # In a batch.
 _LOG_END = 1 << 60
-_MOST_BYTES = 32 << 20  # Of a request, and of the records of a partition in a response.
-_MOST_PARTITIONS = 10_000
+_MAX_BYTES = 32 << 20  # Of a request, and of the records of a partition in a response.
+_MAX_PARTITIONS = 10_000
 _BY_ID = 13
 
 _REQUEST = struct.Struct(">hhih")  # API key, version, correlation id, length of the client id.
@@ -42,7 +42,7 @@ class Destination:
 
     def respond(self, request: memoryview) -> bytes | None:
         """Return the response to Produce (versions 9 to 13). Return None for transactions and other requests."""
-        reader = Reader(request, _MOST_PARTITIONS)
+        reader = Reader(request, _MAX_PARTITIONS)
         key, version, correlation, client = reader.fixed(_REQUEST)
         if key != produce.API_KEY:
             return None
@@ -50,13 +50,13 @@ class Destination:
         if reader.text():
             return None
         reader.skip(2 + 4)  # Acks and timeout.
-        topics = reader.array(_MOST_PARTITIONS)
+        topics = reader.array(_MAX_PARTITIONS)
         parts = [_INDEX.pack(correlation), b"\0", varint(topics + 1)]
         for _ in range(topics):
             begin = reader.position
             reader.skip(16 if version >= _BY_ID else reader.varint() - 1)
             topic = bytes(request[begin : reader.position])
-            partitions = reader.array(_MOST_PARTITIONS)
+            partitions = reader.array(_MAX_PARTITIONS)
             parts += [topic, varint(partitions + 1)]
             for _ in range(partitions):
                 (index,) = reader.fixed(_INDEX)
@@ -75,18 +75,18 @@ class _Source:
 
     def __init__(self, batch_bytes: int) -> None:
         self._size = batch_bytes
-        self._batches = memoryview(_batch(batch_bytes) * (_MOST_BYTES // batch_bytes))
+        self._batches = memoryview(_batch(batch_bytes) * (_MAX_BYTES // batch_bytes))
 
     def respond(self, request: memoryview, connection: socket.socket) -> None:
         """Send the response to Fetch (version 13)."""
-        reader = Reader(request, _MOST_PARTITIONS)
+        reader = Reader(request, _MAX_PARTITIONS)
         _, _, correlation, client = reader.fixed(_REQUEST)
         reader.skip(client + 1)
         (left,) = reader.fixed(_FETCH)
         reader.array(1)
         topic = bytes.fromhex(reader.uuid())
         partitions = []
-        for _ in range(reader.array(_MOST_PARTITIONS)):
+        for _ in range(reader.array(_MAX_PARTITIONS)):
             index, offset, most = reader.fixed(_WANTED)
             size = min(most, left) // self._size * self._size
             left -= size
@@ -103,16 +103,16 @@ class _Source:
 
 
 def serve(port: int, batch_bytes: int) -> None:
-    """Answer Fetch and Produce requests on a port of the loopback interface, until the process ends."""
+    """Respond to Fetch and Produce requests on a port of the loopback interface, until the process ends."""
     source, destination = _Source(batch_bytes), Destination()
     with socket.create_server(("127.0.0.1", port)) as server:
         while True:
-            threading.Thread(target=_answer, args=(server.accept()[0], source, destination), daemon=True).start()
+            threading.Thread(target=_respond, args=(server.accept()[0], source, destination), daemon=True).start()
 
 
-def _answer(connection: socket.socket, source: _Source, destination: Destination) -> None:
+def _respond(connection: socket.socket, source: _Source, destination: Destination) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    buffer = memoryview(bytearray(_MOST_BYTES))
+    buffer = memoryview(bytearray(_MAX_BYTES))
     with connection, suppress(OSError):
         while size := int.from_bytes(connection.recv(4, socket.MSG_WAITALL)):
             if connection.recv_into(buffer, size, socket.MSG_WAITALL) < size:

@@ -58,7 +58,7 @@ _SUMMARY = (
     ("batches of one record, records/s", "w3", "records_s"),
     ("one partition, 50 ms away, MB/s", "w7", "mb_s"),
     ("added latency, median, ms", "w5", "added_ms"),
-    ("processor time, s/GB", "w1", "copier_cpu_gb"),
+    ("CPU time, s/GB", "w1", "copier_cpu_gb"),
     ("peak memory, MB", "w1", "peak_mb"),
 )
 _NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT}

@@ -79,7 +79,7 @@ class Bench:
     def start(self) -> tuple[float, float, float, float]:
         """Start the engine while each partition has a record to mirror.
 
-        Returns the seconds until the first and until the last record arrived, and the processor
+        Returns the seconds until the first and until the last record arrived, and the CPU
         seconds of the engine in that time.
         """
         before = self.ends()

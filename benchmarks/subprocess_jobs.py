@@ -1,6 +1,6 @@
 """Functions in separate processes.
 
-So their processor time can be measured, and they do not delay the caller.
+So their CPU time can be measured, and they do not delay the caller.
 """
 
 import multiprocessing

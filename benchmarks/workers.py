@@ -5,7 +5,7 @@ without storing them, and forwards everything else. The source has small batches
 merges in Python, so the engine has much more work than the brokers. Prints a table of
 docs/explanation/benchmark-results.md.
 
-All processes share the cores of one machine, so compare the processor seconds too. With one core
+All processes share the cores of one machine, so compare the CPU seconds too. With one core
 for each process, the speedup of two workers would be twice the seconds of one worker, divided by
 the seconds of both.
 """
@@ -99,7 +99,7 @@ class _Engine(EngineProcess):
         return [*super().command, "--workers", str(self.workers)]
 
     def cpu(self) -> float:
-        """Return the processor seconds of all processes."""
+        """Return the CPU seconds of all processes."""
         processes = [psutil.Process(self.pid), *psutil.Process(self.pid).children()]
         return sum(_cpu(process) for process in processes)
 
@@ -152,7 +152,7 @@ class Bench:
         options.records = sum(end.result(_SECONDS).offset for end in admin.list_offsets(asked).values())
 
     def run(self, workers: int, options: argparse.Namespace, directory: Path) -> dict[str, float]:
-        """Mirror the topic once, and return records per second and processor seconds per million records."""
+        """Mirror the topic once, and return records per second and CPU seconds per million records."""
         self._runs += 1
         self._records.value = 0
         prefix = f"run-{self._runs}."
@@ -252,7 +252,7 @@ def main() -> None:
     rates = statistics.median(b["records/s"] / a["records/s"] for a, b in zip(one, two, strict=True))
     costs = statistics.median(2 * a["engine"] / b["engine"] for a, b in zip(one, two, strict=True))
     print(
-        f"\nTwo workers are {rates:.2f} times as fast; by their processor seconds, with a core for each: {costs:.2f} times."
+        f"\nTwo workers are {rates:.2f} times as fast; by their CPU seconds, with a core for each: {costs:.2f} times."
     )
 
 

@@ -17,7 +17,7 @@ REPOSITORY = ""  # <repository address: to be filled in>
 FOLDERS = {
     "getting-started": ("what-it-is", "install", "quickstart-terraform", "quickstart-command-line"),
     "concepts": ("links-and-mirror-topics", "states", "promote-and-failover", "consumer-groups", "terraform"),
-    "how-to": ("mirror-by-prefix", "migrate-a-cluster", "failover-drill", "go-back", "import"),
+    "how-to": ("mirror-by-prefix", "migrate-a-cluster", "failover-drill", "failback", "import"),
     "operations": ("deploy", "kubernetes", "high-availability", "monitoring", "sizing", "upgrade"),
     "operations/runbooks": ("README", "source-is-down", "mirror-has-failed", "lag-grows", "engine-is-down"),
     "reference": ("settings", "link-properties", "topic-settings"),

@@ -116,7 +116,7 @@ def _link_properties() -> tuple[str, list[str]]:
     lines += ["## Properties in `config`", "", *paragraph("In Terraform these are keys of `config` of the link.")]
     lines += table_head("property", "default", "allowed", "meaning")
     lines += [
-        table_row(f"`{entry.name}`", f"{entry.default}", f"{entry.least} to {entry.most}", entry.meaning)
+        table_row(f"`{entry.name}`", f"{entry.default}", f"{entry.minimum} to {entry.maximum}", entry.meaning)
         for entry in PROPERTIES.values()
     ]
     lines += ["", "## Properties with an attribute", ""]

@@ -31,7 +31,7 @@ SOURCE = _RECORDS / "_splitting.c"
 TARGET = _RECORDS / "_splitting.abi3.so"
 
 # Minimum Python version of the stable ABI, in the name of a wheel.
-_LEAST_PYTHON = "cp311"
+_MIN_PYTHON = "cp311"
 
 
 class CannotCompileError(Exception):
@@ -120,7 +120,7 @@ class CustomBuildHook(BuildHookInterface[Any]):
             return
         platform = sysconfig.get_platform().replace("-", "_").replace(".", "_")
         build_data["pure_python"] = False
-        build_data["tag"] = f"{_LEAST_PYTHON}-abi3-{platform}"
+        build_data["tag"] = f"{_MIN_PYTHON}-abi3-{platform}"
         build_data["artifacts"].append(TARGET.relative_to(self.root).as_posix())
         if wanted == "mypyc":
             self._compile_modules(build_data)

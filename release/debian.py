@@ -2,7 +2,7 @@
 
     python -m release.debian NAME [--mirror URL]
 
-It is for the build only, and contains the certificate authorities of this machine, because the build
+It is for the build only, and contains the CAs of this machine, because the build
 may need them to reach its packages. The engine's image gets none of them.
 """
 
@@ -15,7 +15,7 @@ from release.project import run
 
 _RELEASE = "trixie"
 _PACKAGES = "ca-certificates,libpython3-dev,python3-venv"
-_AUTHORITIES = Path("usr/local/share/ca-certificates")
+_CA_BUNDLE = Path("usr/local/share/ca-certificates")
 
 
 def make_base(name: str, mirror: str) -> None:
@@ -28,7 +28,7 @@ def make_base(name: str, mirror: str) -> None:
     with tempfile.TemporaryDirectory(prefix="clusterlink-base-") as directory:
         root = Path(directory)
         run("debootstrap", "--variant=minbase", f"--include={_PACKAGES}", _RELEASE, root, mirror)
-        shutil.copytree(Path("/") / _AUTHORITIES, root / _AUTHORITIES, dirs_exist_ok=True)
+        shutil.copytree(Path("/") / _CA_BUNDLE, root / _CA_BUNDLE, dirs_exist_ok=True)
         run("chroot", root, "update-ca-certificates")
         run("chroot", root, "apt-get", "clean")
         container = run("buildah", "from", "scratch").strip()

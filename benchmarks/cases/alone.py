@@ -1,4 +1,4 @@
-"""The engine alone: its data path between a source and a destination that answer with prepared responses."""
+"""The engine alone: its data path between a source and a destination that respond with prepared responses."""
 
 import json
 import subprocess
@@ -30,7 +30,7 @@ def alone(options: Options) -> Result:
 
 
 def _measure(kilobytes: int, name: str, seconds: float) -> Rows:
-    """Return the throughput and the processor time of a build, for batches of a size."""
+    """Return the throughput and the CPU time of a build, for batches of a size."""
     port = ports.free_port()
     command = builds.command_prefix(compiled=name != ENGINE_IN_PYTHON)
     command += [sys.executable, "-m", "benchmarks.data_path", str(port), str(seconds)]

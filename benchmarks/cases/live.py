@@ -32,7 +32,7 @@ _LATENCY_RATE = 1_000
 _TOPICS = 10
 # MirrorMaker 2 creates all topics in one request, and a controller refuses one with 10,000
 # partitions.
-_MOST_CREATED = 5_000
+_MAX_CREATED = 5_000
 # Kafka preallocates 10 MB for each of the two indexes of every partition.
 _MANY = {"log.index.size.max.bytes": 1 << 16}
 
@@ -168,7 +168,7 @@ def _many(options: Options, count: int, name: str, copier: Copier) -> Rows:
     topics = {f"many-{number}": count // _TOPICS for number in range(_TOPICS)}
     arguments = {"rate": count, "seconds": options.seconds, "value_bytes": _VALUE_BYTES}
     with pair.running(options.kafka, settings=_MANY) as clusters:
-        if name != ENGINE and count > _MOST_CREATED:
+        if name != ENGINE and count > _MAX_CREATED:
             clusters.create(clusters.destination, topics)
         with running_copier(clusters, copier, topics) as flow:
             idle = {**flow.idle(options.seconds), "peak_mb": measuring.peak_mb(flow.pid), "start_s": flow.start_seconds}

@@ -82,7 +82,7 @@ class _Syncs:
     def offsets(self) -> Rows:
         """Measure the offset sync.
 
-        Return seconds after all groups moved, seconds without a change, and processor seconds.
+        Return seconds after all groups moved, seconds without a change, and CPU seconds.
         """
         self._moves += 1
         for group in self._groups:

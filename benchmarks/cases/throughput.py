@@ -75,16 +75,16 @@ def _measure(
     needed, least = (result.median(row, "copier_cpu_gb") for row in (ENGINE, KERNEL))
     if needed and least:
         result.notes.append(
-            f"The engine takes {needed / least:.1f} times the processor time in which the kernel receives and sends the "
+            f"The engine takes {needed / least:.1f} times the CPU time in which the kernel receives and sends the "
             "same bytes."
         )
     return result
 
 
 def _kernel_figures(size: int) -> dict[str, float]:
-    """Return the speed and the processor time with which the kernel moves as many bytes as a topic has."""
-    seconds, processor_seconds = subprocess_jobs.call(receive_and_send, size)
-    return {"mb_s": size / 1e6 / seconds, "copier_cpu_gb": processor_seconds / (size / 1e9)}
+    """Return the speed and the CPU time with which the kernel moves as many bytes as a topic has."""
+    seconds, cpu_seconds = subprocess_jobs.call(receive_and_send, size)
+    return {"mb_s": size / 1e6 / seconds, "copier_cpu_gb": cpu_seconds / (size / 1e9)}
 
 
 def measure_copy(

@@ -56,7 +56,7 @@ def loop(endpoints: Endpoints, topics: Topics) -> None:
         more = consumer.consume(_MESSAGES, 0) if first is not None else []
         for message in [first, *more] if first is not None else []:
             if message.error() is not None:
-                raise RuntimeError(f"the source does not answer: {message.error()}")
+                raise RuntimeError(f"the source does not respond: {message.error()}")
             _send(producer, message, delivered)
         producer.poll(0)
 

@@ -45,7 +45,7 @@ def page() -> tuple[str, list[str]]:
     lines += ["", "## Errors of clusters and of the engine", "", *table_head("reason", "gRPC code", "meaning")]
     lines += [table_row(f"`{reason}`", *texts) for reason, texts in sorted(_classes().items())]
     lines += ["", "## Reasons why the engine refuses a request", ""]
-    lines += paragraph("`google.rpc.ErrorInfo` of an answer has the reason. Values stand where the message has `…`.")
+    lines += paragraph("`google.rpc.ErrorInfo` of a response has the reason. Values stand where the message has `…`.")
     lines += table_head("reason", "gRPC code", "message")
     return "Errors", lines + [table_row(f"`{reason}`", *texts) for reason, texts in sorted(_refusals().items())]
 

@@ -1,11 +1,11 @@
-"""Collect what the engine's image needs of its base: Python, the shared libraries, and certificate authorities.
+"""Collect what the engine's image needs of its base: Python, the shared libraries, and CAs.
 
 The image has no shell, no package manager and no compiler, so it is small and an intruder finds no
 tools. The Containerfile runs this with the engine's Python:
 
     python minimal_root.py TARGET
 
-Certificate authorities that were added to the base are left out: only those of Debian's package get
+CAs that were added to the base are left out: only those of Debian's package get
 into the image.
 """
 
@@ -29,7 +29,7 @@ _UNUSED = shutil.ignore_patterns(
 _LOADED_LATER = ("libgcc_s.so.1",)
 # Of all services of AWS, only these can give the engine an identity for Amazon MSK.
 _AWS_SERVICES = ("sts", "sso", "sso-oidc")
-_AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
+_CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
 _USER = "65532"
 _FILES = {
     "etc/passwd": f"root:x:0:0::/:/sbin/nologin\nclusterlink:x:{_USER}:{_USER}::/:/sbin/nologin\n",
@@ -87,8 +87,8 @@ def _libraries(programs: Iterable[Path]) -> Iterator[Path]:
         yield from (Path(word) for word in listed.split() if word.startswith("/") and not word.endswith(":"))
 
 
-def _authorities() -> str:
-    """Return the certificate authorities of Debian's package. Those that were added on this machine are not there."""
+def _ca_bundle() -> str:
+    """Return the CAs of Debian's package. Those that were added on this machine are not there."""
     folder = Path("/usr/share/ca-certificates/mozilla")
     texts = [path.read_text() for path in sorted(folder.glob("*.crt"))]
     if not texts:
@@ -141,7 +141,7 @@ def main(target: Path) -> None:
         *(f"ld.so.conf.d/{path.name}" for path in Path("/etc/ld.so.conf.d").iterdir()),
     ):
         root.add(Path("/etc", name))
-    for name, text in {**_FILES, _AUTHORITIES: _authorities()}.items():
+    for name, text in {**_FILES, _CA_BUNDLE: _ca_bundle()}.items():
         root.write(name, text)
     _describe_packages(root)
     (target / "tmp").mkdir()

@@ -1,5 +1,5 @@
 # Without operators: every certificate is in a Secret that you have created. The local cluster is a managed one with PLAIN over
-# TLS, whose certificate is of a public authority.
+# TLS, whose certificate is of a public CA.
 localCluster:
   bootstrapServers: [broker-1.example.com:9092, broker-2.example.com:9092]
   tls:
@@ -11,14 +11,14 @@ localCluster:
 
 replicaCount: 2
 peers:
-  # tls.crt, tls.key and ca.crt. The certificate is for *.clusterlink-peers.NAMESPACE.svc, and its authority signs nothing else.
+  # tls.crt, tls.key and ca.crt. The certificate is for *.clusterlink-peers.NAMESPACE.svc, and its CA signs nothing else.
   secret: clusterlink-peers
 stateKey:
   secret: clusterlink-state
 
 api:
   secret: clusterlink-api
-  # ca.crt: the authority of the callers.
+  # ca.crt: the CA of the callers.
   clientCaSecret: clusterlink-callers
 
 # Everything else that `clusterlink.toml` can have. See docs/reference/settings.md.

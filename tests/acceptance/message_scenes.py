@@ -212,7 +212,7 @@ def _(s: Scene) -> None:
     s.show("apply", "gone.tfplan")
     s.make(link("paused = true"))
     s.engine.always["GetLink"] = Fault(
-        change=lambda answer: v1.Link.FromString(answer.SerializeToString() + _paused(False))
+        change=lambda response: v1.Link.FromString(response.SerializeToString() + _paused(False))
     )
     s.write(link("topic_config_sync = { interval_ms = 9000 }\n  paused = true"))
     s.show("apply")

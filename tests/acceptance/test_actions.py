@@ -207,7 +207,7 @@ def test_each_action_in_the_middle(
     kind: str,
     fault: str,
 ) -> None:
-    """It is interrupted, or its engine is killed and the answer is lost, and then it is run twice."""
+    """It is interrupted, or its engine is killed and the response is lost, and then it is run twice."""
     process, engine = own_engine
     client = EngineClient(engine.endpoint)
     call, config = _ACTIONS[kind]

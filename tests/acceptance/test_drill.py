@@ -1,4 +1,4 @@
-"""The disaster recovery drill in examples/terraform/going-back, from the first apply to the return."""
+"""The disaster recovery drill in examples/terraform/failback, from the first apply to the return."""
 
 import shutil
 from collections.abc import Callable
@@ -47,7 +47,7 @@ def test_failover_restore_and_return(
     )
     engine = EngineProcess(dr.bootstrap_servers, log_directory)
     terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", engine.endpoint, resident.reattach)
-    for file in (EXAMPLES / "going-back").glob("*.tf"):
+    for file in (EXAMPLES / "failback").glob("*.tf"):
         shutil.copy(file, terraform.directory)
     given = variables(
         {

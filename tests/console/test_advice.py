@@ -13,9 +13,9 @@ from tests.support.web import serving
 @pytest.mark.parametrize(
     ("severity", "state", "title"),
     [
-        (v1.SEVERITY_SILENT, "SILENT", "The source of dr does not answer"),
+        (v1.SEVERITY_SILENT, "SILENT", "The source of dr does not respond"),
         (v1.SEVERITY_SILENT, "PARTLY_SILENT", "Some partitions of the source of dr cannot be read"),
-        (v1.SEVERITY_DOUBTFUL, "UNAVAILABLE", "The cluster with the mirrors of dr does not answer"),
+        (v1.SEVERITY_DOUBTFUL, "UNAVAILABLE", "The cluster with the mirrors of dr does not respond"),
         (v1.SEVERITY_STOPPED, "UNAVAILABLE", "The link dr has failed"),
     ],
 )
@@ -25,7 +25,7 @@ async def test_only_a_silent_source_is_a_reason_to_fail_over(
     problem = v1.Problem(severity=severity, kind="link", name="dr", link="dr", state=state, reason="The reason.")
     link = v1.LinkSummary(name="dr", state=v1.LINK_STATE_ACTIVE, mirror_topics={"ACTIVE": 1})
     async with serving() as web:
-        web.answers = {
+        web.responses = {
             "GetStatus": v1.Status(
                 engine=v1.Engine(version="1"), problems=[problem], problem_count=1, links=[link], role="admin"
             ),

@@ -50,6 +50,6 @@ def test_looking_and_failing_over_by_keyboard(
     browser.wait_for("STOPPED")
 
     engine.kill()
-    browser.wait_for("The engine does not answer.")
+    browser.wait_for("The engine does not respond.")
     browser.wait_for("What you see is from")
     browser.errors()  # The browser reports the calls that have failed.

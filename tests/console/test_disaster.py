@@ -1,4 +1,4 @@
-"""A disaster from the first second to the way back, as an operator sees it: the source fails under load, and returns."""
+"""A disaster from the first second to the failback, as an operator sees it: the source fails under load, and returns."""
 
 import json
 import logging
@@ -80,11 +80,11 @@ def _next_offset(bootstrap: str, group: str, topic: str) -> int | None:
 
 
 def _wait_until_shown(engine: EngineProcess, prometheus: Prometheus, browser: Browser) -> None:
-    """Wait until everything that an operator can look at shows that the source does not answer.
+    """Wait until everything that an operator can look at shows that the source does not respond.
 
     The status and the console come first: as soon as a new connection has timed out, they show that error instead.
     """
-    text = "has not answered for"
+    text = "has not responded for"
     wait_until(lambda: text in engine.run("status", code=1).stdout, 60, "the status to show the silence")
     wait_until(lambda: text in browser.text, 60, "the console to show the silence")
     wait_until(lambda: "ClusterlinkSourceSilent" in prometheus.alerts(), 60, "the alert")
@@ -161,7 +161,7 @@ def test_the_source_fails_under_load_and_returns(
 
     # The loss is counted, and is not higher than what the source has.
     ends = wait_until(
-        lambda: {name: topics.log_ends(source, name)[0] for name in names}, _SECONDS, "the source to answer"
+        lambda: {name: topics.log_ends(source, name)[0] for name in names}, _SECONDS, "the source to respond"
     )
     for name in names:
         lost = engine.mirror(name).missing_at_failover.records

@@ -18,7 +18,7 @@ log = logging.getLogger(__name__)
 
 _COUNT = 1000
 _SECONDS = 30.0
-_MOST_OF_A_CORE = 0.05
+_MAX_OF_A_CORE = 0.05
 
 
 def _use(process: psutil.Process) -> float:
@@ -60,7 +60,7 @@ def test_a_thousand_mirror_topics(
         100 * overview,
         100 * link,
     )
-    assert max(overview, link) - alone < _MOST_OF_A_CORE
+    assert max(overview, link) - alone < _MAX_OF_A_CORE
     assert browser.errors() == []
     browser.open("about:blank")
     assert engine.stop() == 0

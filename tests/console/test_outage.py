@@ -93,7 +93,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     produce.write(source.bootstrap_servers, "shop.orders", produce.varied(1234, 2))
     wait_until(lambda: engine.mirror("shop.orders").lag.records == 1234, 60, "the backlog to be known")
     source.nodes[0].suspend()
-    browser.wait_for("The source of from-primary does not answer")
+    browser.wait_for("The source of from-primary does not respond")
     browser.wait_for("1,234\nrecords not copied yet")
     _picture(browser, "source-down")
 

@@ -207,7 +207,7 @@ def test_a_topic_that_may_not_be_written_holds_up_no_other(
     assert_exact(source_cluster, secured, engine, names["not"], 0)
 
 
-def test_least_rights_of_going_back(
+def test_least_rights_of_failback(
     secured: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """What a source needs, and then what mirror topics need anywhere, with markers, and the groups to be restored."""
@@ -222,7 +222,7 @@ def test_least_rights_of_going_back(
     with pytest.raises(grpc.RpcError) as refused:
         engine.reverse(topic_name)
     assert "Grant ALTER on the cluster" in (refused.value.details() or "")
-    rights.grant(secured.bootstrap_servers, "turner", rights.going_back(topic_name, group))
+    rights.grant(secured.bootstrap_servers, "turner", rights.failback(topic_name, group))
     for direction in (v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL):
         wait_until(lambda: engine.reverse(topic_name), 30, "the rights to be known")
         wait_until(

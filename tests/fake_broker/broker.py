@@ -1,6 +1,6 @@
 """A broker that does what it is told: for faults that a real one cannot be made to have.
 
-It answers ApiVersions and Metadata by itself; what it answers to other requests, and how, is each test's own.
+It responds to ApiVersions and Metadata by itself; each test sets the responses to other requests.
 """
 
 import asyncio
@@ -37,12 +37,12 @@ Handler = Callable[["FakeBroker", Request, asyncio.StreamWriter], Awaitable[None
 
 
 def frame(correlation: int, body: bytes) -> bytes:
-    """Return an answer as it is on the wire."""
+    """Return a response as it is on the wire."""
     return struct.pack(">ii", len(body) + 4, correlation) + body
 
 
 def answering(body: bytes) -> Handler:
-    """Return a handler that answers with these bytes, including the tagged fields of the header."""
+    """Return a handler that responds with these bytes, including the tagged fields of the header."""
 
     async def handle(_: "FakeBroker", request: Request, writer: asyncio.StreamWriter) -> None:
         writer.write(frame(request.correlation, body))
@@ -63,7 +63,7 @@ def sending(data: Callable[[Request], bytes], *, then_close: bool = False) -> Ha
 
 
 async def silent(_: "FakeBroker", request: Request, writer: asyncio.StreamWriter) -> None:
-    """Never answers."""
+    """Never responds."""
 
 
 class FakeBroker:
@@ -142,7 +142,7 @@ class FakeBroker:
 
 
 async def api_versions(broker: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-    """Offers what the broker offers; the answer's header has no tagged fields (KIP-511)."""
+    """Offers what the broker offers; the response's header has no tagged fields (KIP-511)."""
     meant = compact_string(broker.cluster_id) + NODE.to_bytes(4, "big") + b"\0"
     if request.version == 5 and not request.body.endswith(meant):
         writer.write(frame(request.correlation, (129).to_bytes(2, "big") + b"\1" + bytes(5)))
@@ -151,9 +151,9 @@ async def api_versions(broker: FakeBroker, request: Request, writer: asyncio.Str
         ApiVersionsResponse.ApiVersion(api_key=key, min_version=lowest, max_version=highest)
         for key, (lowest, highest) in broker.offered.items()
     ]
-    answer = ApiVersionsResponse(error_code=0, api_keys=keys, throttle_time_ms=0)
-    version = min(request.version, 4)  # the answer's fields are the same from then on
-    writer.write(frame(request.correlation, bytes(answer.encode(version=version))))
+    response = ApiVersionsResponse(error_code=0, api_keys=keys, throttle_time_ms=0)
+    version = min(request.version, 4)  # the response's fields are the same from then on
+    writer.write(frame(request.correlation, bytes(response.encode(version=version))))
 
 
 async def metadata(broker: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
@@ -171,7 +171,7 @@ async def metadata(broker: FakeBroker, request: Request, writer: asyncio.StreamW
         )
         for index in range(broker.partitions)
     ]
-    answer = MetadataResponse(
+    response = MetadataResponse(
         throttle_time_ms=0,
         brokers=[
             MetadataResponse.MetadataResponseBroker(node_id=node, host="127.0.0.1", port=port, rack=None)
@@ -189,4 +189,4 @@ async def metadata(broker: FakeBroker, request: Request, writer: asyncio.StreamW
             )
         ],
     )
-    writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=request.version))))
+    writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=request.version))))

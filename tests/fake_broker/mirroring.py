@@ -1,4 +1,4 @@
-"""Cursors as the replication has them, and a fake broker's answers to Fetch and Produce."""
+"""Cursors as the replication has them, and a fake broker's responses to Fetch and Produce."""
 
 import asyncio
 import struct
@@ -70,7 +70,7 @@ def cursor(index: int, *, merges: bool = False, compiled: bool = True) -> Cursor
     return made
 
 
-def fetch_answer(request: Request, records: Records, **ends: int) -> bytes:
+def fetch_response(request: Request, records: Records, **ends: int) -> bytes:
     """Return the response of a source with these records, optionally with other log ends or an error code."""
     asked = FetchRequest.decode(request.body, version=request.version)
     topic = FetchResponse.FetchableTopicResponse
@@ -97,16 +97,16 @@ def fetch_answer(request: Request, records: Records, **ends: int) -> bytes:
         )
         for entry in asked.topics
     ]
-    answer = FetchResponse(throttle_time_ms=0, error_code=0, session_id=0, responses=topics)
-    return b"\0" + bytes(answer.encode(version=request.version))
+    response = FetchResponse(throttle_time_ms=0, error_code=0, session_id=0, responses=topics)
+    return b"\0" + bytes(response.encode(version=request.version))
 
 
 def source_of(records: Records) -> Callable[[FakeBroker, Request, asyncio.StreamWriter], Any]:
-    """Return a handler that answers fetches from these records, after a moment."""
+    """Return a handler that responds to fetches from these records, after a moment."""
 
     async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         await asyncio.sleep(0.01)
-        writer.write(frame(request.correlation, fetch_answer(request, records)))
+        writer.write(frame(request.correlation, fetch_response(request, records)))
 
     return handle
 
@@ -117,7 +117,7 @@ def produced(request: Request) -> list[tuple[int, bytes]]:
     return [(p.index, bytes(p.records)) for topic in asked.topic_data for p in topic.partition_data]
 
 
-def produce_answer(request: Request, base_offsets: dict[int, int], error: int = 0, throttle_ms: int = 0) -> bytes:
+def produce_response(request: Request, base_offsets: dict[int, int], error: int = 0, throttle_ms: int = 0) -> bytes:
     """Return the response of a broker that has appended batches at these offsets."""
     asked = ProduceRequest.decode(request.body, version=request.version)
     topic = ProduceResponse.TopicProduceResponse
@@ -146,7 +146,7 @@ def produce_answer(request: Request, base_offsets: dict[int, int], error: int = 
     )
 
 
-def offsets_answer(request: Request, offsets: dict[int, int], error: int = 0) -> bytes:
+def offsets_response(request: Request, offsets: dict[int, int], error: int = 0) -> bytes:
     """Return the ListOffsets response of a broker with these offsets by partition. The default is 0."""
     asked = ListOffsetsRequest.decode(request.body, version=request.version)
     topic = ListOffsetsResponse.ListOffsetsTopicResponse

@@ -66,14 +66,14 @@ async def test_no_common_version_is_said_with_both_ranges(
 async def test_a_broker_that_does_not_know_our_first_question_is_refused(
     broker: FakeBroker, cluster: Cluster, body: bytes
 ) -> None:
-    """Among them the answer of a broker before 2.4: version 0, with UNSUPPORTED_VERSION."""
+    """Among them the response of a broker before 2.4: version 0, with UNSUPPORTED_VERSION."""
     broker.handlers[API_VERSIONS] = answering(body)
     with pytest.raises(KafkaError, match=broker.address):
         await cluster.metadata([])
 
 
 async def test_a_broker_that_requires_a_login(broker: FakeBroker, cluster: Cluster) -> None:
-    """It closes the connection without an answer, which does not tell users what is missing."""
+    """It closes the connection without a response, which does not tell users what is missing."""
     broker.handlers[METADATA] = sending(lambda _: b"", then_close=True)
     with pytest.raises(ClusterUnavailableError) as caught:
         await cluster.metadata([])

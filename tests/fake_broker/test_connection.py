@@ -17,7 +17,7 @@ from clusterlink_engine.errors import (
     UnresolvableBootstrapError,
 )
 from clusterlink_engine.wire import rpc
-from clusterlink_engine.wire.connection import MOST_ANSWER_BYTES, Connection
+from clusterlink_engine.wire.connection import MAX_RESPONSE_BYTES, Connection
 from clusterlink_engine.wire.frames import FramePool
 from tests.fake_broker.broker import FETCH, METADATA, FakeBroker, Request, answering, frame, sending, silent
 from tests.support.waiting import PATIENCE, wait_until_async
@@ -49,7 +49,7 @@ async def ended(broker: FakeBroker) -> None:
     await wait_until_async(closed, PATIENCE, "the client to close the connection")
 
 
-async def test_answers_come_whole_whatever_the_pieces(broker: FakeBroker) -> None:
+async def test_responses_come_whole_whatever_the_pieces(broker: FakeBroker) -> None:
     """Torn frames, joined frames: a stream has no bounds."""
 
     async def torn(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
@@ -65,9 +65,9 @@ async def test_answers_come_whole_whatever_the_pieces(broker: FakeBroker) -> Non
     broker.handlers[FETCH] = torn
     async with connected(broker) as connection:
         futures = [ask(connection) for _ in range(3)]
-        answers = await asyncio.wait_for(asyncio.gather(*futures), PATIENCE)
-        assert [bytes(answer) for answer in answers] == [b"first", b"second", b"t" * 70_000]
-        assert not any(answer.readonly for answer in answers)
+        responses = await asyncio.wait_for(asyncio.gather(*futures), PATIENCE)
+        assert [bytes(response) for response in responses] == [b"first", b"second", b"t" * 70_000]
+        assert not any(response.readonly for response in responses)
         assert connection.is_open
         assert connection.pending == 0
 
@@ -94,7 +94,7 @@ async def test_requests_arrive_whole_however_many_parts_they_have(broker: FakeBr
         assert [request.body for request in broker.requests[1:]] == [b"".join(parts) for parts in requests]
 
 
-@pytest.mark.parametrize("size", [-1, -(2**31), 0, 3, MOST_ANSWER_BYTES + 1, 2**31 - 1])
+@pytest.mark.parametrize("size", [-1, -(2**31), 0, 3, MAX_RESPONSE_BYTES + 1, 2**31 - 1])
 async def test_a_frame_of_impossible_size_ends_the_connection(broker: FakeBroker, size: int) -> None:
     broker.handlers[FETCH] = sending(lambda _: struct.pack(">i", size) + b"\0" * 100)
     async with connected(broker) as connection:
@@ -108,8 +108,8 @@ async def test_a_frame_of_impossible_size_ends_the_connection(broker: FakeBroker
 
 
 @pytest.mark.parametrize("other", [0, 2, -1])
-async def test_an_answer_to_another_request_ends_the_connection(broker: FakeBroker, other: int) -> None:
-    broker.handlers[FETCH] = sending(lambda _: frame(other, b"answer"))
+async def test_a_response_to_another_request_ends_the_connection(broker: FakeBroker, other: int) -> None:
+    broker.handlers[FETCH] = sending(lambda _: frame(other, b"response"))
     async with connected(broker) as connection:
         error = await failure(ask(connection))
         assert isinstance(error, ProtocolViolationError)
@@ -126,7 +126,7 @@ async def test_a_response_without_a_request_ends_the_connection(broker: FakeBrok
             ask(connection)
 
 
-async def test_no_answer_is_an_error_at_the_deadline(broker: FakeBroker) -> None:
+async def test_no_response_is_an_error_at_the_deadline(broker: FakeBroker) -> None:
     async with connected(broker, timeout=0.1) as connection:
         first, second = ask(connection), ask(connection)
         for future in (first, second):
@@ -151,7 +151,7 @@ async def test_an_answered_requests_deadline_does_not_hide_a_shorter_one(broker:
         assert isinstance(await failure(ask(connection, timeout=0.1)), ClusterTimeoutError)
 
 
-async def test_an_answer_in_time_is_no_timeout(broker: FakeBroker) -> None:
+async def test_a_response_in_time_is_no_timeout(broker: FakeBroker) -> None:
     """The timer of an answered request finds nothing to print_error about."""
     broker.handlers[FETCH] = answering(b"\0")
     async with connected(broker, timeout=0.2) as connection:
@@ -162,7 +162,7 @@ async def test_an_answer_in_time_is_no_timeout(broker: FakeBroker) -> None:
 
 
 @pytest.mark.parametrize("part", [0, 2, 4, 7, 8, 11])
-async def test_a_connection_cut_in_an_answer_fails_what_is_pending(broker: FakeBroker, part: int) -> None:
+async def test_a_connection_cut_in_a_response_fails_what_is_pending(broker: FakeBroker, part: int) -> None:
     broker.handlers[FETCH] = sending(lambda request: frame(request.correlation, b"body")[:part], then_close=True)
     async with connected(broker) as connection:
         first, second = ask(connection), ask(connection)
@@ -177,7 +177,7 @@ async def test_a_connection_cut_in_an_answer_fails_what_is_pending(broker: FakeB
 
 
 @pytest.mark.parametrize("body", [b"", b"\0", b"\0\0\0", b"\0" + b"\xff" * 40, b"\0" * 5 + b"\xff\xff\xff\xff\x0f"])
-async def test_an_answer_that_cannot_be_decoded_ends_the_connection(broker: FakeBroker, body: bytes) -> None:
+async def test_a_response_that_cannot_be_decoded_ends_the_connection(broker: FakeBroker, body: bytes) -> None:
     broker.handlers[METADATA] = answering(body)
     request = MetadataRequest(topics=[], allow_auto_topic_creation=False, include_topic_authorized_operations=False)
     async with connected(broker) as connection:

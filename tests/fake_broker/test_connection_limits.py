@@ -1,4 +1,4 @@
-"""How many connections a remote cluster can cause, and bootstrap servers that do not answer."""
+"""How many connections a remote cluster can cause, and bootstrap servers that do not respond."""
 
 import asyncio
 import contextlib
@@ -19,7 +19,7 @@ from tests.support.waiting import until
 _PATIENCE = 60.0
 
 
-async def test_a_bootstrap_server_that_does_not_answer_delays_the_next_one_only_a_little(
+async def test_a_bootstrap_server_that_does_not_respond_to_delays_the_next_one_only_a_little(
     broker: FakeBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(random, "shuffle", lambda _: None)
@@ -36,7 +36,7 @@ async def test_a_bootstrap_server_that_does_not_answer_delays_the_next_one_only_
 async def test_a_cluster_gets_no_more_connections_than_the_limit(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connection_limits, "_MOST_CONNECTIONS", 4)
+    monkeypatch.setattr(connection_limits, "_MAX_CONNECTIONS", 4)
     await cluster.metadata([])
     connections = [await cluster.open(NODE) for _ in range(3)]
     with pytest.raises(ClusterUnavailableError, match="has 4 connections to the remote cluster, which is the maximum"):
@@ -50,7 +50,7 @@ async def test_a_cluster_gets_no_more_connections_than_the_limit(
 async def test_connections_that_the_local_cluster_causes_have_no_limit(
     broker: FakeBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connection_limits, "_MOST_CONNECTIONS", 0)
+    monkeypatch.setattr(connection_limits, "_MAX_CONNECTIONS", 0)
     cluster = Cluster(Side.LOCAL, [broker.address], Security(), timeout=_PATIENCE)
     await cluster.metadata([])
     cluster.close()

@@ -1,4 +1,4 @@
-"""Groups and their members, asked of a broker that answers damage or something else than was asked for."""
+"""Groups and their members, asked of a broker that sends damaged or unrelated responses."""
 
 import asyncio
 import struct
@@ -34,7 +34,7 @@ def assignment(topic: bytes = TOPIC.encode(), partitions: int = 2, *, count: int
     return struct.pack(">hi", 3, count) + name + struct.pack(">i", partitions) + numbers + struct.pack(">i", -1)
 
 
-def _answer(message: Any, damage: Damage = bytes) -> Handler:
+def _response(message: Any, damage: Damage = bytes) -> Handler:
     async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         body = damage(bytes(message.encode(version=request.version)))
         writer.write(frame(request.correlation, b"\0" + body))
@@ -48,7 +48,7 @@ def listed(*groups: tuple[str, str, str], damage: Damage = bytes) -> Handler:
         ListGroupsResponse.ListedGroup(group_id=name, protocol_type=_TEXT, group_state=state, group_type=kind)
         for name, state, kind in groups
     ]
-    return _answer(ListGroupsResponse(throttle_time_ms=0, error_code=0, groups=entries), damage)
+    return _response(ListGroupsResponse(throttle_time_ms=0, error_code=0, groups=entries), damage)
 
 
 def classic(
@@ -83,7 +83,7 @@ def classic(
         )
         for name, assignments in members.items()
     ]
-    return _answer(DescribeGroupsResponse(throttle_time_ms=0, groups=entries), damage)
+    return _response(DescribeGroupsResponse(throttle_time_ms=0, groups=entries), damage)
 
 
 def newer(
@@ -127,7 +127,7 @@ def newer(
         )
         for name, topics in members.items()
     ]
-    return _answer(ConsumerGroupDescribeResponse(throttle_time_ms=0, groups=entries), damage)
+    return _response(ConsumerGroupDescribeResponse(throttle_time_ms=0, groups=entries), damage)
 
 
 @pytest.fixture
@@ -216,7 +216,7 @@ async def test_an_assignment_that_cannot_be_read_is_of_no_topic(
 
 @pytest.mark.parametrize("damage", _DAMAGES.values(), ids=_DAMAGES.keys())
 @pytest.mark.parametrize("where", ["listed", "classic", "newer"])
-async def test_a_damaged_answer_ends_the_connection_and_nothing_else(
+async def test_a_damaged_response_ends_the_connection_and_nothing_else(
     groups: FakeBroker, cluster: Cluster, damage: Damage, where: str
 ) -> None:
     """With text that is no UTF-8 a library in the process ended it."""
@@ -237,7 +237,7 @@ async def test_a_damaged_answer_ends_the_connection_and_nothing_else(
 
 @pytest.mark.parametrize("names", [(), ("another",), ("a", "another"), ("a", "a")])
 @pytest.mark.parametrize("kind", ["Classic", "Consumer"])
-async def test_an_answer_about_other_groups_is_none(
+async def test_a_response_about_other_groups_is_none(
     groups: FakeBroker, cluster: Cluster, names: tuple[str, ...], kind: str
 ) -> None:
     """Nor is one that leaves a group out: its members would not be known."""

@@ -87,7 +87,7 @@ async def test_names_that_are_never_resolved_delay_only_their_own_cluster(
     try:
         await until(lambda: asked, "a name to be looked up")
         (await Connection.open(Side.LOCAL, "localhost", broker.port, timeout=_PATIENCE, dialer=Dialer())).close()
-        await asyncio.to_thread(lambda: None)  # where large answers of all links are decoded
+        await asyncio.to_thread(lambda: None)  # where large responses of all links are decoded
         assert len(asked) == 2
         assert not any(attempt.done() for attempt in attempts)
     finally:
@@ -100,7 +100,7 @@ async def test_clients_that_come_and_go_leave_a_bounded_number_of_threads(
     broker: FakeBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Checks of links with slow name servers left 685 threads behind in 15 s, and systemd allows 256."""
-    monkeypatch.setattr(dialing, "_MOST_THREADS_OF_ALL", 5)
+    monkeypatch.setattr(dialing, "_MAX_THREADS_OF_ALL", 5)
     real, release = socket.getaddrinfo, threading.Event()
 
     def slow(host: str, *arguments: Any, **options: Any) -> Any:

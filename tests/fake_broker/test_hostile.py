@@ -39,7 +39,7 @@ from tests.fake_broker.broker import (
     frame,
     sending,
 )
-from tests.fake_broker.mirroring import batch, cursor, fetch_answer, offsets_answer, source_of
+from tests.fake_broker.mirroring import batch, cursor, fetch_response, offsets_response, source_of
 from tests.support import waiting
 
 _PATIENCE = 20.0
@@ -83,7 +83,7 @@ async def test_a_broker_of_another_cluster_is_noticed_before_anything_is_asked(
     assert broker.count(FETCH) == 0
 
 
-async def test_nothing_is_read_while_another_cluster_answers(broker: FakeBroker, cluster: Cluster) -> None:
+async def test_nothing_is_read_while_another_cluster_responds(broker: FakeBroker, cluster: Cluster) -> None:
     told: list[str] = []
     watch = MetadataWatch(cluster, 0.01, lambda _: told.append("here"), lambda: told.append("another"))
     task = asyncio.ensure_future(watch.run())
@@ -121,7 +121,7 @@ async def test_connections_to_brokers_that_are_no_more_are_closed(broker: FakeBr
 
 
 @pytest.mark.parametrize(("api", "size"), [(API_VERSIONS, 2 << 20), (METADATA, 65 << 20), (FETCH, 200 << 20)])
-async def test_an_answer_that_is_too_large_is_not_received(
+async def test_a_response_that_is_too_large_is_not_received(
     broker: FakeBroker, cluster: Cluster, api: int, size: int
 ) -> None:
     broker.handlers[api] = sending(lambda _: struct.pack(">i", size))
@@ -165,11 +165,11 @@ async def running(broker: FakeBroker, cluster: Cluster) -> AsyncIterator[Running
 
 
 def fetched(partition: dict[str, Any], data: bytes = b"") -> Handler:
-    """Return a handler that answers fetches with a partition in which some values are replaced."""
+    """Return a handler that responds to fetches with a partition in which some values are replaced."""
 
     async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         await asyncio.sleep(0.01)
-        writer.write(frame(request.correlation, fetch_answer(request, lambda *_: data, **partition)))
+        writer.write(frame(request.correlation, fetch_response(request, lambda *_: data, **partition)))
 
     return handle
 
@@ -226,7 +226,7 @@ async def test_records_of_the_mirror_are_deleted_only_if_the_source_says_twice_t
     broker: FakeBroker, running: Running, said: int, expected: int | None
 ) -> None:
     async def starts(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        writer.write(frame(request.correlation, offsets_answer(request, {0: said})))
+        writer.write(frame(request.correlation, offsets_response(request, {0: said})))
 
     broker.handlers[LIST_OFFSETS] = starts
     core = running.cursor.core
@@ -243,7 +243,7 @@ def test_aborted_transactions_of_all_partitions_are_bounded_together(
     monkeypatch: pytest.MonkeyPatch, each: int, is_refused: bool
 ) -> None:
     """Many partitions with as many as one may have would keep the process from its heartbeats."""
-    monkeypatch.setattr(fetch, "_MOST_OPEN", 3)
+    monkeypatch.setattr(fetch, "_MAX_OPEN", 3)
     topic = FetchResponse.FetchableTopicResponse
     aborted = [topic.PartitionData.AbortedTransaction(producer_id=9, first_offset=5)] * each
     partitions = [
@@ -259,10 +259,10 @@ def test_aborted_transactions_of_all_partitions_are_bounded_together(
         )
         for index in range(2)
     ]
-    answer = FetchResponse(
+    response = FetchResponse(
         throttle_time_ms=0, error_code=0, session_id=0, responses=[topic(topic=TOPIC, partitions=partitions)]
     )
-    body = memoryview(b"\0" + bytes(answer.encode(version=12)))
+    body = memoryview(b"\0" + bytes(response.encode(version=12)))
     if is_refused:
         with pytest.raises(ValueError, match="2 rows, but at most 1 are possible"):
             fetch.decode(12, body, 2)
@@ -352,8 +352,8 @@ async def test_a_source_that_ends_while_much_is_encoded_leaves_nothing_out(
 
 async def test_a_bomb_of_records_is_not_decoded(broker: FakeBroker, running: Running) -> None:
     bomb = bytearray(with_hole(10))
-    struct.pack_into(">i", bomb, 57, record.MOST_RECORDS + 1)
-    struct.pack_into(">i", bomb, 23, record.MOST_RECORDS + 1)
+    struct.pack_into(">i", bomb, 57, record.MAX_RECORDS + 1)
+    struct.pack_into(">i", bomb, 23, record.MAX_RECORDS + 1)
     struct.pack_into(">I", bomb, 17, crc32c(bytes(bomb[21:])))
     broker.handlers[FETCH] = fetched({}, bytes(bomb))
     await until(lambda: running.cursor.fetch_error == Code.CORRUPT_MESSAGE, "the bomb to be refused")

@@ -1,4 +1,4 @@
-"""Whatever a broker answers while the engine logs in, only this login fails, and soon."""
+"""Whatever a broker sends while the engine logs in, only this login fails, and soon."""
 
 import asyncio
 
@@ -24,15 +24,15 @@ _LOGINS = {
 
 
 def answering(broker: FakeBroker, mechanism: str, data: bytes, *, known: list[str] | None = None) -> Cluster:
-    """Return the cluster of a broker that answers a login with this data, or only names the mechanisms that it knows."""
+    """Return the cluster of a broker that responds to a login with this data, or only names the mechanisms that it knows."""
 
     async def handshake(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        answer = SaslHandshakeResponse(error_code=33 if known else 0, mechanisms=known or [mechanism])
-        writer.write(frame(request.correlation, bytes(answer.encode(version=1))))
+        response = SaslHandshakeResponse(error_code=33 if known else 0, mechanisms=known or [mechanism])
+        writer.write(frame(request.correlation, bytes(response.encode(version=1))))
 
     async def authenticate(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        answer = SaslAuthenticateResponse(error_code=0, error_message=None, auth_bytes=data, session_lifetime_ms=0)
-        writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=2))))
+        response = SaslAuthenticateResponse(error_code=0, error_message=None, auth_bytes=data, session_lifetime_ms=0)
+        writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=2))))
 
     broker.offered |= {_HANDSHAKE: (1, 1), _AUTHENTICATE: (2, 2)}
     broker.handlers |= {_HANDSHAKE: handshake, _AUTHENTICATE: authenticate}
@@ -42,7 +42,9 @@ def answering(broker: FakeBroker, mechanism: str, data: bytes, *, known: list[st
 
 @pytest.mark.parametrize("mechanism", _LOGINS)
 @pytest.mark.parametrize("data", [b"[", b'{"status":', b"[],", b"a=,", b"i=4096,r=,s=", b"\xff", b"\0"])
-async def test_an_answer_that_makes_no_sense_is_a_failed_login(broker: FakeBroker, mechanism: str, data: bytes) -> None:
+async def test_a_response_that_makes_no_sense_is_a_failed_login(
+    broker: FakeBroker, mechanism: str, data: bytes
+) -> None:
     """Nested JSON was an error that ended the engine, with all of its links."""
     cluster = answering(broker, mechanism, data * (_LONG // len(data)))
     with longest_step() as longest, pytest.raises(AuthenticationFailedError, match=f"not valid for {mechanism}"):
@@ -57,7 +59,7 @@ async def test_many_mechanisms_are_not_worked_on_for_long(broker: FakeBroker) ->
     assert longest.seconds < 0.05
 
 
-async def test_an_answer_that_is_longer_than_any_login_needs_is_not_received(broker: FakeBroker) -> None:
+async def test_a_response_that_is_longer_than_any_login_needs_is_not_received(broker: FakeBroker) -> None:
     cluster = answering(broker, "SCRAM-SHA-256", b"a=," * (_TOO_LONG // 3))
     with pytest.raises(ProtocolViolationError, match="announced a response of"):
         await cluster.metadata([])

@@ -60,8 +60,8 @@ def saying(value: str | None) -> Handler:
             )
             for entry in asked.resources
         ]
-        answer = DescribeConfigsResponse(throttle_time_ms=0, results=results)
-        writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=request.version))))
+        response = DescribeConfigsResponse(throttle_time_ms=0, results=results)
+        writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=request.version))))
 
     return handle
 

@@ -29,7 +29,7 @@ from tests.support.event_loop import longest_step
 _OFFSET_FETCH, _LIST_GROUPS = 9, 16
 
 # The rule is 50 ms. On a busy machine a step can take twice as long as it needs; the faults took seconds.
-_MOST_SECONDS = 0.1
+_MAX_SECONDS = 0.1
 
 # Names are compared with as many filters as a link may have.
 _FILTERS = (Filter(name="*"), *(Filter(name=f"x{number}", filter_type="EXCLUDE") for number in range(499)))
@@ -66,7 +66,7 @@ def _offer_groups(broker: FakeBroker, count: int, *, digits: int = 1) -> None:
         )
         for number in range(count)
     ]
-    answer = ListGroupsResponse(throttle_time_ms=0, error_code=0, groups=groups)
+    response = ListGroupsResponse(throttle_time_ms=0, error_code=0, groups=groups)
     group_class = OffsetFetchResponse.OffsetFetchResponseGroup
     topic_class = group_class.OffsetFetchResponseTopics
     partition = topic_class.OffsetFetchResponsePartitions(
@@ -83,19 +83,19 @@ def _offer_groups(broker: FakeBroker, count: int, *, digits: int = 1) -> None:
         writer.write(frame(request.correlation, b"\0" + bytes(body)))
 
     broker.offered |= {_LIST_GROUPS: (5, 5), _OFFSET_FETCH: (8, 8)}
-    broker.handlers |= {_LIST_GROUPS: answering(b"\0" + bytes(answer.encode(version=5))), _OFFSET_FETCH: fetched}
+    broker.handlers |= {_LIST_GROUPS: answering(b"\0" + bytes(response.encode(version=5))), _OFFSET_FETCH: fetched}
 
 
 async def test_very_many_groups_do_not_keep_the_event_loop_busy(
     broker: FakeBroker, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _offer_groups(broker, 50_000)
-    monkeypatch.setattr(source_offsets, "_MOST_GROUPS", 500)
+    monkeypatch.setattr(source_offsets, "_MAX_GROUPS", 500)
     await cluster.metadata([])
     errors: list[TaskError] = []
     with longest_step() as longest:
         found = await asyncio.ensure_future(_read(cluster, errors))
-    assert longest.seconds < _MOST_SECONDS
+    assert longest.seconds < _MAX_SECONDS
     assert [error.code for error in errors] == [TOO_MANY]
     assert len(found) == 500
     assert {key for offsets in found.values() for key in offsets} == {(TOPIC, 0)}
@@ -107,7 +107,7 @@ async def test_very_large_commits_are_not_all_kept(
 ) -> None:
     """The name of a group counts, too: 20,000 of 32 KB each would be in the state."""
     _offer_groups(broker, 1000, digits=digits)
-    monkeypatch.setattr(source_offsets, "_MOST_BYTES", 210 * source_offsets._EACH_BYTES)
+    monkeypatch.setattr(source_offsets, "_MAX_BYTES", 210 * source_offsets._EACH_BYTES)
     errors: list[TaskError] = []
     found = await _read(cluster, errors)
     assert [error.code for error in errors] == [TOO_MANY]
@@ -115,7 +115,7 @@ async def test_very_large_commits_are_not_all_kept(
 
 
 async def test_very_many_topics_are_not_all_mirrored(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(discovery, "_MOST_TOPICS", 10)
+    monkeypatch.setattr(discovery, "_MAX_TOPICS", 10)
     names = [f"topic-{number}" for number in range(200_000)]
     created: list[str] = []
 
@@ -134,6 +134,6 @@ async def test_very_many_topics_are_not_all_mirrored(monkeypatch: pytest.MonkeyP
     task = AutoCreateMirror(remote, admin, lambda: link, lambda: {"topic-0", "topic-1"}, create)
     with longest_step() as longest:
         errors = await asyncio.ensure_future(task.work())
-    assert longest.seconds < _MOST_SECONDS
+    assert longest.seconds < _MAX_SECONDS
     assert created == names[2:10]
     assert [error.code for error in errors] == [TOO_MANY]

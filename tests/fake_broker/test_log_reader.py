@@ -11,20 +11,20 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.records import portions
 from tests.fake_broker.broker import FETCH, NODE, TOPIC, TOPIC_ID, FakeBroker, Request, frame
-from tests.fake_broker.mirroring import batch, fetch_answer, source_of
+from tests.fake_broker.mirroring import batch, fetch_response, source_of
 
 
-async def test_answers_without_records_do_not_end_a_log(broker: FakeBroker, cluster: Cluster) -> None:
+async def test_responses_without_records_do_not_end_a_log(broker: FakeBroker, cluster: Cluster) -> None:
     """A broker that has just begun to lead does not know at first how much of its log is committed."""
-    answers = 0
+    responses = 0
 
     async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        nonlocal answers
-        answers += 1
-        if answers in range(2, 9):
-            writer.write(frame(request.correlation, fetch_answer(request, lambda *_: b"", last_stable_offset=3)))
+        nonlocal responses
+        responses += 1
+        if responses in range(2, 9):
+            writer.write(frame(request.correlation, fetch_response(request, lambda *_: b"", last_stable_offset=3)))
         else:
-            writer.write(frame(request.correlation, fetch_answer(request, lambda _, offset: bytes(batch(offset)))))
+            writer.write(frame(request.correlation, fetch_response(request, lambda _, offset: bytes(batch(offset)))))
 
     broker.handlers[FETCH] = handle
     await cluster.metadata([TOPIC])
@@ -35,7 +35,7 @@ async def test_answers_without_records_do_not_end_a_log(broker: FakeBroker, clus
 
     found = committed_batches(cluster, NODE, LogOffset(TOPIC, TOPIC_ID, 0, 0), 6, obey)
     assert [one.header.base_offset async for batches in found for one in batches] == [0, 3]
-    assert len(sizes) == answers == 9
+    assert len(sizes) == responses == 9
 
 
 async def test_a_log_that_ends_in_a_hole(broker: FakeBroker, cluster: Cluster) -> None:
@@ -43,7 +43,7 @@ async def test_a_log_that_ends_in_a_hole(broker: FakeBroker, cluster: Cluster) -
 
     async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         records = {0: bytes(batch(0))}
-        writer.write(frame(request.correlation, fetch_answer(request, lambda _, at: records.get(at, b""))))
+        writer.write(frame(request.correlation, fetch_response(request, lambda _, at: records.get(at, b""))))
 
     broker.handlers[FETCH] = handle
     await cluster.metadata([TOPIC])
@@ -59,7 +59,7 @@ async def test_a_log_that_ends_in_a_hole(broker: FakeBroker, cluster: Cluster) -
 async def test_a_long_response_is_read_in_portions(
     broker: FakeBroker, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(portions, "MOST_BATCHES", 2)
+    monkeypatch.setattr(portions, "MAX_BATCHES", 2)
     broker.handlers[FETCH] = source_of(lambda _, at: b"".join(batch(at + 3 * number) for number in range(5))[:-1])
     await cluster.metadata([TOPIC])
     found = committed_batches(cluster, NODE, LogOffset(TOPIC, TOPIC_ID, 0, 0), 24, AsyncMock())

@@ -64,7 +64,7 @@ async def _fetching(
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _answer_in_turn(broker: FakeBroker, body: bytes) -> None:
+def _respond_in_turn(broker: FakeBroker, body: bytes) -> None:
     turn = asyncio.Lock()
 
     async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
@@ -75,7 +75,7 @@ def _answer_in_turn(broker: FakeBroker, body: bytes) -> None:
     broker.handlers[FETCH] = handle
 
 
-def _answer_together(broker: FakeBroker, body: bytes) -> None:
+def _respond_together(broker: FakeBroker, body: bytes) -> None:
     """Complete the first responses of all brokers at the same moment, and send no others."""
     barrier = asyncio.Barrier(_BROKERS)
 
@@ -92,7 +92,7 @@ def _answer_together(broker: FakeBroker, body: bytes) -> None:
 
 
 async def _longest_iteration(is_done: Callable[[], bool]) -> float:
-    """Return the seconds of processor time of the longest iteration of the event loop, without collections."""
+    """Return the seconds of CPU time of the longest iteration of the event loop, without collections."""
     longest = 0.0
     gc.disable()
     try:
@@ -107,7 +107,7 @@ async def _longest_iteration(is_done: Callable[[], bool]) -> float:
 
 
 async def test_no_response_is_kept_during_a_throttle_time(broker: FakeBroker, cluster: Cluster) -> None:
-    _answer_in_turn(broker, _response(throttle_ms=30_000) + bytes(70 * _MIB))  # Too large for the pool of buffers.
+    _respond_in_turn(broker, _response(throttle_ms=30_000) + bytes(70 * _MIB))  # Too large for the pool of buffers.
     before, throttle = _resident(), Throttle(Bucket())
     async with _fetching(broker, cluster, throttle, Budget(256 * _MIB), brokers=5):
         await until(lambda: throttle.paused_seconds == 30 * 5, "all brokers to throttle")
@@ -117,7 +117,7 @@ async def test_no_response_is_kept_during_a_throttle_time(broker: FakeBroker, cl
 async def test_aborted_transactions_are_counted_and_not_unpacked_while_they_wait(
     broker: FakeBroker, cluster: Cluster
 ) -> None:
-    _answer_in_turn(broker, _response(error=Code.OFFSET_OUT_OF_RANGE, aborted=120_000))
+    _respond_in_turn(broker, _response(error=Code.OFFSET_OUT_OF_RANGE, aborted=120_000))
     broker.handlers[list_offsets.API_KEY] = silent
     before, budget = _resident(), Budget(256 * _MIB)
     async with _fetching(broker, cluster, Throttle(Bucket()), budget):
@@ -131,7 +131,7 @@ async def test_aborted_transactions_are_counted_and_not_unpacked_while_they_wait
 async def test_responses_that_arrive_together_do_not_block_the_event_loop(
     broker: FakeBroker, cluster: Cluster, aborted: int, batches: int
 ) -> None:
-    _answer_together(broker, _response(aborted=aborted, batches=batches))
+    _respond_together(broker, _response(aborted=aborted, batches=batches))
     async with _fetching(broker, cluster, Throttle(Bucket()), Budget(1 << 30)) as cursors:
         longest = await _longest_iteration(lambda: all(each.core.fetch_offset == batches for each in cursors))
     assert longest < 0.1  # The rule is 50 ms.

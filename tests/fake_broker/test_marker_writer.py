@@ -1,4 +1,4 @@
-"""Filling gaps at a broker whose answers are late, lost or make no sense: only the log end says that a marker is there."""
+"""Filling gaps at a broker whose responses are late, lost or make no sense: only the log end says that a marker is there."""
 
 import asyncio
 import gc
@@ -38,7 +38,7 @@ from tests.fake_broker.broker import (
     frame,
     sending,
 )
-from tests.fake_broker.mirroring import ABORTING, cursor, offsets_answer, transactional_batch
+from tests.fake_broker.mirroring import ABORTING, cursor, offsets_response, transactional_batch
 from tests.support.waiting import until
 
 ADD_PARTITIONS, MARKERS = 24, 27
@@ -47,7 +47,7 @@ Partitions = list[int]
 
 
 class Log:
-    """The ends of a broker's logs, and its answers."""
+    """The ends of a broker's logs, and its responses."""
 
     def __init__(self) -> None:
         self.ends: dict[int, int] = {}
@@ -56,14 +56,14 @@ class Log:
         self.go_on.set()
 
     async def mark(self, _: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        """Append a marker for each entry, if there is no error; the answer waits until it may go on."""
+        """Append a marker for each entry, if there is no error; the response waits until it may go on."""
         await self.go_on.wait()
         for index in marked(request):
             self.ends[index] = self.ends.get(index, 0) + (not self.error)
-        writer.write(frame(request.correlation, marked_answer(request, self.error)))
+        writer.write(frame(request.correlation, marked_response(request, self.error)))
 
     async def list_ends(self, _: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        writer.write(frame(request.correlation, offsets_answer(request, self.ends)))
+        writer.write(frame(request.correlation, offsets_response(request, self.ends)))
 
 
 def marked(request: Request) -> Partitions:
@@ -72,15 +72,15 @@ def marked(request: Request) -> Partitions:
     return [index for marker in asked.markers for topic in marker.topics for index in topic.partition_indexes]
 
 
-def marked_answer(request: Request, error: int = 0) -> bytes:
+def marked_response(request: Request, error: int = 0) -> bytes:
     result = WriteTxnMarkersResponse.WritableTxnMarkerResult
     topic = result.WritableTxnMarkerTopicResult
     partition = topic.WritableTxnMarkerPartitionResult
     partitions = [partition(partition_index=index, error_code=error) for index in sorted(set(marked(request)))]
-    answer = WriteTxnMarkersResponse(
+    response = WriteTxnMarkersResponse(
         markers=[result(producer_id=7, topics=[topic(name=f"mirror-{TOPIC}", partitions=partitions)])]
     )
-    return b"\0" + bytes(answer.encode(version=request.version))
+    return b"\0" + bytes(response.encode(version=request.version))
 
 
 class Running:
@@ -107,9 +107,9 @@ class Running:
     async def feed(self, made: Cursor, size: int) -> None:
         """Give a partition what its source has from offset 0 on."""
         data = transactional_batch(0, size)
-        answer = FetchedPartition(TOPIC, made.index, 0, 1000, 1000, 0, memoryview(data), [(ABORTING, 0)])
+        response = FetchedPartition(TOPIC, made.index, 0, 1000, 1000, 0, memoryview(data), [(ABORTING, 0)])
         whole = Frame(Budget(1 << 20), memoryview(data))
-        await made.fetched(made.cut(answer), whole, answer, Turns())
+        await made.fetched(made.cut(response), whole, response, Turns())
         whole.finish()
 
 
@@ -219,10 +219,10 @@ async def test_nothing_lies_unread_behind_a_round_that_hangs(broker: FakeBroker,
         (LIST_OFFSETS, sending(lambda _: b"", then_close=True)),
         (LIST_OFFSETS, answering(b"\0" * 6)),
         (LIST_OFFSETS, answering(b"\xff" * 40)),
-        (LIST_OFFSETS, sending(lambda request: frame(request.correlation + 1, offsets_answer(request, {0: 1})))),
+        (LIST_OFFSETS, sending(lambda request: frame(request.correlation + 1, offsets_response(request, {0: 1})))),
     ],
 )
-async def test_a_gap_without_an_answer_is_in_doubt(
+async def test_a_gap_without_a_response_is_in_doubt(
     broker: FakeBroker, log: Log, running: Running, api_key: int, bad: Handler
 ) -> None:
     broker.handlers[api_key] = bad
@@ -241,9 +241,9 @@ async def test_a_gap_without_an_answer_is_in_doubt(
 
 
 @pytest.mark.parametrize("end", [0, 1, 3])
-async def test_a_good_answer_proves_nothing(broker: FakeBroker, log: Log, running: Running, end: int) -> None:
+async def test_a_good_response_proves_nothing(broker: FakeBroker, log: Log, running: Running, end: int) -> None:
     async def elsewhere(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        writer.write(frame(request.correlation, offsets_answer(request, {0: end})))
+        writer.write(frame(request.correlation, offsets_response(request, {0: end})))
 
     broker.handlers[LIST_OFFSETS] = elsewhere
     gap = await running.begin(0, 2)
@@ -256,10 +256,10 @@ async def test_a_good_answer_proves_nothing(broker: FakeBroker, log: Log, runnin
 
 @pytest.mark.parametrize("key", [MARKERS, LIST_OFFSETS])
 async def test_a_refusal_is_in_doubt(broker: FakeBroker, log: Log, running: Running, key: int) -> None:
-    """That others of the same answer were good does not change it; and the connection stays."""
+    """That others of the same response were good does not change it; and the connection stays."""
 
     async def refused(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        writer.write(frame(request.correlation, offsets_answer(request, log.ends, Code.NOT_LEADER_OR_FOLLOWER)))
+        writer.write(frame(request.correlation, offsets_response(request, log.ends, Code.NOT_LEADER_OR_FOLLOWER)))
 
     if key == MARKERS:
         log.error = Code.CLUSTER_AUTHORIZATION_FAILED
@@ -361,7 +361,7 @@ async def test_the_marker_of_a_transaction_counts_only_when_it_is_replicated(
 
     async def list_ends(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         is_consumer = ListOffsetsRequest.decode(request.body, version=request.version).replica_id == -1
-        writer.write(frame(request.correlation, offsets_answer(request, high_watermarks if is_consumer else {0: 1})))
+        writer.write(frame(request.correlation, offsets_response(request, high_watermarks if is_consumer else {0: 1})))
 
     broker.handlers[LIST_OFFSETS] = list_ends
     monkeypatch.setattr(gap_writers, "_MARKER_SECONDS", 0.05)

@@ -32,18 +32,18 @@ async def _ask(broker: FakeBroker, most: int) -> tuple[Connection, "asyncio.Futu
     return connection, connection.send(FETCH, 13, [b"x"], flexible=True, most=most)
 
 
-async def test_an_answer_that_is_only_announced_takes_no_memory(broker: FakeBroker) -> None:
+async def test_a_response_that_is_only_announced_takes_no_memory(broker: FakeBroker) -> None:
     broker.handlers[FETCH] = sending(lambda _: struct.pack(">i", 140 * _MIB) + bytes(100))
     before = _resident()
     asked = [await _ask(broker, 144 * _MIB) for _ in range(8)]
-    await until(lambda: all(connection.arrival is not None for connection, _ in asked), "the answers to begin")
+    await until(lambda: all(connection.arrival is not None for connection, _ in asked), "the responses to begin")
     assert _resident() - before < 50 * _MIB
     for connection, _ in asked:
         connection.close()
     assert Arrivals.of_loop().used == 0
 
 
-async def test_large_answers_take_turns_and_all_come(broker: FakeBroker, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_large_responses_take_turns_and_all_come(broker: FakeBroker, monkeypatch: pytest.MonkeyPatch) -> None:
     arrivals = Arrivals(limit=3 * _MIB)
     monkeypatch.setitem(Arrivals._by_loop, asyncio.get_running_loop(), arrivals)
     body = bytes(2 * _MIB)
@@ -70,7 +70,7 @@ async def test_large_answers_take_turns_and_all_come(broker: FakeBroker, monkeyp
     await until(lambda: arrivals.used == 0, "the memory to be free")
 
 
-async def test_a_connection_that_only_proves_the_cluster_gets_small_answers(broker: FakeBroker) -> None:
+async def test_a_connection_that_only_proves_the_cluster_gets_small_responses(broker: FakeBroker) -> None:
     """As `CheckLink` makes to each advertised broker."""
     broker.handlers[METADATA] = sending(lambda _: struct.pack(">i", 2 * _MIB))
     connection = Cluster(Side.REMOTE, [broker.address], Security(), timeout=3.0)
@@ -79,7 +79,7 @@ async def test_a_connection_that_only_proves_the_cluster_gets_small_answers(brok
 
 
 async def test_a_broker_that_is_left_for_another_keeps_no_connection(broker: FakeBroker, cluster: Cluster) -> None:
-    """Each missing topic makes the engine ask another broker, also while the old one still has to answer."""
+    """Each missing topic makes the engine ask another broker, also while the old one still has to respond."""
     released = asyncio.Event()
     normal = broker.handlers[METADATA]
 
@@ -104,8 +104,8 @@ async def test_a_broker_that_is_left_for_another_keeps_no_connection(broker: Fak
     await until(lambda: broker.opened - broker.closed <= 2, "the connections that are not used to be closed")
 
 
-async def test_refused_answers_are_not_kept(broker: FakeBroker, cluster: Cluster) -> None:
-    """Python frees what is in a cycle only after many more objects were made, and each of these answers has 8 MiB."""
+async def test_refused_responses_are_not_kept(broker: FakeBroker, cluster: Cluster) -> None:
+    """Python frees what is in a cycle only after many more objects were made, and each of these responses has 8 MiB."""
     broker.offered[_DESCRIBE_CONFIGS] = (1, 4)
     broker.handlers[_DESCRIBE_CONFIGS] = sending(lambda request: frame(request.correlation, bytes(8 * _MIB)))
     await cluster.metadata([])
@@ -127,8 +127,8 @@ async def test_very_many_acls_do_not_keep_the_event_loop_busy(broker: FakeBroker
         for number in range(20_000)
     ]
     topic = resource(resource_type=2, resource_name="orders", pattern_type=3, acls=acls)
-    answer = DescribeAclsResponse(throttle_time_ms=0, error_code=0, error_message=None, resources=[topic])
-    body = b"\0" + bytes(answer.encode(version=3))
+    response = DescribeAclsResponse(throttle_time_ms=0, error_code=0, error_message=None, resources=[topic])
+    body = b"\0" + bytes(response.encode(version=3))
     broker.offered[_DESCRIBE_ACLS] = (3, 3)
     broker.handlers[_DESCRIBE_ACLS] = answering(body)
     await cluster.metadata([])

@@ -22,8 +22,8 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.records.batch import patch
 from tests.fake_broker.broker import FETCH, LIST_OFFSETS, NODE, TOPIC, FakeBroker, Request, frame
-from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, fetch_answer, offsets_answer
-from tests.support.fetches import answer
+from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, fetch_response, offsets_response
+from tests.support.fetches import response
 from tests.support.waiting import until
 
 _DESCRIBE_CONFIGS, _DESCRIBE_PRODUCERS = 32, 61
@@ -43,14 +43,14 @@ async def nothing_remembered(_: FakeBroker, request: Request, writer: asyncio.St
         )
         for each in asked.topics
     ]
-    answer = DescribeProducersResponse(throttle_time_ms=0, topics=topics)
-    writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=request.version))))
+    response = DescribeProducersResponse(throttle_time_ms=0, topics=topics)
+    writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=request.version))))
 
 
 async def list_offsets(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
     (timestamp,) = struct.unpack_from(">q", request.body, len(request.body) - 11)
     end = 0 if timestamp == -2 else 3
-    writer.write(frame(request.correlation, offsets_answer(request, {0: end, 1: end})))
+    writer.write(frame(request.correlation, offsets_response(request, {0: end, 1: end})))
 
 
 async def damaged_partition_0(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
@@ -60,7 +60,7 @@ async def damaged_partition_0(_: FakeBroker, request: Request, writer: asyncio.S
     (topic,) = FetchRequest.decode(request.body, version=request.version).topics
     error = Code.CORRUPT_MESSAGE if topic.partitions[0].partition == 0 else 0
     records = b"" if error else bytes(data)
-    writer.write(frame(request.correlation, fetch_answer(request, lambda *_: records, error_code=error)))
+    writer.write(frame(request.correlation, fetch_response(request, lambda *_: records, error_code=error)))
 
 
 def begun(index: int, prober: Prober) -> Cursor:
@@ -126,8 +126,8 @@ async def test_a_batch_is_refused_for_good_only_with_the_right_settings(
             )
             for each in asked
         ]
-        answer = DescribeConfigsResponse(throttle_time_ms=0, results=results)
-        writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=request.version))))
+        response = DescribeConfigsResponse(throttle_time_ms=0, results=results)
+        writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=request.version))))
 
     broker.offered[_DESCRIBE_CONFIGS] = (1, 4)
     broker.handlers[_DESCRIBE_CONFIGS] = describe
@@ -138,7 +138,7 @@ async def test_a_batch_is_refused_for_good_only_with_the_right_settings(
         """Let the leader refuse the next batch, and wait until its log was read after that."""
         await until(lambda: core.log_state is LogState.COPYING, "the log to be read")
         header = BatchHeader(3, 5, 3, 0, 2, 100, 9, 0, 0)
-        core.fetched(answer(header))
+        core.fetched(response(header))
         core.begin_send(header)
         refused.refusal.note(Code.MESSAGE_TOO_LARGE, asyncio.get_running_loop().time())
         refused._carry_out(core.acknowledged(AppendError.REFUSED, -1, "MESSAGE_TOO_LARGE"))
@@ -157,7 +157,7 @@ async def test_a_batch_is_refused_for_good_only_with_the_right_settings(
 
 @pytest.mark.parametrize("epoch", [-1, 2**15, 2**31 - 1])
 async def test_an_epoch_that_no_batch_can_have_is_not_used(broker: FakeBroker, cluster: Cluster, epoch: int) -> None:
-    """It has 32 bits in this answer and 16 in a batch, so the next batch could not be written, which ended the engine."""
+    """It has 32 bits in this response and 16 in a batch, so the next batch could not be written, which ended the engine."""
 
     async def describe(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         partition = DescribeProducersResponse.TopicResponse.PartitionResponse
@@ -171,8 +171,8 @@ async def test_an_epoch_that_no_batch_can_have_is_not_used(broker: FakeBroker, c
         )
         partitions = [partition(partition_index=0, error_code=0, error_message=None, active_producers=[producer])]
         topics = [DescribeProducersResponse.TopicResponse(name=TOPIC, partitions=partitions)]
-        answer = DescribeProducersResponse(throttle_time_ms=0, topics=topics)
-        writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=request.version))))
+        response = DescribeProducersResponse(throttle_time_ms=0, topics=topics)
+        writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=request.version))))
 
     broker.handlers[_DESCRIBE_PRODUCERS] = describe
     await cluster.metadata([TOPIC])

@@ -27,13 +27,13 @@ def test_a_token_that_a_broker_repeats_is_in_no_error() -> None:
 
 async def test_a_password_that_a_broker_repeats_is_in_no_error(broker: FakeBroker) -> None:
     async def handshake(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        answer = SaslHandshakeResponse(error_code=0, mechanisms=["PLAIN"])
-        writer.write(frame(request.correlation, bytes(answer.encode(version=1))))
+        response = SaslHandshakeResponse(error_code=0, mechanisms=["PLAIN"])
+        writer.write(frame(request.correlation, bytes(response.encode(version=1))))
 
     async def refuse(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         text = f"the password {_PASSWORD} of /login?password=very+secret%2F1 is wrong"
-        answer = SaslAuthenticateResponse(error_code=58, error_message=text, auth_bytes=b"", session_lifetime_ms=0)
-        writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=2))))
+        response = SaslAuthenticateResponse(error_code=58, error_message=text, auth_bytes=b"", session_lifetime_ms=0)
+        writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=2))))
 
     broker.offered |= {_HANDSHAKE: (1, 1), _AUTHENTICATE: (2, 2)}
     broker.handlers |= {_HANDSHAKE: handshake, _AUTHENTICATE: refuse}

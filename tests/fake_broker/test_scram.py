@@ -23,15 +23,17 @@ def _asking_for(broker: FakeBroker, iterations: str) -> Cluster:
     """Return the cluster of a broker that asks for so many iterations, and refuses every proof."""
 
     async def handshake(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        answer = SaslHandshakeResponse(error_code=0, mechanisms=[_MECHANISM])
-        writer.write(frame(request.correlation, bytes(answer.encode(version=1))))
+        response = SaslHandshakeResponse(error_code=0, mechanisms=[_MECHANISM])
+        writer.write(frame(request.correlation, bytes(response.encode(version=1))))
 
     async def authenticate(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         nonce = re.search(rb"r=([0-9a-f]{32})", request.body)
         assert nonce is not None
         challenge = b"r=" + nonce[1] + b"x,s=c2FsdA==,i=" + iterations.encode()
-        answer = SaslAuthenticateResponse(error_code=0, error_message=None, auth_bytes=challenge, session_lifetime_ms=0)
-        writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=2))))
+        response = SaslAuthenticateResponse(
+            error_code=0, error_message=None, auth_bytes=challenge, session_lifetime_ms=0
+        )
+        writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=2))))
 
     broker.offered |= {_HANDSHAKE: (1, 1), _AUTHENTICATE: (2, 2)}
     broker.handlers |= {_HANDSHAKE: handshake, _AUTHENTICATE: authenticate}

@@ -1,4 +1,4 @@
-"""Writing to a broker whose answers are lost or make no sense: what was sent is in doubt, and nothing more is sent."""
+"""Writing to a broker whose responses are lost or make no sense: what was sent is in doubt, and nothing more is sent."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -27,7 +27,7 @@ from tests.fake_broker.broker import (
     frame,
     sending,
 )
-from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, offsets_answer, produce_answer, produced
+from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, offsets_response, produce_response, produced
 from tests.support.waiting import until
 
 _LIMIT = 1 << 20
@@ -51,8 +51,8 @@ class Running:
         """Fetch batches of three records."""
         data = bytearray(b"".join(batch(offset) for offset in offsets))
         whole = Frame(self.budget, memoryview(data))
-        answer = FetchedPartition(TOPIC, 0, 0, 1000, 1000, 0, memoryview(data))
-        await self.cursor.fetched(self.cursor.cut(answer), whole, answer, Turns())
+        response = FetchedPartition(TOPIC, 0, 0, 1000, 1000, 0, memoryview(data))
+        await self.cursor.fetched(self.cursor.cut(response), whole, response, Turns())
         whole.finish()
 
 
@@ -73,7 +73,7 @@ def in_order(start: int = 0) -> Handler:
 
     async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         nonlocal end
-        body = produce_answer(request, {0: end})
+        body = produce_response(request, {0: end})
         data = produced(request)[0][1]
         end += split(memoryview(data))[0].header.records
         writer.write(frame(request.correlation, body))
@@ -117,16 +117,16 @@ async def test_a_broker_that_is_gone_is_left_alone_until_there_is_something_for_
     "bad",
     [
         sending(lambda _: b"", then_close=True),
-        sending(lambda request: frame(request.correlation, produce_answer(request, {0: 0}))[:15], then_close=True),
+        sending(lambda request: frame(request.correlation, produce_response(request, {0: 0}))[:15], then_close=True),
         answering(b""),
         answering(b"\0\x02" + b"\xff" * 40),
-        sending(lambda request: frame(request.correlation, produce_answer(request, {}))),
-        sending(lambda request: frame(request.correlation + 1, produce_answer(request, {0: 0}))),
+        sending(lambda request: frame(request.correlation, produce_response(request, {}))),
+        sending(lambda request: frame(request.correlation + 1, produce_response(request, {0: 0}))),
         sending(lambda _: b"\x7f\xff\xff\xff"),
     ],
     ids=["lost", "cut", "empty", "nonsense", "without-the-partition", "another-request", "huge"],
 )
-async def test_a_batch_without_an_answer_is_in_doubt(broker: FakeBroker, running: Running, bad: Handler) -> None:
+async def test_a_batch_without_a_response_is_in_doubt(broker: FakeBroker, running: Running, bad: Handler) -> None:
     broker.handlers[PRODUCE] = bad
     core = running.cursor.core
     await running.bring(0, 3, 6)
@@ -139,7 +139,9 @@ async def test_a_batch_without_an_answer_is_in_doubt(broker: FakeBroker, running
     assert running.budget.room == _LIMIT
     # The log is read: the batch had been appended. Copying goes on over a new connection.
     broker.handlers[PRODUCE] = in_order(3)
-    broker.handlers[LIST_OFFSETS] = sending(lambda request: frame(request.correlation, offsets_answer(request, {0: 3})))
+    broker.handlers[LIST_OFFSETS] = sending(
+        lambda request: frame(request.correlation, offsets_response(request, {0: 3}))
+    )
     running.cursor.probed(ProbeResult(3, 3, 0, Producer(0, 2), None, True))
     await running.bring(3, 6)
     await until(lambda: core.log_end == 9, "the rest to be acknowledged")
@@ -158,7 +160,7 @@ async def test_a_batch_at_another_offset_fails_the_partition(broker: FakeBroker,
 
 async def test_a_moved_leader_is_told(broker: FakeBroker, running: Running) -> None:
     broker.handlers[PRODUCE] = sending(
-        lambda request: frame(request.correlation, produce_answer(request, {0: -1}, error=6))
+        lambda request: frame(request.correlation, produce_response(request, {0: -1}, error=6))
     )
     await running.bring(0, 3)
     await until(lambda: running.moved == 1, "the move to be noticed")
@@ -166,25 +168,25 @@ async def test_a_moved_leader_is_told(broker: FakeBroker, running: Running) -> N
     assert sent(broker) == [(PRODUCER_ID, 0, 0)]
 
 
-async def test_an_answer_after_all_was_given_up_is_ignored(broker: FakeBroker, running: Running) -> None:
-    """The leader moves while an answer is under way; the old one's answer must not count for the new one's batches."""
-    answer = asyncio.Event()
+async def test_a_response_after_all_was_given_up_is_ignored(broker: FakeBroker, running: Running) -> None:
+    """The leader moves while a response is under way; the old one's response must not count for the new one's batches."""
+    response = asyncio.Event()
 
     async def later(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        await answer.wait()
-        writer.write(frame(request.correlation, produce_answer(request, {0: 0})))
+        await response.wait()
+        writer.write(frame(request.correlation, produce_response(request, {0: 0})))
 
     broker.handlers[PRODUCE] = later
     given_up: Cursor = running.cursor
     await running.bring(0)
     await until(lambda: broker.count(PRODUCE) == 1, "the batch to arrive")
     given_up.lost()
-    answer.set()
+    response.set()
     other = Running(running.sink._loops[0]._cluster)  # anything that is answered after it
     other.cursor.sink = running.sink
     running.sink.add(other.cursor)
     await other.bring(0)
-    await until(lambda: other.cursor.core.log_end == 3, "the next answer")
+    await until(lambda: other.cursor.core.log_end == 3, "the next response")
     assert given_up.core.log_end == 0
     assert given_up.core.log_state is LogState.PROBING
 
@@ -195,7 +197,7 @@ async def test_a_merged_batch_that_is_refused_for_good_comes_again_as_its_parts(
 ) -> None:
     """Only what the source has itself can be refused for good: the message names the one batch that is."""
     broker.handlers[PRODUCE] = refusing = sending(
-        lambda request: frame(request.correlation, produce_answer(request, {0: -1}, error=Code.RECORD_LIST_TOO_LARGE))
+        lambda request: frame(request.correlation, produce_response(request, {0: -1}, error=Code.RECORD_LIST_TOO_LARGE))
     )
     core = running.cursor.core
     await running.bring(0, 3, 6)
@@ -223,7 +225,7 @@ async def test_batches_are_merged_again_a_while_after_a_refusal(
     """The settings of the mirror topic may have been changed, and tiny batches cost a lot."""
     monkeypatch.setattr(merging, "RETRY_SECONDS", 0.0)
     broker.handlers[PRODUCE] = sending(
-        lambda request: frame(request.correlation, produce_answer(request, {0: -1}, error=Code.RECORD_LIST_TOO_LARGE))
+        lambda request: frame(request.correlation, produce_response(request, {0: -1}, error=Code.RECORD_LIST_TOO_LARGE))
     )
     core = running.cursor.core
     await running.bring(0, 3, 6)
@@ -245,7 +247,7 @@ def throttling(*throttles_ms: int) -> Handler:
 
     async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         nonlocal end
-        body = produce_answer(request, {0: end}, throttle_ms=left.pop(0) if left else 0)
+        body = produce_response(request, {0: end}, throttle_ms=left.pop(0) if left else 0)
         end += split(memoryview(produced(request)[0][1]))[0].header.records
         writer.write(frame(request.correlation, body))
 
@@ -255,7 +257,7 @@ def throttling(*throttles_ms: int) -> Handler:
 async def test_a_broker_that_wants_to_be_left_alone_is_sent_nothing_meanwhile(
     broker: FakeBroker, running: Running
 ) -> None:
-    """What its answer says is a number of milliseconds; less than none, or weeks, is not believed (KIP-219)."""
+    """What its response says is a number of milliseconds; less than none, or weeks, is not believed (KIP-219)."""
     broker.handlers[PRODUCE] = throttling(-1, 2**31 - 1)
     await running.bring(0)
     await until(lambda: running.cursor.core.log_end == 3, "the first batch to be acknowledged")

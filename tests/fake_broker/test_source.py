@@ -19,7 +19,7 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
 from clusterlink_engine.wire.records import record
 from tests.fake_broker.broker import FETCH, NODE, TOPIC, FakeBroker, Handler, Request, answering, frame, sending
-from tests.fake_broker.mirroring import batch, cursor, fetch_answer, source_of
+from tests.fake_broker.mirroring import batch, cursor, fetch_response, source_of
 from tests.support.waiting import until
 
 _LIMIT = 1 << 20
@@ -75,13 +75,13 @@ async def test_both_partitions_are_fetched(broker: FakeBroker, running: Running)
 
 
 @pytest.mark.parametrize("is_small", [True, False])
-async def test_after_a_small_answer_records_may_gather(
+async def test_after_a_small_response_records_may_gather(
     broker: FakeBroker, running: Running, monkeypatch: pytest.MonkeyPatch, is_small: bool
 ) -> None:
     monkeypatch.setattr(source, "_GATHER_SECONDS", 3600)
     if is_small:
         broker.handlers[FETCH] = source_of(lambda _, offset: bytes(batch(offset)) if offset == 0 else b"")
-        await until(lambda: all(entry.core.fetch_offset for entry in running.cursors), "the first answer to be used")
+        await until(lambda: all(entry.core.fetch_offset for entry in running.cursors), "the first response to be used")
         await asyncio.sleep(0.05)
         assert broker.count(FETCH) == 1
     else:
@@ -135,7 +135,7 @@ async def test_nonsense_is_met_with_a_new_connection(broker: FakeBroker, running
     await until(lambda: [entry.core.fetch_offset for entry in running.cursors] == [30, 30], "everything to be fetched")
 
 
-async def test_an_answer_to_an_older_question_is_not_used(broker: FakeBroker, running: Running) -> None:
+async def test_a_response_to_an_older_question_is_not_used(broker: FakeBroker, running: Running) -> None:
     """If the mirror is read again during a fetch, the response for the old offset must not be used for the new one."""
     first = running.cursors[0]
     release = asyncio.Event()
@@ -144,7 +144,7 @@ async def test_an_answer_to_an_older_question_is_not_used(broker: FakeBroker, ru
         broker.handlers[FETCH] = source_of(good)
         await release.wait()
         # Were it believed at offset 3, it would be a hole, and the end of the partition.
-        body = fetch_answer(request, lambda *_: bytes(batch(6)))
+        body = fetch_response(request, lambda *_: bytes(batch(6)))
         writer.write(frame(request.correlation, body))
 
     broker.handlers[FETCH] = held
@@ -159,9 +159,9 @@ async def test_an_answer_to_an_older_question_is_not_used(broker: FakeBroker, ru
 async def test_many_brokers_cannot_exceed_the_memory_limit_together(
     broker: FakeBroker, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each was asked while there was room, and may answer with one batch that is larger than what was asked for."""
+    """Each was asked while there was room, and may respond with one batch that is larger than what was asked for."""
     data = bytes(batch(0, 20_000))
-    monkeypatch.setattr(source, "_MOST_EXCESS", 2 * len(data))
+    monkeypatch.setattr(source, "_MAX_EXCESS", 2 * len(data))
     await cluster.metadata([TOPIC])
     broker.handlers[FETCH] = source_of(lambda _, offset: data if offset == 0 else b"")
     budget, cursors = Budget(len(data) // 2), [cursor(0) for _ in range(8)]
@@ -215,7 +215,7 @@ async def test_only_a_few_responses_are_read_ahead(
 
 async def test_a_network_that_is_too_slow_for_large_responses_gets_small_ones(broker: FakeBroker) -> None:
     async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        data = frame(request.correlation, fetch_answer(request, good))
+        data = frame(request.correlation, fetch_response(request, good))
         is_small = FetchRequest.decode(request.body, version=request.version).max_bytes < 1 << 20
         writer.write(data if is_small else data[:-1])
 

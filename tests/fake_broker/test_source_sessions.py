@@ -27,14 +27,14 @@ _ENDS = {"high_watermark": 1000, "last_stable_offset": 1000, "log_start_offset":
 
 
 class SessionBroker:
-    """Broker that answers fetches of one session from logs of 30 records. It does not know other sessions.
+    """Broker that responds to fetches of one session from logs of 30 records. It does not know other sessions.
 
     Attributes:
-        answers_after: Seconds before each answer.
+        responses_after: Seconds before each response.
     """
 
     def __init__(self) -> None:
-        self.answers_after = 0.01
+        self.responses_after = 0.01
         self.session_id = 0
         self.epoch = 0
         self.has_room = True
@@ -43,7 +43,7 @@ class SessionBroker:
         self.ends = 30
         self.requests: list[Any] = []
 
-    def answer(self, request: Request) -> bytes:
+    def response(self, request: Request) -> bytes:
         """Return the body of a response."""
         asked = FetchRequest.decode(request.body, version=request.version)
         self.requests.append(asked)
@@ -80,12 +80,12 @@ class SessionBroker:
     def _encode(self, version: int, error: int, entries: list[Any]) -> bytes:
         topics = [FetchResponse.FetchableTopicResponse(topic=TOPIC, topic_id=TOPIC_ID, partitions=entries)]
         responses = topics if entries else []
-        answer = FetchResponse(throttle_time_ms=0, error_code=error, session_id=self.session_id, responses=responses)
-        return b"\0" + bytes(answer.encode(version=version))
+        response = FetchResponse(throttle_time_ms=0, error_code=error, session_id=self.session_id, responses=responses)
+        return b"\0" + bytes(response.encode(version=version))
 
     async def __call__(self, _: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        await asyncio.sleep(self.answers_after)
-        writer.write(frame(request.correlation, self.answer(request)))
+        await asyncio.sleep(self.responses_after)
+        writer.write(frame(request.correlation, self.response(request)))
 
 
 class Running:
@@ -134,15 +134,15 @@ async def test_idle_partitions_are_in_no_request(broker: FakeBroker, sessions: S
     assert broker.opened == 2  # metadata, and one for fetching
 
 
-async def test_an_answer_without_partitions_confirms_that_nothing_is_missing(running: Running) -> None:
+async def test_a_response_without_partitions_confirms_that_nothing_is_missing(running: Running) -> None:
     await until(lambda: offsets(running) == [30, 30], "everything to be fetched")
     before = [entry.lag.heard_at for entry in running.cursors]
     assert min(before) > 0
-    await until(lambda: all(entry.lag.heard_at > max(before) for entry in running.cursors), "an answer")
+    await until(lambda: all(entry.lag.heard_at > max(before) for entry in running.cursors), "a response")
     first, second = running.cursors
     running.source.remove(first)
     left = first.lag.heard_at
-    await until(lambda: second.lag.heard_at > left, "another answer")
+    await until(lambda: second.lag.heard_at > left, "another response")
     assert first.lag.heard_at == left
 
 
@@ -238,7 +238,7 @@ async def test_what_must_wait_for_others_takes_no_memory(
 
 
 class Mirror:
-    """A local broker that answers each batch at once, or none at all; by calls, without a connection."""
+    """A local broker that responds to each batch at once, or none at all; by calls, without a connection."""
 
     def __init__(self, cluster: Cluster, cursors: list[Cursor], *, stalls: bool) -> None:
         self.sink = Sink(cluster, NODE, 3.0, lambda: None)
@@ -262,9 +262,9 @@ class Mirror:
 async def test_a_broker_that_stalls_takes_half_of_the_memory_and_the_others_go_on(
     cluster: Cluster, sessions: SessionBroker
 ) -> None:
-    """Each answer has something for all, and is held whole by those that stall."""
+    """Each response has something for all, and is held whole by those that stall."""
     await cluster.metadata([TOPIC])
-    sessions.ends, sessions.answers_after = 1 << 30, 0.0  # the records that go on take hundreds of requests
+    sessions.ends, sessions.responses_after = 1 << 30, 0.0  # the records that go on take hundreds of requests
     limit = 1 << 15
     budget = Budget(limit)
     reader = Source(
@@ -283,7 +283,7 @@ async def test_a_broker_that_stalls_takes_half_of_the_memory_and_the_others_go_o
     try:
         await until(lambda: len(reader._crowded) == len(stalled), "those that stall to be left out")
         await until(lambda: goes_on.core.log_end > goes_on.core.began_at + 1000, "the other one to go on")
-        assert mirrors[1].sink.held.bytes < limit * 0.7  # half, and the answer that was under way
+        assert mirrors[1].sink.held.bytes < limit * 0.7  # half, and the response that was under way
         assert not any(entry.core.log_end for entry in stalled)
     finally:
         for task in tasks:

@@ -69,8 +69,8 @@ async def test_a_new_address_is_told_nothing() -> None:
         (["bootstrap_servers"], {"bootstrap_servers": ["a.example:9093", "evil:1"]}, "to evil:1"),
         (["bootstrap_servers"], {"bootstrap_servers": ["a.example:1"]}, "to a.example:1"),
         (["security_protocol", "tls"], {"security_protocol": "SASL_PLAINTEXT"}, "without TLS"),
-        (["tls"], {}, "of other authorities"),
-        (["tls"], {"tls": v1.Tls(ca_pem=STRANGER)}, "of other authorities"),
+        (["tls"], {}, "of other CAs"),
+        (["tls"], {"tls": v1.Tls(ca_pem=STRANGER)}, "of other CAs"),
         (["tls"], {"tls": v1.Tls(ca_pem=AUTHORITY, accept_any_server_name=True)}, "with other names"),
     ],
 )
@@ -117,8 +117,10 @@ async def test_a_password_that_is_refused_is_an_error_also_if_the_link_has_it() 
         )
 
     async def refuse(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        answer = SaslAuthenticateResponse(error_code=58, error_message="expired", auth_bytes=b"", session_lifetime_ms=0)
-        writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=2))))
+        response = SaslAuthenticateResponse(
+            error_code=58, error_message="expired", auth_bytes=b"", session_lifetime_ms=0
+        )
+        writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=2))))
 
     async with FakeBroker() as broker:
         broker.offered |= {17: (1, 1), 36: (2, 2)}
@@ -138,7 +140,7 @@ async def test_a_password_that_is_refused_is_an_error_also_if_the_link_has_it() 
 
 
 async def test_a_viewer_cannot_try_out_a_password_without_a_state_key() -> None:
-    """The answer is the same for a wrong guess and for the password that an older version stored as it is."""
+    """The response is the same for a wrong guess and for the password that an older version stored as it is."""
     for guess in ("winter26", PASSWORD):
         sasl = v1.Sasl(mechanism="PLAIN", username="mirror", password=guess)
         with pytest.raises(FailedPreconditionError) as caught:

@@ -1,4 +1,4 @@
-"""The administration of topics, asked of a broker that answers damage: that is an error with a name, and never a crash."""
+"""The administration of topics, asked of a broker that sends damaged responses: a named error, and never a crash."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -26,7 +26,7 @@ def admin(broker: FakeBroker, cluster: Cluster) -> TopicAdmin:
 
 
 def described(*names: str, error: int = 0, damage: Callable[[bytes], bytes] = bytes) -> Callable[..., object]:
-    """Return a handler that answers with the settings of topics, after `damage`."""
+    """Return a handler that responds with the settings of topics, after `damage`."""
     result = DescribeConfigsResponse.DescribeConfigsResult
     setting = result.DescribeConfigsResourceResult
 
@@ -66,7 +66,7 @@ async def test_settings_are_read_and_those_of_the_topic_itself_told_apart(
     ],
     ids=["no-text", "cut", "many", "empty"],
 )
-async def test_a_damaged_answer_ends_the_connection_and_nothing_else(
+async def test_a_damaged_response_ends_the_connection_and_nothing_else(
     broker: FakeBroker, admin: TopicAdmin, damage: Callable[[bytes], bytes]
 ) -> None:
     """With text that is no UTF-8 a library in the process ended it."""
@@ -78,7 +78,7 @@ async def test_a_damaged_answer_ends_the_connection_and_nothing_else(
 
 
 @pytest.mark.parametrize("names", [(), ("another",), (TOPIC, "another")])
-async def test_an_answer_about_other_topics_is_none(
+async def test_a_response_about_other_topics_is_none(
     broker: FakeBroker, admin: TopicAdmin, names: tuple[str, ...]
 ) -> None:
     broker.handlers[_DESCRIBE_CONFIGS] = described(*names)  # type: ignore[assignment]
@@ -94,8 +94,8 @@ async def test_a_refusal_names_the_topic_the_side_and_the_reason(broker: FakeBro
     async def refuses(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         response = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse
         refused = response(error_code=40, error_message="no such value", resource_type=2, resource_name=TOPIC)
-        answer = IncrementalAlterConfigsResponse(throttle_time_ms=0, responses=[refused])
-        writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=request.version))))
+        reply = IncrementalAlterConfigsResponse(throttle_time_ms=0, responses=[refused])
+        writer.write(frame(request.correlation, b"\0" + bytes(reply.encode(version=request.version))))
 
     broker.handlers[_INCREMENTAL_ALTER_CONFIGS] = refuses
     with pytest.raises(BrokerRefusedError, match=f'Changing settings of the topic "{TOPIC}" .*no such value'):
@@ -116,8 +116,8 @@ def _refusing(
             applied.update(changes)
         response = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse
         result = response(error_code=error, error_message="no", resource_type=2, resource_name=TOPIC)
-        answer = IncrementalAlterConfigsResponse(throttle_time_ms=0, responses=[result])
-        writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=request.version))))
+        reply = IncrementalAlterConfigsResponse(throttle_time_ms=0, responses=[result])
+        writer.write(frame(request.correlation, b"\0" + bytes(reply.encode(version=request.version))))
 
     return handle
 

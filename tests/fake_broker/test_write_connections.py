@@ -31,8 +31,8 @@ from tests.fake_broker.mirroring import (
     ABORTING,
     batch,
     cursor,
-    offsets_answer,
-    produce_answer,
+    offsets_response,
+    produce_response,
     produced,
     transactional_batch,
 )
@@ -75,7 +75,7 @@ class Writing(Log):
         self.requests.append((writer, list(offsets)))
         if self.second.index in offsets:
             await self.second_may_go_on.wait()
-        writer.write(frame(request.correlation, produce_answer(request, offsets)))
+        writer.write(frame(request.correlation, produce_response(request, offsets)))
 
 
 @pytest.fixture
@@ -102,9 +102,9 @@ async def fetch(partition: Cursor, *sizes: int) -> None:
     for size in sizes:
         data += transactional_batch(offset, 1) if size == _GAP else batch(offset, size)
         offset += size or 1
-    answer = FetchedPartition(TOPIC, partition.index, 0, offset, offset, 0, memoryview(data), [(ABORTING, 0)])
-    whole = Frame(Budget(1 << 20), answer.records)
-    await partition.process_response(answer, len(data), whole, Turns())
+    response = FetchedPartition(TOPIC, partition.index, 0, offset, offset, 0, memoryview(data), [(ABORTING, 0)])
+    whole = Frame(Budget(1 << 20), response.records)
+    await partition.process_response(response, len(data), whole, Turns())
     whole.finish()
 
 
@@ -133,7 +133,7 @@ async def test_a_small_batch_avoids_a_busy_first_connection(
     if reason == "throttled":
         writing.sink._loops[0]._pause(3600.0)
     else:
-        monkeypatch.setattr(sink, "_MOST_SHARING", 1)
+        monkeypatch.setattr(sink, "_MAX_SHARING", 1)
     await fetch(writing.first, _SMALL)
     await fetch(writing.second, _SMALL)
     await written(writing.second)
@@ -169,7 +169,7 @@ async def test_a_new_connection_checks_all_log_ends_before_it_writes(
     else:
         code = Code.NOT_LEADER_OR_FOLLOWER
         broker.handlers[LIST_OFFSETS] = sending(
-            lambda asked: frame(asked.correlation, offsets_answer(asked, writing.ends, code))
+            lambda asked: frame(asked.correlation, offsets_response(asked, writing.ends, code))
         )
     ends = dict(writing.ends)
     await fetch(writing.second, size)
@@ -195,7 +195,7 @@ async def test_partitions_with_many_transactions_stay_in_step(
     broker: FakeBroker, writing: Writing, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(gap_writers, "_LINGER_FACTOR", 1e9)
-    monkeypatch.setattr(gap_writers, "_MOST_LINGER_SECONDS", 3600.0)
+    monkeypatch.setattr(gap_writers, "_MAX_LINGER_SECONDS", 3600.0)
     await _delay_second_between_gaps(writing)
     await until(lambda: writing.first.core.log_end > _LARGE, "the first partition to reach its next gap")
     writing.second_may_go_on.set()
@@ -204,7 +204,7 @@ async def test_partitions_with_many_transactions_stay_in_step(
     assert [sorted(marked(each)) for each in broker.requests if each.api_key == MARKERS] == [sorted(both)] * 2
 
 
-@pytest.mark.parametrize("disabled", ["_LINGER_FACTOR", "_MOST_LINGER_SECONDS"])
+@pytest.mark.parametrize("disabled", ["_LINGER_FACTOR", "_MAX_LINGER_SECONDS"])
 async def test_each_limit_ends_the_wait_for_a_stalled_partition(
     writing: Writing, monkeypatch: pytest.MonkeyPatch, disabled: str
 ) -> None:

@@ -1,4 +1,4 @@
-"""A caller that goes away, or a cluster that does not answer it in time, leaves nothing half done."""
+"""A caller that goes away, or a cluster that does not respond to it in time, leaves nothing half done."""
 
 from collections.abc import Callable
 
@@ -56,7 +56,7 @@ def test_a_local_cluster_that_dies_during_a_create(
     broker = destination_cluster.nodes[0]
     mirror = v1.MirrorTopic(link="link", source_topic=topic_name)
     request = v1.CreateMirrorTopicRequest(mirror_topic=mirror, client_token="token")  # noqa: S106 - no secret
-    answer = engine.mirror_topics.CreateMirrorTopic.future(request)
+    response = engine.mirror_topics.CreateMirrorTopic.future(request)
     broker.kill()
     broker.start()
 
@@ -64,7 +64,7 @@ def test_a_local_cluster_that_dies_during_a_create(
         return bool(engine.mirror_topics.CreateMirrorTopic(request).state == v1.MIRROR_TOPIC_STATE_ACTIVE)
 
     wait_until(created, 60, "the create to be answered")
-    assert answer.exception(60) is None or answer.code() in (
+    assert response.exception(60) is None or response.code() in (
         grpc.StatusCode.UNAVAILABLE,
         grpc.StatusCode.FAILED_PRECONDITION,
     )

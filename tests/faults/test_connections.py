@@ -1,4 +1,4 @@
-"""Connections that break in the middle of a request or an answer, answers that are lost after the append, and slow ones."""
+"""Connections that break in the middle of a request or a response, responses that are lost after the append, and slow ones."""
 
 import asyncio
 import time
@@ -33,7 +33,7 @@ StartEngine = Callable[..., EngineProcess]
 _WRITING = frozenset({PRODUCE, WRITE_MARKERS})
 _READING = frozenset({FETCH, LIST_OFFSETS})
 # As many as bring the faults that a test is about: how many requests there are depends on how much goes into one.
-_ROUNDS, _MOST_ROUNDS, _FAULTS = 5, 25, 3
+_ROUNDS, _MAX_ROUNDS, _FAULTS = 5, 25, 3
 
 # Topic id, is internal, number of partitions, error code and index, in a Metadata response of version 12.
 _BEFORE_LEADER_BYTES = 16 + 1 + 1 + 2 + 4
@@ -63,11 +63,11 @@ def behind(source_cluster: KafkaCluster, destination_cluster: KafkaCluster) -> I
 
 FAULTS: dict[str, tuple[str, frozenset[int], dict[str, float]]] = {
     "requests cut": ("destination", _WRITING, {"cut_request": 0.05}),
-    "answers cut": ("destination", _WRITING, {"cut_answer": 0.05}),
-    "answers lost after the append": ("destination", _WRITING, {"lose_answer": 0.05}),
+    "responses cut": ("destination", _WRITING, {"cut_response": 0.05}),
+    "responses lost after the append": ("destination", _WRITING, {"lose_response": 0.05}),
     "slow": ("destination", _WRITING | _READING, {"delay": 0.05}),
-    "markers lost": ("destination", frozenset({WRITE_MARKERS}), {"lose_answer": 0.2, "cut_request": 0.1}),
-    "fetches cut": ("source", _READING, {"cut_answer": 0.1, "cut_request": 0.05}),
+    "markers lost": ("destination", frozenset({WRITE_MARKERS}), {"lose_response": 0.2, "cut_request": 0.1}),
+    "fetches cut": ("source", _READING, {"cut_response": 0.1, "cut_request": 0.05}),
 }
 
 
@@ -90,7 +90,7 @@ def test_a_bad_connection(
     engine.create_link("link", addresses["source"])
     engine.create_mirror("link", topic_name)
     proxy.make_faults(keys, **what)
-    for seed in range(_MOST_ROUNDS):
+    for seed in range(_MAX_ROUNDS):
         if seed >= _ROUNDS and (proxy.faults >= _FAULTS or "delay" in what):
             break
         records = produce.varied(600, 3, seed=seed)
@@ -146,7 +146,7 @@ def test_a_marker_that_is_delayed_on_an_open_connection_is_written_once(
     sources.abort(source, topic_name, partitions=1, records=1)
     wait_until(lambda: proxy.held, 30, "the marker to be sent")
     if fault == "another connection ends":
-        proxy.make_faults(frozenset({PRODUCE}), lose_answer=1.0)
+        proxy.make_faults(frozenset({PRODUCE}), lose_response=1.0)
         produce.write(source, other, produce.varied(1))
         wait_until(lambda: proxy.faults, 30, "the connection to end")
         proxy.make_faults(frozenset())

@@ -29,8 +29,8 @@ def mirrored(source_cluster: KafkaCluster, start_engine: StartEngine, topic_name
 
 
 def _names(engine: EngineProcess) -> list[str]:
-    answer = engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest())
-    return [mirror.name for mirror in answer.mirror_topics]
+    response = engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest())
+    return [mirror.name for mirror in response.mirror_topics]
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_detach_mirror_topic(
 
 @pytest.mark.parametrize("point", in_part(around("producer_id", "write"), "producer_id:1:after", "write:1:after"))
 def test_create_link(source_cluster: KafkaCluster, start_engine: StartEngine, point: str) -> None:
-    """A link exists or does not; the same create with the same token answers it."""
+    """A link exists or does not; the same create with the same token returns it."""
     engine = start_engine()
     engine.crash_at(point)
     request = v1.CreateLinkRequest(

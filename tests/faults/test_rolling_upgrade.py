@@ -1,4 +1,4 @@
-"""Upgrade from the previous release under load, one process after the other, and the way back.
+"""Upgrade from the previous release under load, one process after the other, and the rollback.
 
 `previous_release/` has the wheels of the previous release. After a release, replace them with those in `dist/`. They run
 with the packages of this environment, so this does not show that the previous release works with its own.
@@ -92,7 +92,7 @@ def _compare(source: KafkaCluster, destination: KafkaCluster, load: Load) -> Non
 
 
 @pytest.mark.slow
-def test_a_rolling_upgrade_under_load_and_the_way_back(
+def test_a_rolling_upgrade_under_load_and_the_rollback(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
     log_directory: Path,
@@ -134,9 +134,9 @@ def _constant(wheels: Sequence[Path], module: str, name: str) -> Iterator[str]:
 
 
 def test_the_previous_release_can_read_the_state() -> None:
-    """Otherwise there is no way back after an upgrade.
+    """Otherwise there is no rollback after an upgrade.
 
-    If that cannot be avoided, write "no way back" into its section of CHANGELOG.md, and let the test above expect it. Before
+    If that cannot be avoided, write "no rollback" into its section of CHANGELOG.md, and let the test above expect it. Before
     the first release, replace the snapshot by a new one.
     """
     assert list(_constant(_WHEELS, "clusterlink_engine/state/records.py", "VERSION")) == [str(records.VERSION)]

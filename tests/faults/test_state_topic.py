@@ -31,7 +31,7 @@ StartEngine = Callable[..., EngineProcess]
 
 _USER, _PASSWORD = "keeper", "k"
 _DELETIONS = 5
-_END_TRANSACTION, _ERROR_AT = 26, 12  # API key, and where the error code is in its answers
+_END_TRANSACTION, _ERROR_AT = 26, 12  # API key, and where the error code is in its responses
 _AGE, _OLDEST_MS = "metadata.max.age.ms", 5_000
 
 
@@ -283,16 +283,16 @@ def test_a_process_that_may_not_take_over_yet_tries_again(
 
 
 async def test_a_write_with_an_unknown_result_is_repeated(destination_cluster: KafkaCluster, topic_name: str) -> None:
-    """The broker commits the transaction, but its answer is an error that ends the producer."""
+    """The broker commits the transaction, but its response is an error that ends the producer."""
     here, record = destination_cluster.bootstrap_servers, SyncedAcls(name="link")
     topics.create(here, topic_name, config={"cleanup.policy": "compact"})
     refused: list[bytes] = []
 
-    def refuse_once(_: random.Random, key: int, answer: bytes) -> bytes:
+    def refuse_once(_: random.Random, key: int, response: bytes) -> bytes:
         if key != _END_TRANSACTION or refused:
-            return answer
-        refused.append(answer)
-        return answer[:_ERROR_AT] + struct.pack(">h", Code.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+            return response
+        refused.append(response)
+        return response[:_ERROR_AT] + struct.pack(">h", Code.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
 
     lost: list[BaseException] = []
     with Proxy(int(here.rpartition(":")[2]), 1) as proxy:

@@ -71,8 +71,8 @@ async def _producers(bootstrap: str, topic: str) -> int:
         (node,) = (await cluster.metadata([])).brokers
         asked = DescribeProducersRequest.TopicRequest(name=topic, partition_indexes=list(range(_PARTITIONS)))
         request = DescribeProducersRequest(topics=[asked])
-        (answer,) = (await cluster.call(node, request, DescribeProducersResponse, (0, 0))).topics
-        return sum(len(partition.active_producers) for partition in answer.partitions)
+        (response,) = (await cluster.call(node, request, DescribeProducersResponse, (0, 0))).topics
+        return sum(len(partition.active_producers) for partition in response.partitions)
 
 
 def _write(bootstrap: str, topic: str) -> None:

@@ -59,7 +59,7 @@ def _two_engines(
 def test_two_engines_share_the_work_and_the_calls(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
-    """Either of them answers, for all partitions; a pause stops both, a detached topic can be taken up again by either."""
+    """Either of them responds, for all partitions; a pause stops both, a detached topic can be taken up again by either."""
     first, second = _two_engines(source_cluster, start_engine, topic_name)
     _write(source_cluster, topic_name, 1)
     _assert_exact(source_cluster, destination_cluster, topic_name)
@@ -96,7 +96,7 @@ def test_processes_that_ask_who_calls_share_the_work_and_the_calls(
     topic_name: str,
     tmp_path: Path,
 ) -> None:
-    """With TLS and tokens: each asks its callers itself, also for what the other one answers."""
+    """With TLS and tokens: each asks its callers itself, also for what the other one responds."""
     authority = Authority("authority")
     issued = authority.issue("api", "127.0.0.1")
     files = {"certificate_file": tmp_path / "api.pem", "key_file": tmp_path / "api.key"}

@@ -1,7 +1,7 @@
 """A campaign: many cases in a process of its own, in which memory has a limit; each case can be run again alone.
 
-.venv/bin/python -m tests.fuzz.campaign answers --seed 1 --cases 1000
-.venv/bin/python -m tests.fuzz.campaign long_answers --seed 1 --cases 1000
+.venv/bin/python -m tests.fuzz.campaign responses --seed 1 --cases 1000
+.venv/bin/python -m tests.fuzz.campaign long_responses --seed 1 --cases 1000
 .venv/bin/python -m tests.fuzz.campaign batches --seed 1 --case 17
 """
 
@@ -23,13 +23,13 @@ from typing import NamedTuple
 warnings.filterwarnings("ignore", category=DeprecationWarning)  # kafka-python, on Python 3.11 and 3.12
 
 # Of the process, Python and the libraries included.
-_MOST_ADDRESS_SPACE = 2 << 30
-MOST_RESIDENT = 600 << 20
+_MAX_ADDRESS_SPACE = 2 << 30
+MAX_RESIDENT = 600 << 20
 # Of one case.
-_MOST_SECONDS = 60.0
-_MOST_FAILURES = 20
+_MAX_SECONDS = 60.0
+_MAX_FAILURES = 20
 
-# Does a case and answers what came of it; raises what must not come of any.
+# Runs a case and returns its outcome; raises what must not come of any.
 Case = Callable[[random.Random], Awaitable[str]]
 
 
@@ -60,11 +60,11 @@ async def _run(kind: str, seed: int, cases: range) -> Outcome:
     for number in cases:
         at = time.monotonic()
         try:
-            outcomes[await asyncio.wait_for(case(random.Random(f"{seed}-{number}")), _MOST_SECONDS)] += 1
+            outcomes[await asyncio.wait_for(case(random.Random(f"{seed}-{number}")), _MAX_SECONDS)] += 1
         except Exception:
             again = f"python -m tests.fuzz.campaign {kind} --seed {seed} --case {number}"
             failures.append(f"seed {seed}, case {number}; again by: {again}\n{traceback.format_exc()}")
-            if len(failures) >= _MOST_FAILURES:
+            if len(failures) >= _MAX_FAILURES:
                 break
         slowest = max(slowest, time.monotonic() - at)
     return Outcome(len(cases), time.monotonic() - began, _peak_resident(), slowest, dict(outcomes), failures)
@@ -80,14 +80,14 @@ def _peak_resident() -> int:
 
 
 def _case_of(kind: str) -> Case:
-    if kind == "answers":
-        from tests.fuzz import answers
+    if kind == "responses":
+        from tests.fuzz import responses
 
-        return answers.case()
-    if kind == "long_answers":
-        from tests.fuzz import long_answers
+        return responses.case()
+    if kind == "long_responses":
+        from tests.fuzz import long_responses
 
-        return long_answers.case()
+        return long_responses.case()
     from tests.fuzz import batches
 
     return batches.case()
@@ -96,12 +96,12 @@ def _case_of(kind: str) -> Case:
 def main() -> None:
     """Run a campaign, or one case of it, and print the result."""
     parser = argparse.ArgumentParser()
-    parser.add_argument("kind", choices=["answers", "long_answers", "batches"])
+    parser.add_argument("kind", choices=["responses", "long_responses", "batches"])
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--cases", type=int, default=1000)
     parser.add_argument("--case", type=int)
     options = parser.parse_args()
-    resource.setrlimit(resource.RLIMIT_AS, (_MOST_ADDRESS_SPACE, _MOST_ADDRESS_SPACE))
+    resource.setrlimit(resource.RLIMIT_AS, (_MAX_ADDRESS_SPACE, _MAX_ADDRESS_SPACE))
     cases = range(options.cases) if options.case is None else range(options.case, options.case + 1)
     outcome = asyncio.run(_run(options.kind, options.seed, cases))
     print("\n".join(outcome.failures), file=sys.stderr)

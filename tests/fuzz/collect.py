@@ -1,4 +1,4 @@
-"""Write `answers.jsonl`: what a real broker answers in each scenario, in the newest versions and in the oldest that we take.
+"""Write `responses.jsonl`: what a real broker sends in each scenario, in the newest versions and in the oldest that we take.
 
 .venv/bin/python -m tests.fuzz.collect
 """
@@ -21,7 +21,7 @@ from clusterlink_engine.security.connection import Security  # noqa: E402
 from clusterlink_engine.wire import cluster as cluster_module  # noqa: E402
 from clusterlink_engine.wire.cluster import Cluster  # noqa: E402
 from clusterlink_engine.wire.connection import Connection  # noqa: E402
-from tests.fuzz.replay import RECORDED, SCRAM, SECURITY, USERS, Answer, AskedCluster  # noqa: E402
+from tests.fuzz.replay import RECORDED, SCRAM, SECURITY, USERS, AskedCluster, Response  # noqa: E402
 from tests.fuzz.scenarios import SCENARIOS, TOPIC  # noqa: E402
 from tests.support import groups, produce, topics  # noqa: E402
 
@@ -34,14 +34,14 @@ _OLDEST_OF = {"producers": {22: 1}, "members": {16: 5}}
 
 
 class _RecordingConnection(Connection):
-    answers: ClassVar[list[Answer]] = []
+    responses: ClassVar[list[Response]] = []
 
     def send(self, api_key: int, api_version: int, body: Sequence[Any], **options: Any) -> "asyncio.Future[memoryview]":
         future = super().send(api_key, api_version, body, **options)
 
         def done(future: "asyncio.Future[memoryview]") -> None:
             if not future.cancelled() and future.exception() is None:
-                self.answers.append(Answer(api_key, api_version, bytes(future.result())))
+                self.responses.append(Response(api_key, api_version, bytes(future.result())))
 
         future.add_done_callback(done)
         return future
@@ -59,14 +59,14 @@ class _RecordingCluster(AskedCluster):
 
 async def _record(kafka: KafkaCluster, scenario: str, topic_id: str, oldest: bool) -> dict[str, object]:
     for attempt in range(_ATTEMPTS):
-        answers: list[Answer] = []
+        responses: list[Response] = []
         cluster = _RecordingCluster(
             Side.REMOTE, [kafka.sasl_bootstrap_servers], SECURITY[scenario == SCRAM], timeout=15.0
         )
         cluster.topic_id = topic_id
         if oldest:
             cluster.most = _OLDEST | _OLDEST_OF.get(scenario, {})
-        _RecordingConnection.answers = answers
+        _RecordingConnection.responses = responses
         try:
             await cluster.metadata([TOPIC])
             await SCENARIOS[scenario](cluster)
@@ -77,8 +77,8 @@ async def _record(kafka: KafkaCluster, scenario: str, topic_id: str, oldest: boo
             continue
         finally:
             cluster.close()
-        encoded = [(key, version, base64.b64encode(body).decode()) for key, version, body in answers]
-        return {"scenario": scenario, "oldest": oldest, "answers": encoded}
+        encoded = [(key, version, base64.b64encode(body).decode()) for key, version, body in responses]
+        return {"scenario": scenario, "oldest": oldest, "responses": encoded}
     raise AssertionError("unreachable")
 
 

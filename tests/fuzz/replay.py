@@ -1,4 +1,4 @@
-"""A broker's answers from a file: a connection that returns recorded responses, damaged or not."""
+"""A broker's responses from a file: a connection that returns recorded responses, damaged or not."""
 
 import asyncio
 import base64
@@ -19,7 +19,7 @@ from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.output import Output
 
-RECORDED = Path(__file__).with_name("answers.jsonl")
+RECORDED = Path(__file__).with_name("responses.jsonl")
 TIMEOUT = 5.0
 SCRAM = "scram"
 USERS = {"alice": "s"}
@@ -32,8 +32,8 @@ SECURITY = {
 }
 
 
-class Answer(NamedTuple):
-    """The body of an answer, with the tagged fields of its header where it has some."""
+class Response(NamedTuple):
+    """The body of a response, with the tagged fields of its header where it has some."""
 
     api_key: int
     version: int
@@ -45,7 +45,7 @@ class Recording(NamedTuple):
 
     scenario: str
     oldest: bool
-    answers: list[Answer]
+    responses: list[Response]
 
 
 def load() -> list[Recording]:
@@ -54,39 +54,39 @@ def load() -> list[Recording]:
         Recording(
             line["scenario"],
             line["oldest"],
-            [Answer(key, version, base64.b64decode(body)) for key, version, body in line["answers"]],
+            [Response(key, version, base64.b64decode(body)) for key, version, body in line["responses"]],
         )
         for line in map(json.loads, RECORDED.read_text().splitlines())
     ]
 
 
 class _Replay(asyncio.Transport):
-    """Transport that answers each request with what was recorded for its kind, in the order of the recording.
+    """Transport that responds to each request with what was recorded for its kind, in the order of the recording.
 
     Attributes:
         connection: Open connection that uses the transport.
     """
 
-    def __init__(self, recording: Recording, hurt: Callable[[Answer], bytes | bytearray]) -> None:
+    def __init__(self, recording: Recording, hurt: Callable[[Response], bytes | bytearray]) -> None:
         super().__init__()
         self.connection = connection = Connection(Side.REMOTE, "replay:9092", TIMEOUT)
         connection._transport, connection._output = self, Output(self)
-        self._waiting: dict[tuple[int, int], list[Answer]] = defaultdict(list)
-        for answer in recording.answers:
-            self._waiting[answer.api_key, answer.version].append(answer)
-            lowest, highest = connection.versions.get(answer.api_key, (answer.version, answer.version))
-            connection.versions[answer.api_key] = min(lowest, answer.version), max(highest, answer.version)
+        self._waiting: dict[tuple[int, int], list[Response]] = defaultdict(list)
+        for response in recording.responses:
+            self._waiting[response.api_key, response.version].append(response)
+            lowest, highest = connection.versions.get(response.api_key, (response.version, response.version))
+            connection.versions[response.api_key] = min(lowest, response.version), max(highest, response.version)
         self._hurt = hurt
 
     def write(self, data: Any) -> None:
         request = self.connection._pending.popleft()
         self.connection._watch_deadlines()
-        answers = self._waiting[struct.unpack_from(">4xhh", data)]
-        body = self._hurt(answers.pop(0) if len(answers) > 1 else answers[0])
+        responses = self._waiting[struct.unpack_from(">4xhh", data)]
+        body = self._hurt(responses.pop(0) if len(responses) > 1 else responses[0])
         request.future.set_result(memoryview(body if isinstance(body, bytearray) else bytearray(body))[: request.most])
 
     def abort(self) -> None:
-        del self.connection  # Otherwise only the garbage collector would free long answers.
+        del self.connection  # Otherwise only the garbage collector would free long responses.
 
 
 class AskedCluster(Cluster):
@@ -98,7 +98,7 @@ class AskedCluster(Cluster):
 class ReplayedCluster(AskedCluster):
     """A cluster whose brokers all are the recording."""
 
-    def __init__(self, recording: Recording, hurt: Callable[[Answer], bytes | bytearray]) -> None:
+    def __init__(self, recording: Recording, hurt: Callable[[Response], bytes | bytearray]) -> None:
         super().__init__(Side.REMOTE, ["127.0.0.1:9"], SECURITY[recording.scenario == SCRAM], timeout=TIMEOUT)
         self._brokers = {1: ("127.0.0.1", 9)}
         self._recording = recording

@@ -76,9 +76,9 @@ async def _produce(cluster: AskedCluster) -> None:
     made = record.tombstones(0, 3, b"key", 1)
     patch(made.view, -1, -1, -1)
     body = produce.encode(version, [produce.ProducePartition(TOPIC, cluster.topic_id, 0, made.view)], timeout_ms=1000)
-    answer = await connection.send(produce.API_KEY, version, body, flexible=True)
+    response = await connection.send(produce.API_KEY, version, body, flexible=True)
     try:
-        produce.decode(version, answer, 1)
+        produce.decode(version, response, 1)
     except Exception as error:
         raise connection.violated(repr(error)) from error
 
@@ -88,9 +88,9 @@ async def _fetch(cluster: AskedCluster) -> None:
     version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
     wanted = [fetch.FetchPartition(TOPIC, cluster.topic_id, index, 0, 1 << 20) for index in (0, 1)]
     body = fetch.encode(version, wanted, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20)
-    answer = await connection.send(fetch.API_KEY, version, [body], flexible=True)
+    response = await connection.send(fetch.API_KEY, version, [body], flexible=True)
     try:
-        fetch.decode(version, answer, 2)
+        fetch.decode(version, response, 2)
     except Exception as error:
         raise connection.violated(repr(error)) from error
 
@@ -134,9 +134,9 @@ async def _markers(cluster: AskedCluster) -> None:
     connection = await cluster.open(NODE)
     version = choose_version(connection, write_txn_markers.API_KEY, write_txn_markers.LOWEST, write_txn_markers.HIGHEST)
     body = write_txn_markers.encode([write_txn_markers.Marker(7, 1, 1, tuple(_PARTITIONS))])
-    answer = await connection.send(write_txn_markers.API_KEY, version, [body], flexible=True)
+    response = await connection.send(write_txn_markers.API_KEY, version, [body], flexible=True)
     try:
-        write_txn_markers.decode(answer, _PARTITIONS)
+        write_txn_markers.decode(response, _PARTITIONS)
     except Exception as error:
         raise connection.violated(repr(error)) from error
     await may_write_markers(cluster, TOPIC)
@@ -179,7 +179,7 @@ async def _everything(cluster: AskedCluster) -> None:
 
 
 async def _scram(cluster: AskedCluster) -> None:
-    with suppress(KafkaError):  # the recorded broker answers another nonce, always
+    with suppress(KafkaError):  # the recorded broker responds with another nonce, always
         await cluster.metadata([])
 
 

@@ -17,7 +17,7 @@ from tests.support.proxy import Proxy
 
 _TOKENS = {"operator-of-the-test": "admin", "attacker": "admin"}
 _LINKS = ("a", "b", "c")
-_MOST_RESIDENT = 500 << 20
+_MAX_RESIDENT = 500 << 20
 _RECORDS = 2000
 
 
@@ -70,12 +70,12 @@ def test_other_links_do_not_notice_an_attack(
                 engine.run("health")
         proxy.heal()
     print(
-        f"{seconds} s: {proxy.faults} hostile answers, {dict(attack.done)}; until {_RECORDS} records were on three links: "
+        f"{seconds} s: {proxy.faults} hostile responses, {dict(attack.done)}; until {_RECORDS} records were on three links: "
         f"median {median(before):.2f} s and {max(before):.2f} s at most before, {median(during):.2f} s and "
         f"{max(during):.2f} s during the attack; memory {memory >> 20} MiB before, {largest >> 20} MiB at most"
     )
     assert engine.running, engine.log_tail()
-    assert largest < _MOST_RESIDENT
+    assert largest < _MAX_RESIDENT
     assert proxy.faults > 5
     assert all(attack.done.values())
     assert len(attack.done) == 5

@@ -1,4 +1,4 @@
-"""Damaged answers and damaged batches by the thousand: no crash, no memory without bound, nothing written that was not said."""
+"""Damaged responses and batches by the thousand: no crash, no memory without bound, nothing written that was not said."""
 
 import importlib
 import pkgutil
@@ -16,7 +16,7 @@ _FETCH, _PRODUCE, _LIST_OFFSETS = 1, 0, 2
 
 
 def _decoded() -> set[int]:
-    """Return the keys of all APIs of which an answer is decoded anywhere in `wire` and `admin`."""
+    """Return the keys of all APIs of which a response is decoded anywhere in `wire` and `admin`."""
     modules = [
         importlib.import_module(found.name)
         for package in (wire, admin)
@@ -27,8 +27,8 @@ def _decoded() -> set[int]:
     return {_FETCH, _PRODUCE, _LIST_OFFSETS, *(message.API_KEY for message in messages)}
 
 
-def test_every_answer_that_is_decoded_is_recorded() -> None:
-    assert {answer.api_key for recording in _RECORDINGS for answer in recording.answers} == _decoded()
+def test_every_response_that_is_decoded_is_recorded() -> None:
+    assert {response.api_key for recording in _RECORDINGS for response in recording.responses} == _decoded()
     assert {(recording.scenario, recording.oldest) for recording in _RECORDINGS} == {
         (name, oldest) for name in SCENARIOS for oldest in (False, True)
     }
@@ -36,8 +36,8 @@ def test_every_answer_that_is_decoded_is_recorded() -> None:
 
 @pytest.mark.parametrize("recording", _RECORDINGS, ids=lambda recording: f"{recording.scenario}-{recording.oldest}")
 async def test_a_recording_that_is_not_damaged_is_understood(recording: Recording) -> None:
-    cluster = ReplayedCluster(recording, lambda answer: answer.body)
-    if recording.scenario == SCRAM:  # the answer is to a number that was drawn then
+    cluster = ReplayedCluster(recording, lambda response: response.body)
+    if recording.scenario == SCRAM:  # the response is to a number that was drawn then
         with pytest.raises(AuthenticationFailedError):
             await cluster.metadata([TOPIC])
         return
@@ -49,14 +49,14 @@ def _check(outcome: campaign.Outcome, cases: int) -> None:
     print(outcome._replace(failures=[]))
     assert not outcome.failures, "\n".join(outcome.failures)
     assert outcome.cases == cases
-    assert outcome.resident < campaign.MOST_RESIDENT
+    assert outcome.resident < campaign.MAX_RESIDENT
 
 
-def _check_answers(seed: int, cases: int) -> None:
-    outcome = campaign.run("answers", seed, cases)
+def _check_responses(seed: int, cases: int) -> None:
+    outcome = campaign.run("responses", seed, cases)
     _check(outcome, cases)
     kinds = {int(what.split()[0]) for what in outcome.outcomes}
-    assert kinds == _decoded(), "not every answer was damaged"
+    assert kinds == _decoded(), "not every response was damaged"
     refused = sum(count for what, count in outcome.outcomes.items() if what.endswith("ProtocolViolationError"))
     assert refused > cases / 4
 
@@ -67,26 +67,26 @@ def _check_batches(seed: int, cases: int) -> None:
     assert min(outcome.outcomes[what] for what in ("refused", "written", "nothing")) > cases / 20
 
 
-def _check_long_answers(seed: int, cases: int) -> None:
-    outcome = campaign.run("long_answers", seed, cases)
+def _check_long_responses(seed: int, cases: int) -> None:
+    outcome = campaign.run("long_responses", seed, cases)
     _check(outcome, cases)
-    recorded = {answer.api_key for recording in _RECORDINGS for answer in recording.answers}
-    assert {int(what.split()[0]) for what in outcome.outcomes} == recorded, "not every answer was long"
+    recorded = {response.api_key for recording in _RECORDINGS for response in recording.responses}
+    assert {int(what.split()[0]) for what in outcome.outcomes} == recorded, "not every response was long"
 
 
-def test_long_answers() -> None:
-    _check_long_answers(0, 1000)
+def test_long_responses() -> None:
+    _check_long_responses(0, 1000)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(4000)
 @pytest.mark.parametrize("seed", [1, 2])
-def test_many_long_answers(seed: int) -> None:
-    _check_long_answers(seed, 25_000)
+def test_many_long_responses(seed: int) -> None:
+    _check_long_responses(seed, 25_000)
 
 
-def test_damaged_answers() -> None:
-    _check_answers(0, 3000)
+def test_damaged_responses() -> None:
+    _check_responses(0, 3000)
 
 
 def test_damaged_batches() -> None:
@@ -96,8 +96,8 @@ def test_damaged_batches() -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(4000)
 @pytest.mark.parametrize("seed", [1, 2])
-def test_many_damaged_answers(seed: int) -> None:
-    _check_answers(seed, 100_000)
+def test_many_damaged_responses(seed: int) -> None:
+    _check_responses(seed, 100_000)
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""A real engine with two links: one to a source whose answers are damaged on the way, and a healthy one."""
+"""A real engine with two links: one to a source whose responses are damaged on the way, and a healthy one."""
 
 import random
 import struct
@@ -23,13 +23,13 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 _HEAD = 8  # size and correlation id
-_MOST_RESIDENT = 500 << 20
+_MAX_RESIDENT = 500 << 20
 _PARTITIONS = 3
-_MOST = 1000
+_MAX = 1000
 
 
 def _damaged(randomness: random.Random, key: int, frame: bytes) -> bytes:
-    """Damages an answer anywhere, its size and its correlation id now and then, too.
+    """Damages a response anywhere, its size and its correlation id now and then, too.
 
     Addresses stay: a test must not let the engine call other machines. So do offsets of batches that are whole otherwise:
     Kafka's checksum does not cover them, so it is impossible to detect a change.
@@ -44,16 +44,16 @@ def _damaged(randomness: random.Random, key: int, frame: bytes) -> bytes:
 
 
 def _is_believed(found: bytes, frame: bytes) -> bool:
-    """Return whether a damaged answer has batches with good checksums in other places than the answer had."""
+    """Return whether a damaged response has batches with good checksums in other places than the response had."""
     return any(not entry <= _batches(frame).get(index, set()) for index, entry in _batches(found).items())
 
 
 def _batches(frame: bytes) -> dict[int, set[tuple[int, bytes]]]:
     try:
-        answer = fetch.decode(fetch.HIGHEST, memoryview(frame)[_HEAD:], _MOST)
+        response = fetch.decode(fetch.HIGHEST, memoryview(frame)[_HEAD:], _MAX)
         return {
             entry.partition: {(b.header.base_offset, bytes(b.view[16:])) for b in batch.split(entry.records)}
-            for entry in answer.partitions
+            for entry in response.partitions
         }
     except Exception:
         return {}
@@ -93,7 +93,7 @@ def test_a_hostile_source_harms_only_its_own_mirrors(
             resident = max(resident, _resident_until(process, proxy, 5 * (number + 1)))
             _assert_nothing_else(source, destination, bad)
         assert proxy.faults > 5 * rounds
-        assert resident < _MOST_RESIDENT
+        assert resident < _MAX_RESIDENT
         assert process.cpu_times().user < 0.9 * (time.time() - process.create_time()), "it is busy with the damaged one"
         proxy.heal()
         wait_until(lambda: _has_ended(engine, bad, source_cluster), 60, "the link to recover, or to have failed")
@@ -138,7 +138,7 @@ def _records(bootstrap: str, topic: str) -> dict[tuple[int, int], reading.Conten
 
 
 def _resident_until(process: psutil.Process, proxy: Proxy, faults: int) -> int:
-    """Wait until more answers were damaged, however slow the machine is, and return the largest memory seen meanwhile."""
+    """Wait until more responses were damaged, however slow the machine is, and return the largest memory seen meanwhile."""
     most = 0
 
     def are_damaged() -> bool:
@@ -146,5 +146,5 @@ def _resident_until(process: psutil.Process, proxy: Proxy, faults: int) -> int:
         most = max(most, process.memory_info().rss)
         return proxy.faults > faults
 
-    wait_until(are_damaged, 60, f"{faults} answers to be damaged")
+    wait_until(are_damaged, 60, f"{faults} responses to be damaged")
     return most

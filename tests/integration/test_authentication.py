@@ -89,10 +89,10 @@ def test_a_way_on_both_sides(
     metrics = engine.metrics()
     assert f'topic="mirror.{topic_name}"' in metrics
     shown = [engine.run("link", "describe", "link", "-o", "json"), engine.run("link", "configuration", "list", "link")]
-    answers = [engine.links.GetLink(v1.GetLinkRequest(name="link")), engine.mirror(f"mirror.{topic_name}")]
+    responses = [engine.links.GetLink(v1.GetLinkRequest(name="link")), engine.mirror(f"mirror.{topic_name}")]
     assert engine.stop() == 0
     state = reading.keys_and_values(secured.bootstrap_servers, engine.state_topic)
-    told = "\n".join([*map(str, [*answers, *shown, *state]), verified, metrics, engine.log()])
+    told = "\n".join([*map(str, [*responses, *shown, *state]), verified, metrics, engine.log()])
     assert [secret for secret in ways.secrets() if secret in told] == []
 
 
@@ -118,8 +118,8 @@ def test_wrong_credentials_of_a_link(
     for number, mechanism in enumerate(("PLAIN", "OAUTHBEARER")):
         update = v1.UpdateLinkRequest(link=_way(server, SASL, mechanism).link(secured))
         update.update_mask.paths.append("remote_cluster.sasl")
-        answer = engine.links.UpdateLink(update, timeout=30)
-        assert answer.remote_cluster.sasl.mechanism == mechanism
+        response = engine.links.UpdateLink(update, timeout=30)
+        assert response.remote_cluster.sasl.mechanism == mechanism
         produce.write(secured.bootstrap_servers, topic_name, produce.varied(100, seed=number))
         assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}")
 
@@ -183,7 +183,7 @@ def test_wrong_tokens_are_named_with_their_side(
     elsewhere = ways.client(server, parameters={"audience": "another service"})
     away = ways.client(server, token_endpoint_url=_AWAY)
     who = r"rejected the request \(status 401; invalid_client: Who is it\?\)"
-    # What is shown, what the endpoint answers, how long its tokens are good, and what is said.
+    # What is shown, what the endpoint returns, how long its tokens are good, and what is said.
     cases: dict[str, tuple[dict[str, Any], Any, float, str]] = {
         "wrong secret": (ways.client(server, "wrong-one"), None, 300.0, endpoint + who),
         "wrong audience": (elsewhere, None, 300.0, refused + r".*audience another service, subject mirror, valid for"),
@@ -211,8 +211,8 @@ def test_wrong_tokens_are_named_with_their_side(
         "away": (away, None, 300.0, missing + f"cannot connect to the token endpoint {_AWAY}: Connection refused"),
     }
     try:
-        for name, (sasl, answer, lifetime, message) in cases.items():
-            server.answer, server.lifetime = answer, lifetime
+        for name, (sasl, response, lifetime, message) in cases.items():
+            server.response, server.lifetime = response, lifetime
             link = Way(SASL, "SASL_PLAINTEXT", None, sasl).link(secured)
             with pytest.raises(grpc.RpcError) as caught:
                 engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
@@ -222,7 +222,7 @@ def test_wrong_tokens_are_named_with_their_side(
             assert b"AUTHENTICATION_ERROR" in told, name
             assert b"link.remote_cluster.sasl" in told, name
     finally:
-        server.answer, server.lifetime = None, 300.0
+        server.response, server.lifetime = None, 300.0
     log = engine.log()
     assert [secret for secret in ("wrong-one", *ways.secrets()) if secret in log] == []
 
@@ -241,8 +241,8 @@ def test_a_link_whose_tokens_end(
         server.stop()
 
         def link() -> v1.Link:
-            answer: v1.Link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
-            return answer
+            response: v1.Link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
+            return response
 
         produce.write(secured.bootstrap_servers, topic_name, produce.varied(100))
         assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}")

@@ -64,7 +64,7 @@ def test_a_backlog_is_measured_beside_the_limits() -> None:
     assert list(result.runs) == [FETCH_ONLY, PRODUCE_ONLY, ENGINE, CLIENT_LOOP, ENGINE_IN_PYTHON, KERNEL]
     assert not result.failures
     for row, columns in result.runs.items():
-        # So little may take less processor time than the system counts.
+        # So little may take less CPU time than the system counts.
         assert columns["mb_s"][0] > 0, row
         assert columns["copier_cpu_gb"][0] >= 0, row
 

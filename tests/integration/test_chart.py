@@ -268,7 +268,7 @@ def test_two_pods_share_the_work_over_tls(
         assert "clusterlink-0 (pid 1, 32 shards)" in said
         assert "clusterlink-1 (pid 1, 32 shards)" in said
 
-        # Either pod answers, and both need the password.
+        # Either pod responds, and both need the password.
         (pods[1].etc / "password").write_text("a-secret")
         link = [
             "--remote-bootstrap-server",

@@ -139,7 +139,7 @@ def test_making_changing_and_deleting(
     assert engine.run("link", "list").stdout.splitlines()[1:] == []
 
 
-def test_going_back(
+def test_failback(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """Failed over, the old primary restored with what it had alone discarded, and home again."""

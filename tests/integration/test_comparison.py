@@ -1,4 +1,4 @@
-"""The comparison itself: it must find every way in which a copy can be wrong, else it proves nothing."""
+"""The verification itself: it must find every way in which a copy can be wrong, else it proves nothing."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -8,7 +8,7 @@ from confluent_kafka import Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import topics
-from tests.support.compare import Comparison, assert_mirrors, compare_topics
+from tests.support.compare import Verification, assert_mirrors, compare_topics
 from tests.support.produce import CODECS, Record, varied, write
 from tests.support.waiting import wait_until
 
@@ -43,7 +43,7 @@ class Pair:
     def fill(self, bootstrap: str, records: Sequence[Record], codec: str = "none") -> None:
         write(bootstrap, self.topic, records, codec, ONE_BY_ONE)
 
-    def compare(self, *, raw: bool = True) -> Comparison:
+    def compare(self, *, raw: bool = True) -> Verification:
         return compare_topics(self.source, self.mirror, self.topic, raw=raw)
 
 
@@ -170,7 +170,7 @@ def abort(bootstrap: str, topic: str, value: bytes) -> None:
     producer.produce(topic, value, partition=0)
     assert producer.flush(30) == 0
     producer.abort_transaction(30)
-    # The answer comes before the marker is in the log.
+    # The response comes before the marker is in the log.
     wait_until(lambda: topics.log_ends(bootstrap, topic)[0] == before + 2, 30, "the marker of the aborted transaction")
 
 

@@ -44,15 +44,15 @@ def _start(
 
 
 def _link(engine: EngineProcess) -> v1.Link:
-    answer: v1.Link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
-    return answer
+    response: v1.Link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
+    return response
 
 
 def _groups(engine: EngineProcess, *, mirror_topic: str = "") -> list[v1.ConsumerGroup]:
     request = v1.ListConsumerGroupsRequest(link="link", mirror_topic=mirror_topic)
-    answer: v1.ListConsumerGroupsResponse = engine.links.ListConsumerGroups(request, timeout=30)
-    assert answer.group_count == len(answer.groups)
-    return list(answer.groups)
+    response: v1.ListConsumerGroupsResponse = engine.links.ListConsumerGroups(request, timeout=30)
+    assert response.group_count == len(response.groups)
+    return list(response.groups)
 
 
 def _task(engine: EngineProcess) -> v1.LinkTask:

@@ -26,8 +26,8 @@ def _task(engine: EngineProcess) -> v1.LinkTask:
 
 
 def _mirrors(engine: EngineProcess) -> dict[str, v1.MirrorTopic]:
-    answer = engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest(link="link"), timeout=30)
-    return {mirror.name: mirror for mirror in answer.mirror_topics}
+    response = engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest(link="link"), timeout=30)
+    return {mirror.name: mirror for mirror in response.mirror_topics}
 
 
 def _set(engine: EngineProcess, auto: v1.AutoCreateMirrorTopics) -> None:

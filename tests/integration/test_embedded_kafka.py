@@ -145,5 +145,5 @@ def test_directories_of_others_are_left_alone(tmp_path: Path, monkeypatch: pytes
 
 
 def children(pid: int) -> set[int]:
-    answer = subprocess.run(["ps", "-o", "pid=", "--ppid", str(pid)], capture_output=True, text=True, check=True)
-    return {int(line) for line in answer.stdout.split()}
+    response = subprocess.run(["ps", "-o", "pid=", "--ppid", str(pid)], capture_output=True, text=True, check=True)
+    return {int(line) for line in response.stdout.split()}

@@ -49,7 +49,7 @@ class Reader:
     def want(self, index: int, offset: int) -> None:
         self.session.want(self, self.partition(index, offset))
 
-    async def send(self, request: FetchRequest) -> fetch.FetchAnswer:
+    async def send(self, request: FetchRequest) -> fetch.FetchResponse:
         body = fetch.encode(
             self.version,
             request.partitions,
@@ -59,18 +59,18 @@ class Reader:
             session=request.session,
             forgotten=request.forgotten,
         )
-        answer = await self.leader.send(fetch.API_KEY, self.version, [body], flexible=True)
-        return fetch.decode(self.version, answer, 100)
+        response = await self.leader.send(fetch.API_KEY, self.version, [body], flexible=True)
+        return fetch.decode(self.version, response, 100)
 
     async def fetch(self) -> dict[int, tuple[bool, int, int]]:
         """Return whether there were records, the log start and the high watermark of each partition in the response."""
-        answer = await self.send(self.session.request())
-        assert not answer.error
-        self.session.answered(answer.session_id)
-        assert not any(entry.error for entry in answer.partitions)
+        response = await self.send(self.session.request())
+        assert not response.error
+        self.session.answered(response.session_id)
+        assert not any(entry.error for entry in response.partitions)
         return {
             entry.partition: (bool(entry.records), entry.log_start_offset, entry.high_watermark)
-            for entry in answer.partitions
+            for entry in response.partitions
         }
 
 
@@ -89,7 +89,7 @@ async def reader(
     return made
 
 
-async def test_an_answer_names_what_has_changed(source_cluster: KafkaCluster, reader: Reader) -> None:
+async def test_a_response_names_what_has_changed(source_cluster: KafkaCluster, reader: Reader) -> None:
     servers = source_cluster.bootstrap_servers
     ends = topics.log_ends(servers, reader.topic)
     assert await reader.fetch() == {index: (False, 0, end) for index, end in ends.items()}
@@ -125,11 +125,11 @@ async def test_a_session_that_the_broker_does_not_know_is_started_again(reader: 
     await reader.fetch()
     first = reader.session.id
     request = reader.session.request()
-    answer = await reader.send(
+    response = await reader.send(
         request._replace(session=fetch.Session(first ^ 1, 1) if of_another else fetch.Session(first, 7))
     )
-    assert answer.error == (Code.FETCH_SESSION_ID_NOT_FOUND if of_another else Code.INVALID_FETCH_SESSION_EPOCH)
-    assert reader.session.failed(answer.error)
+    assert response.error == (Code.FETCH_SESSION_ID_NOT_FOUND if of_another else Code.INVALID_FETCH_SESSION_EPOCH)
+    assert reader.session.failed(response.error)
     assert len(await reader.fetch()) == _PARTITIONS
     assert reader.session.id not in (0, first)
     assert await reader.fetch() == {}
@@ -144,8 +144,8 @@ async def test_a_session_that_is_over_is_replaced_over_another_connection(cluste
         reader.want(0, 0)
         assert list(await reader.fetch()) == [0]
         assert reader.session.id not in (0, over)
-        answer = await reader.send(FetchRequest(fetch.Session(over, 1), [], []))
-        assert answer.error == Code.FETCH_SESSION_ID_NOT_FOUND
+        response = await reader.send(FetchRequest(fetch.Session(over, 1), [], []))
+        assert response.error == Code.FETCH_SESSION_ID_NOT_FOUND
     finally:
         reader.leader.close()
 
@@ -154,14 +154,14 @@ async def test_what_the_broker_fails_at_is_not_named_again(reader: Reader) -> No
     """An id that came damaged, for example: below 0 it is none that a broker looks up without failing."""
     reader.session = FetchSession(reader.version, -986_087_423)
     reader.want(0, 0)
-    answer = await reader.send(reader.session.request())
-    assert answer.error == -1  # UNKNOWN_SERVER_ERROR
-    assert not reader.session.failed(answer.error)
+    response = await reader.send(reader.session.request())
+    assert response.error == -1  # UNKNOWN_SERVER_ERROR
+    assert not reader.session.failed(response.error)
     assert list(await reader.fetch()) == [0]
 
 
 async def test_a_session_that_has_no_partitions_is_not_continued(reader: Reader) -> None:
-    """The broker would end it, and answer nothing of what is asked."""
+    """The broker would end it, and return nothing of what is asked."""
     await reader.fetch()
     for index in range(_PARTITIONS):
         reader.session.drop(reader, reader.partition(index, 0).key(reader.version))
@@ -169,5 +169,5 @@ async def test_a_session_that_has_no_partitions_is_not_continued(reader: Reader)
     reader.want(0, 0)
     request = reader.session.request()
     assert request.session == (reader.session.id, 0)
-    answer = await reader.send(request)
-    assert [entry.partition for entry in answer.partitions] == [0]
+    response = await reader.send(request)
+    assert [entry.partition for entry in response.partitions] == [0]

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
 _ROOT = Path(__file__).parents[2]
 _BASE = "localhost/clusterlink-test-base"
 _MEGABYTE = 1_000_000
-_OWN_AUTHORITIES = Path("/usr/local/share/ca-certificates")
+_OWN_CA_BUNDLE = Path("/usr/local/share/ca-certificates")
 # A runtime kills a container that needs longer.
 _STOP_SECONDS = 10.0
 
@@ -68,12 +68,12 @@ def test_the_image_has_what_the_engine_needs_and_nothing_else(image: Image) -> N
     programs = {path.name for path in image.root.rglob("*") if path.is_file() and os.access(path, os.X_OK)}
     assert programs.isdisjoint({"sh", "bash", "dash", "gcc", "cc", "ld", "pip", "apt", "apt-get", "dpkg", "perl"})
     assert [path for path in image.root.rglob("*") if path.lstat().st_uid != 0] == []
-    authorities = (image.root / "etc/ssl/certs/ca-certificates.crt").read_text()
-    assert authorities.count("BEGIN CERTIFICATE") > 50
-    # Certificate authorities of the machine that built it must not be trusted anywhere else.
-    for own in _OWN_AUTHORITIES.glob("*.crt"):
+    cas = (image.root / "etc/ssl/certs/ca-certificates.crt").read_text()
+    assert cas.count("BEGIN CERTIFICATE") > 50
+    # CAs of the machine that built it must not be trusted anywhere else.
+    for own in _OWN_CA_BUNDLE.glob("*.crt"):
         key = max(own.read_text().split(), key=len)
-        assert key not in authorities, own
+        assert key not in cas, own
 
 
 def test_the_image_can_sign_tokens_for_amazon_msk(image: Image) -> None:

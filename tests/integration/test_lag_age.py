@@ -1,4 +1,4 @@
-"""What operators see of the lag while the source does not answer, and while a mirror topic is paused."""
+"""What operators see of the lag while the source does not respond, and while a mirror topic is paused."""
 
 import re
 from collections.abc import Callable
@@ -71,11 +71,11 @@ def test_the_lag_of_a_silent_source_has_an_age_that_grows(
         assert "No records are missing as of" in engine.run("status", code=1).stdout
         for names in ({}, {"link": "link"}, {"mirror_topic": topic_name}):
             wait_until(lambda names=names: engine.history(**names)[-1].lag_ms > 0, 30, "the history to show the lag")  # type: ignore[misc]
-        assert re.search("unavailable|has not answered since", engine.promote(topic_name).state_detail)
+        assert re.search("unavailable|has not responded since", engine.promote(topic_name).state_detail)
         engine.cancel_promote(topic_name)
     finally:
         broker.resume()
-    wait_until(lambda: engine.mirror(topic_name).lag.lag_ms == 0, 30, "the source to answer again")
+    wait_until(lambda: engine.mirror(topic_name).lag.lag_ms == 0, 30, "the source to respond again")
     wait_until(lambda: "healthy" in engine.run("status").stdout, 30, "the status to be healthy")
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(100, 2))
     wait_until(lambda: engine.status().links[0].records_per_second > 0, 30, "the throughput to be shown")

@@ -116,9 +116,9 @@ def _quota(cluster: KafkaCluster, key: str, value: float | None) -> None:
             validate_only=False,
         )
         asked = Cluster(Side.LOCAL, [cluster.bootstrap_servers], Security())
-        answer = await asked.call(-1, request, AlterClientQuotasResponse, (0, 1))
+        response = await asked.call(-1, request, AlterClientQuotasResponse, (0, 1))
         asked.close()
-        assert [entry.error_code for entry in answer.entries] == [0]
+        assert [entry.error_code for entry in response.entries] == [0]
 
     asyncio.run(alter())
 

@@ -32,7 +32,7 @@ def test_a_mirror_that_cannot_be_written_does_not_make_the_source_silent(
     start_engine: StartEngine,
     topic_name: str,
 ) -> None:
-    """The engine stops asking for a partition whose mirror has no leader, so the source has nothing to answer."""
+    """The engine stops asking for a partition whose mirror has no leader, so the source has nothing to respond."""
     destination = start_cluster(nodes=2)
     topics.create(source_cluster.bootstrap_servers, topic_name, partitions=4)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(40, 4))

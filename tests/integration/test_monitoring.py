@@ -102,4 +102,4 @@ def test_every_panel_has_data_and_a_silent_source_is_an_alert(
             wait_until(lambda: prometheus.query("max(clusterlink_mirror_lag_seconds) > 15"), 30, "the lag to grow")
         finally:
             broker.resume()
-        wait_until(lambda: prometheus.alerts() == expected, 60, "the source to answer again")
+        wait_until(lambda: prometheus.alerts() == expected, 60, "the source to respond again")

@@ -57,7 +57,7 @@ def test_a_source_that_comes_back_with_records_it_had_deleted(
     wait_until(lambda: topics.log_starts(there, topic_name) == {0: 50}, 30, "the mirror's log start to follow")
     source_cluster.nodes[0].kill()
     source_cluster.nodes[0].start()
-    starts = wait_until(lambda: topics.log_starts(source, topic_name), 30, "the source to answer again")
+    starts = wait_until(lambda: topics.log_starts(source, topic_name), 30, "the source to respond again")
     if starts != {0: 0}:
         pytest.skip("the broker had written the log start to disk in that moment")
     engine.kill()

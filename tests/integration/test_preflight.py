@@ -42,7 +42,7 @@ _SECONDS = 30.0
 
 # Two kinds of links, with what only they need: one right of the one may hold another of the other. Users are called alike.
 _ONE_WAY, _BOTH_WAYS = "one-way", "both-ways"
-_KINDS = {_ONE_WAY: (Feature.OFFSETS, Feature.ACLS), _BOTH_WAYS: (Feature.GOING_BACK,)}
+_KINDS = {_ONE_WAY: (Feature.OFFSETS, Feature.ACLS), _BOTH_WAYS: (Feature.FAILBACK,)}
 _ALL = set(Feature)
 
 _IN_COMMANDS = {
@@ -233,7 +233,7 @@ def test_clusters_without_authorizers_and_their_settings(start_cluster: Callable
 def test_brokers_that_advertise_what_leads_nowhere(
     start_cluster: Callable[..., KafkaCluster], start_engine: Callable[..., EngineProcess]
 ) -> None:
-    """The one failure that looks like none: the bootstrap server answers. Named by the check, and refused at create."""
+    """The one failure that looks like none: the bootstrap server responds. Named by the check, and refused at create."""
     nowhere = ports.free_port()
     cluster = start_cluster(listeners={"FAR": Listener("PLAINTEXT", advertised=f"127.0.0.1:{nowhere}")})
     engine = start_engine()

@@ -41,7 +41,7 @@ def test_it_is_mirrored_again(
     assert (rebuilt.topic_id != before.topic_id, rebuilt.source_topic_id) == (True, before.source_topic_id)
     assert_becomes_equal(source_cluster, destination_cluster, topic)
     assert (engine.state(topic), engine.mirror(topic).error) == ("ACTIVE", "")
-    # Asked again, nothing happens: a caller may have lost the answer.
+    # Asked again, nothing happens: a caller may have lost the response.
     assert engine.rebuild(topic).topic_id == rebuilt.topic_id
     produce.write(source_cluster.bootstrap_servers, topic, produce.varied(300, partitions=2, seed=2))
     assert_becomes_equal(source_cluster, destination_cluster, topic)

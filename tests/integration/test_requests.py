@@ -110,49 +110,49 @@ def test_a_wrong_link(
         security_protocol=fields.pop("security_protocol", ""),
     )
     link = v1.Link(**{"name": "wrong", "remote_cluster": remote, **fields})
-    answer = refused(engine.links.CreateLink, v1.CreateLinkRequest(link=link, validate_only=validate_only))
-    assert (answer.code, answer.field) == (grpc.StatusCode.INVALID_ARGUMENT, field)
-    assert text in answer.message
+    response = refused(engine.links.CreateLink, v1.CreateLinkRequest(link=link, validate_only=validate_only))
+    assert (response.code, response.field) == (grpc.StatusCode.INVALID_ARGUMENT, field)
+    assert text in response.message
     assert [link.name for link in engine.links.ListLinks(v1.ListLinksRequest()).links] == ["link"]
 
 
 def test_a_remote_cluster_that_cannot_be_reached(engine: EngineProcess) -> None:
     """The message names the address and what happened."""
-    answer = refused(engine.create_link, "unreachable", "127.0.0.1:1")
-    assert answer.code is grpc.StatusCode.FAILED_PRECONDITION
-    assert answer.field == "link.remote_cluster.bootstrap_servers"
-    assert answer.reason == "BOOTSTRAP_TCP_CONNECTION_FAILED_ERROR"
-    assert "Cannot connect to 127.0.0.1:1" in answer.message
-    answer = refused(engine.create_link, "unresolvable", "no-such-host.invalid:9092")
-    assert answer.reason == "UNRESOLVABLE_BOOTSTRAP_ERROR"
+    response = refused(engine.create_link, "unreachable", "127.0.0.1:1")
+    assert response.code is grpc.StatusCode.FAILED_PRECONDITION
+    assert response.field == "link.remote_cluster.bootstrap_servers"
+    assert response.reason == "BOOTSTRAP_TCP_CONNECTION_FAILED_ERROR"
+    assert "Cannot connect to 127.0.0.1:1" in response.message
+    response = refused(engine.create_link, "unresolvable", "no-such-host.invalid:9092")
+    assert response.reason == "UNRESOLVABLE_BOOTSTRAP_ERROR"
 
 
 def test_the_wrong_remote_cluster(
     engine: EngineProcess, source_cluster: KafkaCluster, destination_cluster: KafkaCluster
 ) -> None:
     """A cluster with another id than the one asked for, and the local cluster itself, are refused."""
-    answer = refused(engine.create_link, "wrong", source_cluster.bootstrap_servers, cluster_id="another")
-    assert answer.field == "link.remote_cluster.cluster_id"
-    assert source_cluster.cluster_id in answer.message
-    answer = refused(engine.create_link, "wrong", destination_cluster.bootstrap_servers)
-    assert answer.reason == "SAME_CLUSTER"
+    response = refused(engine.create_link, "wrong", source_cluster.bootstrap_servers, cluster_id="another")
+    assert response.field == "link.remote_cluster.cluster_id"
+    assert source_cluster.cluster_id in response.message
+    response = refused(engine.create_link, "wrong", destination_cluster.bootstrap_servers)
+    assert response.reason == "SAME_CLUSTER"
 
 
 def test_names_limits_and_prefixes(engine: EngineProcess, source_cluster: KafkaCluster) -> None:
     """A name twice, a prefix twice, and one link too many are refused; the token of the first create is not."""
     bootstrap = source_cluster.bootstrap_servers
-    answer = refused(engine.create_link, "link", bootstrap)
-    assert (answer.code, answer.reason) == (grpc.StatusCode.ALREADY_EXISTS, "LINK_EXISTS")
+    response = refused(engine.create_link, "link", bootstrap)
+    assert (response.code, response.reason) == (grpc.StatusCode.ALREADY_EXISTS, "LINK_EXISTS")
     engine.create_link("second", bootstrap, topic_prefix="p.")
     try:
-        answer = refused(engine.create_link, "third", bootstrap)
-        assert (answer.code, answer.reason) == (grpc.StatusCode.RESOURCE_EXHAUSTED, "TOO_MANY_LINKS")
-        assert "already has 2 links, which is the maximum" in answer.message
+        response = refused(engine.create_link, "third", bootstrap)
+        assert (response.code, response.reason) == (grpc.StatusCode.RESOURCE_EXHAUSTED, "TOO_MANY_LINKS")
+        assert "already has 2 links, which is the maximum" in response.message
     finally:
         engine.links.DeleteLink(v1.DeleteLinkRequest(name="second"))
-    answer = refused(engine.links.DeleteLink, v1.DeleteLinkRequest(name="link"))
-    assert answer.reason == "LINK_HAS_MIRROR_TOPICS"
-    assert "requests-mirrored" in answer.message
+    response = refused(engine.links.DeleteLink, v1.DeleteLinkRequest(name="link"))
+    assert response.reason == "LINK_HAS_MIRROR_TOPICS"
+    assert "requests-mirrored" in response.message
 
 
 @pytest.mark.parametrize(
@@ -210,9 +210,9 @@ def test_a_wrong_mirror_topic(
     if not topics.exists(source_cluster.bootstrap_servers, "requests-other"):
         topics.create(source_cluster.bootstrap_servers, "requests-other")
     request = v1.CreateMirrorTopicRequest(mirror_topic=mirror, validate_only=validate_only)
-    answer = refused(engine.mirror_topics.CreateMirrorTopic, request)
-    assert (answer.code.name, answer.field) == (code, field)
-    assert text in answer.message
+    response = refused(engine.mirror_topics.CreateMirrorTopic, request)
+    assert (response.code.name, response.field) == (code, field)
+    assert text in response.message
 
 
 def test_what_only_the_cluster_can_refuse_leaves_nothing(
@@ -220,8 +220,8 @@ def test_what_only_the_cluster_can_refuse_leaves_nothing(
 ) -> None:
     """A replication factor that the cluster cannot give: told at its field, no topic, no record."""
     topics.create(source_cluster.bootstrap_servers, "requests-replicas")
-    answer = refused(engine.create_mirror, "link", "requests-replicas", replication_factor=5)
-    assert (answer.field, answer.reason) == ("mirror_topic.replication_factor", "INVALID_REPLICATION_FACTOR")
+    response = refused(engine.create_mirror, "link", "requests-replicas", replication_factor=5)
+    assert (response.field, response.reason) == ("mirror_topic.replication_factor", "INVALID_REPLICATION_FACTOR")
     names = [m.name for m in engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest()).mirror_topics]
     assert names == ["requests-mirrored"]
     assert not topics.exists(destination_cluster.bootstrap_servers, "requests-replicas")
@@ -235,8 +235,8 @@ def test_a_link_is_changed_in_place(engine: EngineProcess, source_cluster: Kafka
     def update(*paths: str, **fields: Any) -> v1.Link:
         request = v1.UpdateLinkRequest(link=v1.Link(name="link", **fields))
         request.update_mask.paths.extend(paths)
-        answer: v1.Link = engine.links.UpdateLink(request)
-        return answer
+        response: v1.Link = engine.links.UpdateLink(request)
+        return response
 
     before = engine.links.GetLink(v1.GetLinkRequest(name="link"))
     sync = v1.TopicConfigSync(interval_ms=2000, include=["retention.ms"])
@@ -254,7 +254,7 @@ def test_a_link_is_changed_in_place(engine: EngineProcess, source_cluster: Kafka
 
 
 def test_health_and_reflection(engine: EngineProcess) -> None:
-    """The standard services answer."""
+    """The standard services respond."""
     from grpc_health.v1 import health_pb2, health_pb2_grpc
     from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 
@@ -265,6 +265,6 @@ def test_health_and_reflection(engine: EngineProcess) -> None:
             assert health.Check(request).status == health_pb2.HealthCheckResponse.SERVING
         reflection = reflection_pb2_grpc.ServerReflectionStub(channel)
         question = reflection_pb2.ServerReflectionRequest(list_services="")
-        answer = next(iter(reflection.ServerReflectionInfo(iter([question]))))
-        names = {service.name for service in answer.list_services_response.service}
+        response = next(iter(reflection.ServerReflectionInfo(iter([question]))))
+        names = {service.name for service in response.list_services_response.service}
         assert {"clusterlink.v1.EngineService", "clusterlink.v1.MirrorTopicService"} <= names

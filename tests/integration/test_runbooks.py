@@ -149,4 +149,4 @@ def test_go_back_after_a_disaster(
     produce.write(source_cluster.bootstrap_servers, topic_name, [produce.Record(b"key", b"lost")] * 40)
     shop.failover(topic_name)
     wait_until(lambda: shop.state(topic_name) == "STOPPED", 30, "the failover")
-    _follow_all(Runbook("go-back-after-a-disaster", shop, tmp_path, names))
+    _follow_all(Runbook("failback-after-a-disaster", shop, tmp_path, names))

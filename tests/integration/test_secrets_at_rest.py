@@ -46,16 +46,16 @@ def link(cluster: KafkaCluster, user: str = "first", password: str = "", name: s
 
 def create(engine: EngineProcess, wanted: v1.Link, *, validate_only: bool = False) -> v1.Link:
     request = v1.CreateLinkRequest(link=wanted, validate_only=validate_only)
-    answer: v1.Link = engine.links.CreateLink(request, timeout=30)
-    return answer
+    response: v1.Link = engine.links.CreateLink(request, timeout=30)
+    return response
 
 
 def update(engine: EngineProcess, wanted: v1.Link) -> v1.Link:
     request = v1.UpdateLinkRequest(link=wanted)
     request.update_mask.paths.extend(["remote_cluster.security_protocol", "remote_cluster.sasl"])
     request.update_mask.paths.append("remote_cluster.bootstrap_servers")
-    answer: v1.Link = engine.links.UpdateLink(request, timeout=30)
-    return answer
+    response: v1.Link = engine.links.UpdateLink(request, timeout=30)
+    return response
 
 
 @contextmanager
@@ -114,14 +114,14 @@ def test_secrets_are_nowhere(secured: KafkaCluster, start_engine: StartEngine, t
     engine = start_engine(secured.sasl_bootstrap_servers, **options)
     with refused('rejected the user "first"') as errors:
         create(engine, link(secured, password=WRONG))
-    answers: list[object] = [create(engine, link(secured), validate_only=True), create(engine, link(secured))]
+    responses: list[object] = [create(engine, link(secured), validate_only=True), create(engine, link(secured))]
     engine.create_mirror("link", topic_name)
     mirror = f"link.{topic_name}"
     other = start_engine(secured.sasl_bootstrap_servers, state_topic=engine.state_topic, **options)
     engine.wait_for_shares(other)
-    answers.append(update(engine, link(secured, "second")))
+    responses.append(update(engine, link(secured, "second")))
     (tmp_path / "password").write_text(USERS["first"])
-    answers.append(
+    responses.append(
         engine.run("link", "update", "link", "--username", "first", "--password-file", str(tmp_path / "password"))
     )
     with refused('rejected the user "second"') as more_errors:
@@ -129,16 +129,16 @@ def test_secrets_are_nowhere(secured: KafkaCluster, start_engine: StartEngine, t
     produce.write(secured.bootstrap_servers, topic_name, produce.varied(100, seed=1))
     for process in (engine, other):
         process.wait_until_caught_up(mirror, secured)
-        answers += [process.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30), process.mirror(mirror)]
-        answers.append(process.links.ListLinks(v1.ListLinksRequest(), timeout=30))
-    answers += [engine.run("link", "describe", "link", "-o", "json"), engine.run("link", "list")]
-    answers += [engine.run("link", "configuration", "list", "link"), engine.verify("link")]
+        responses += [process.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30), process.mirror(mirror)]
+        responses.append(process.links.ListLinks(v1.ListLinksRequest(), timeout=30))
+    responses += [engine.run("link", "describe", "link", "-o", "json"), engine.run("link", "list")]
+    responses += [engine.run("link", "configuration", "list", "link"), engine.verify("link")]
     processes, metrics = process_list(), (engine.metrics() + other.metrics()).encode()
     records = b"\n".join(b" ".join(pair) for pair in state_records(secured, engine))
     assert (other.stop(), engine.stop()) == (0, 0)
 
     places = {  # each with a word that is there, so that the search is known to find something
-        "answers": ("\n".join(str(answer) for answer in answers).encode(), b"SASL_PLAINTEXT"),
+        "responses": ("\n".join(str(response) for response in responses).encode(), b"SASL_PLAINTEXT"),
         "errors": (b"\n".join(errors + more_errors), b"rejected the user"),
         "logs": ((engine.log() + other.log()).encode(), b"link link"),
         "metrics": (metrics, b'link="link"'),

@@ -117,7 +117,7 @@ def _wrong_ways() -> dict[str, tuple[str, Way, str, str, str]]:
             *("SSL", Way("SSL", {"ca_pem": STRANGER.pem})),
             *(r"of the remote cluster is not trusted: unable to get local issuer certificate", authentication, tls),
         ),
-        "authorities of the machine": (
+        "CAs of the machine": (
             *("SSL", Way("SSL")),
             *(r"is not trusted: unable to get local issuer certificate", authentication, tls),
         ),
@@ -217,8 +217,8 @@ def test_the_broker_gets_another_certificate(secured: KafkaCluster, start_engine
 
     def link() -> v1.Link:
         engine.start_again_if_dropped()  # The broker is the local cluster, too, and may have been away for long.
-        answer: v1.Link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
-        return answer
+        response: v1.Link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
+        return response
 
     wait_until(lambda: link().error == "AUTHENTICATION_ERROR", 30, "the link to tell that it is refused")
     assert link().state == v1.LINK_STATE_UNAVAILABLE

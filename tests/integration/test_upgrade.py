@@ -69,10 +69,10 @@ def _repeat(cluster: KafkaCluster, recorded: Mapping[str, Any]) -> dict[str, str
 
 
 def _states(engine: EngineProcess) -> dict[str, str]:
-    answer = engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest(), timeout=_SECONDS)
+    response = engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest(), timeout=_SECONDS)
     return {
         mirror.name.removeprefix(_PREFIX): v1.MirrorTopicState.Name(mirror.state).removeprefix("MIRROR_TOPIC_STATE_")
-        for mirror in answer.mirror_topics
+        for mirror in response.mirror_topics
     }
 
 

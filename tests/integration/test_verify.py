@@ -34,7 +34,7 @@ _GOOD = [
 
 
 @dataclass(frozen=True)
-class Answer:
+class Response:
     """What the command said."""
 
     code: int
@@ -47,12 +47,12 @@ class Answer:
         return {one["kind"] for one in found}
 
 
-def verify(config: Path, *arguments: str) -> Answer:
+def verify(config: Path, *arguments: str) -> Response:
     """Run the command with a report in JSON."""
     command = [sys.executable, "-m", "clusterlink_engine", "verify", "--config", str(config), "-o", "json", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert "Traceback" not in done.stderr, done.stderr
-    return Answer(done.returncode, json.loads(done.stdout) if done.stdout else None, done.stderr)
+    return Response(done.returncode, json.loads(done.stdout) if done.stdout else None, done.stderr)
 
 
 class ByHand:
@@ -120,21 +120,21 @@ BROKEN = {
 
 @pytest.mark.parametrize("name", BROKEN)
 def test_a_broken_mirror_is_found(by_hand: ByHand, name: str) -> None:
-    """By the command, and by the tests' own comparison, which shares no code with it."""
+    """By the command, and by the tests' own verification, which shares no code with it."""
     mirror, kinds = BROKEN[name]
     by_hand.write(_GOOD, mirror)
-    answer = verify(by_hand.config, "link", by_hand.topic, "--at-rest")
-    assert answer.code == 1
-    assert kinds <= answer.kinds
-    assert answer.report["equal"] is False
+    response = verify(by_hand.config, "link", by_hand.topic, "--at-rest")
+    assert response.code == 1
+    assert kinds <= response.kinds
+    assert response.report["equal"] is False
     assert not compare_topics(by_hand.source, by_hand.destination, by_hand.topic, raw=False).equal
 
 
 def test_a_good_mirror(by_hand: ByHand) -> None:
     by_hand.write(_GOOD, _GOOD)
-    answer = verify(by_hand.config, "link", "--at-rest")
-    assert (answer.code, answer.report["equal"]) == (0, True)
-    (topic,) = answer.report["topics"]
+    response = verify(by_hand.config, "link", "--at-rest")
+    assert (response.code, response.report["equal"]) == (0, True)
+    (topic,) = response.report["topics"]
     (partition,) = topic["partitions"]
     assert partition["records"] == len(_GOOD)
     assert partition["source"] == partition["mirror"] == {"start": 0, "end": len(_GOOD)}
@@ -143,9 +143,9 @@ def test_a_good_mirror(by_hand: ByHand) -> None:
 def test_promoted_topics_are_skipped_unless_they_are_named(by_hand: ByHand) -> None:
     by_hand.write(_GOOD, _GOOD)
     by_hand.add_mirror("promoted", Phase.STOPPED)
-    answer = verify(by_hand.config, "link")
-    assert (answer.code, len(answer.report["topics"]), list(answer.report["skipped"])) == (0, 1, ["promoted"])
-    assert "skipped: promoted is a normal topic since its promotion or failover" in answer.errors
+    response = verify(by_hand.config, "link")
+    assert (response.code, len(response.report["topics"]), list(response.report["skipped"])) == (0, 1, ["promoted"])
+    assert "skipped: promoted is a normal topic since its promotion or failover" in response.errors
     named = verify(by_hand.config, "link", "promoted")
     assert (named.code, named.report) == (3, None)
     by_hand.add_mirror("new", Phase.SEEDING)
@@ -154,8 +154,8 @@ def test_promoted_topics_are_skipped_unless_they_are_named(by_hand: ByHand) -> N
 
 def test_a_lag_is_told_and_a_difference_only_at_rest(by_hand: ByHand) -> None:
     by_hand.write(_GOOD, _GOOD[:30])
-    answer = verify(by_hand.config, "link")
-    assert (answer.code, answer.report["topics"][0]["partitions"][0]["lag"]) == (0, 10)
+    response = verify(by_hand.config, "link")
+    assert (response.code, response.report["topics"][0]["partitions"][0]["lag"]) == (0, 10)
     assert verify(by_hand.config, "link", "--at-rest").code == 1
 
 
@@ -168,11 +168,11 @@ def test_ranges_and_samples(by_hand: ByHand) -> None:
     assert verify(by_hand.config, "link", "--from", "9001").code == 0
     assert verify(by_hand.config, "link", "--from", "9000", "--to", "9001").code == 1
     sampled = [verify(by_hand.config, "link", "--sample", "40", "--seed", str(seed)) for seed in (1, 1, 2, 3, 4, 5)]
-    ranges = [answer.report["topics"][0]["partitions"][0]["ranges"] for answer in sampled]
+    ranges = [response.report["topics"][0]["partitions"][0]["ranges"] for response in sampled]
     assert ranges[0] == ranges[1]
     assert all(sum(end - start for start, end in chosen) == 4_000 for chosen in ranges)
-    for answer, chosen in zip(sampled, ranges, strict=True):
-        assert answer.code == any(start <= 9_000 < end for start, end in chosen)
+    for response, chosen in zip(sampled, ranges, strict=True):
+        assert response.code == any(start <= 9_000 < end for start, end in chosen)
 
 
 _KEYED = [produce.Record(b"key-%d" % (number % 5), b"%d" % number, timestamp=1_700_000_000_000) for number in range(20)]
@@ -204,8 +204,8 @@ def test_a_mirror_that_was_cleaned_at_another_time(
     sources.write_keyed(source_cluster.bootstrap_servers, topic_name, "zstd", rounds=3, keys=150)
     engine.wait_until_caught_up(topic_name, source_cluster)
     engine.wait_until_caught_up(other, source_cluster)
-    answer = verify(engine.config_file, "link")
-    assert answer.code == 0, answer.report
+    response = verify(engine.config_file, "link")
+    assert response.code == 0, response.report
     assert engine.stop() == 0
     assert verify(engine.config_file, "link", other, "--at-rest", "--strict").code == 0
 
@@ -222,24 +222,24 @@ def test_a_mirror_that_was_cleaned_at_another_time(
 )
 def test_what_cannot_be_compared(by_hand: ByHand, arguments: Sequence[str], code: int, message: str) -> None:
     by_hand.write(_GOOD, _GOOD)
-    answer = verify(by_hand.config, *arguments)
-    assert answer.code == code
-    assert message in answer.errors
+    response = verify(by_hand.config, *arguments)
+    assert response.code == code
+    assert message in response.errors
 
 
 @pytest.mark.slow
 def test_a_cluster_that_is_away(tmp_path: Path) -> None:
     config = tmp_path / "clusterlink.toml"
     config.write_text('[local_cluster]\nbootstrap_servers = ["127.0.0.1:1"]\n')
-    answer = verify(config, "link")
-    assert answer.code == 3
-    assert "could not be read to its end" in answer.errors
+    response = verify(config, "link")
+    assert response.code == 3
+    assert "could not be read to its end" in response.errors
 
 
 def test_the_engine_compares(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
-    """By the same code, in a process that ends with the comparison."""
+    """By the same code, in a process that ends with the verification."""
     source, other = source_cluster.bootstrap_servers, f"{topic_name}-other"
     engine = start_engine()
     engine.create_link("link", source)
@@ -271,7 +271,7 @@ def test_the_engine_compares(
 def test_the_leader_dies_while_it_compares(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
-    """Its process for the comparison ends with it, and the next leader says that the comparison must start again."""
+    """Its process for the verification ends with it, and the next leader says that the verification must start again."""
     source = source_cluster.bootstrap_servers
     engine = start_engine(workers=2)
     engine.create_link("link", source)
@@ -308,7 +308,7 @@ def test_the_leader_dies_while_it_compares(
 
 
 @pytest.mark.slow
-def test_a_comparison_takes_bounded_memory(
+def test_a_verification_takes_bounded_memory(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """However many keys a compacted topic has."""
@@ -334,6 +334,6 @@ def test_a_comparison_takes_bounded_memory(
         found = engine.mirror_topics.GetVerification(v1.GetVerificationRequest(id="mine"), timeout=60)
         return bool(found.state > v1.VERIFICATION_STATE_RUNNING)
 
-    wait_until(has_ended, 900, "the comparison to end", pause=1)
+    wait_until(has_ended, 900, "the verification to end", pause=1)
     assert engine.wait_for_verification("mine").state == v1.VERIFICATION_STATE_EQUAL
     assert 30 < largest / 2**20 < 300, largest

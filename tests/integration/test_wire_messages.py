@@ -101,7 +101,7 @@ async def test_members_come_and_go(cluster: Cluster, topic_name: str) -> None:
     assert await one.sync(first, {first.member_id: b"all"}) == b"all"
     assert await one.heartbeat(first) == Code.NONE
 
-    # Another one comes: its answer waits until the first has joined again.
+    # Another one comes: its response waits until the first has joined again.
     joining = asyncio.create_task(join(other, "", b"second"))
 
     async def is_called() -> bool:
@@ -142,7 +142,7 @@ async def test_members_come_and_go(cluster: Cluster, topic_name: str) -> None:
 
 
 async def test_a_silent_member_is_replaced(cluster: Cluster, topic_name: str) -> None:
-    """The answer to the next one takes the session's time: longer than a connection waits otherwise."""
+    """The response to the next one takes the session's time: longer than a connection waits otherwise."""
     silent, next_one = await open_group(cluster, topic_name), await open_group(cluster, topic_name)
     first = await wait_until_async(lambda: join(silent, "", b""), 30, "the coordinator")
     await silent.sync(first, {first.member_id: b""})
@@ -239,8 +239,8 @@ async def append(connection: Connection, topic: str, producer: tuple[int, int, i
     version = min(12, choose_version(connection, produce.API_KEY, produce.LOWEST, produce.HIGHEST))
     body = produce.encode(version, [produce.ProducePartition(topic, NO_TOPIC_ID, 0, batch.view)], timeout_ms=10_000)
     said = await connection.send(produce.API_KEY, version, body, flexible=True)
-    (answer,) = produce.decode(version, said, 1).partitions
-    return answer.error, answer.base_offset
+    (response,) = produce.decode(version, said, 1).partitions
+    return response.error, response.base_offset
 
 
 async def test_markers_fill_one_offset_each(
@@ -262,7 +262,7 @@ async def test_markers_fill_one_offset_each(
 
 
 async def test_markers_are_fenced(kafka: KafkaCluster, cluster: Cluster, leader: Connection, topic_name: str) -> None:
-    """By the producer's epoch and by the generation; and an answer is one for all entries of a partition."""
+    """By the producer's epoch and by the generation; and a response is one for all entries of a partition."""
     await create(kafka, cluster, topic_name)
     key = (topic_name, 0)
     producer_id = await logs.init_producer_id(cluster)
@@ -279,8 +279,8 @@ async def test_markers_are_fenced(kafka: KafkaCluster, cluster: Cluster, leader:
     assert await log_end(cluster, topic_name) == 3, "two of the three were good"
     assert await write((4, 7)) == COORDINATOR_FENCED
     elsewhere = ("no-such-topic", 0)
-    answers = await write_markers(leader, [Marker(producer_id, 4, 8, (key, elsewhere))])
-    assert answers == {key: 0, elsewhere: Code.UNKNOWN_TOPIC_OR_PARTITION}
+    responses = await write_markers(leader, [Marker(producer_id, 4, 8, (key, elsewhere))])
+    assert responses == {key: 0, elsewhere: Code.UNKNOWN_TOPIC_OR_PARTITION}
     with pytest.raises(ValueError, match="twice"):
         await write_markers(leader, [Marker(producer_id, 4, 8, (key, key))])
     assert await log_end(cluster, topic_name) == 4
@@ -378,14 +378,14 @@ async def test_share_groups_are_left_out(
     key, version = ShareGroupHeartbeatRequest.__api_key__, ShareGroupHeartbeatRequest.__version__
 
     async def joined() -> bool:
-        answer = await leader.send(key, version, [body.getvalue()], flexible=True)
-        (code,) = struct.unpack_from(">h", answer, 5)  # after the header's tagged fields and the throttle time
+        response = await leader.send(key, version, [body.getvalue()], flexible=True)
+        (code,) = struct.unpack_from(">h", response, 5)  # after the header's tagged fields and the throttle time
         return bool(code == Code.NONE)
 
     await wait_until_async(joined, 30, "the share group")
     with raw.Connection("127.0.0.1", kafka.nodes[0].port) as other:
-        answer = other.call(ListGroupsRequest(states_filter=[], types_filter=[]), ListGroupsResponse, 5)
-    assert {shared, usual} <= {group.group_id for group in answer.groups}
+        response = other.call(ListGroupsRequest(states_filter=[], types_filter=[]), ListGroupsResponse, 5)
+    assert {shared, usual} <= {group.group_id for group in response.groups}
     listed = await consumer_groups.list_groups(cluster, NODE)
     assert usual in listed
     assert shared not in listed

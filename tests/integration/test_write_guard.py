@@ -263,7 +263,7 @@ def test_an_engine_that_dies_beside_a_guard_that_it_makes(
     engine.create_link("link", source_cluster.bootstrap_servers)
     wait_until(lambda: _method(engine) == v1.WRITE_GUARD_ACL, 30, "the guard to be known")
     engine.crash_at(point)
-    with suppress(grpc.RpcError):  # it may die before it answers
+    with suppress(grpc.RpcError):  # it may die before it responds
         _begin(engine, source_cluster, secured, topic_name)
     engine.wait(30)
     engine.start()

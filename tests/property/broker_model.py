@@ -59,8 +59,8 @@ class Request(NamedTuple):
     producer_id: int = PRODUCER_ID
 
 
-class Answer(NamedTuple):
-    """The answer to a batch; or, with `is_marker`, to the last marker of a gap."""
+class Response(NamedTuple):
+    """The response to a batch; or, with `is_marker`, to the last marker of a gap."""
 
     appended: AppendError | None
     base: int

@@ -16,7 +16,7 @@ class Source:
     Attributes:
         batches: In the order of their offsets; the last one stays, because the active segment is not compacted.
         start: Where the log starts.
-        most: How many batches an answer has at most.
+        most: How many batches a response has at most.
         end: Where it ends.
         epochs: Leader epochs and their first offsets, as the leader remembers them.
         deleted_too_early: Offsets that the mirror deleted although the source had not, since they were copied.

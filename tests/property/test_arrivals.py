@@ -10,8 +10,8 @@ _LARGEST = 1500
 _CHUNK = 100
 
 
-class Answer:
-    """An answer whose bytes are there, and are read while its connection is not paused."""
+class Response:
+    """A response whose bytes are there, and are read while its connection is not paused."""
 
     def __init__(self, arrivals: Arrivals, share: Share, size: int) -> None:
         self.left = size
@@ -27,7 +27,7 @@ class Answer:
         self.is_paused = False
 
     def read(self, amount: int) -> None:
-        """Read a chunk; an answer that is complete is used at once."""
+        """Read a chunk; a response that is complete is used at once."""
         amount = min(amount, self.left)
         self.left -= amount
         self.arrival.grew(amount)
@@ -36,24 +36,24 @@ class Answer:
             self.arrival.end()
 
 
-_ANSWERS = st.lists(st.tuples(st.integers(0, 3), st.integers(1, _LARGEST)), min_size=1, max_size=12)
+_RESPONSES = st.lists(st.tuples(st.integers(0, 3), st.integers(1, _LARGEST)), min_size=1, max_size=12)
 
 
-@given(answers=_ANSWERS, data=st.data())
-def test_all_answers_come_and_memory_is_bounded(answers: list[tuple[int, int]], data: st.DataObject) -> None:
+@given(responses=_RESPONSES, data=st.data())
+def test_all_responds_to_come_and_memory_is_bounded(responses: list[tuple[int, int]], data: st.DataObject) -> None:
     arrivals, shares = Arrivals(_LIMIT), [Share() for _ in range(4)]
-    waiting = [Answer(arrivals, shares[cluster], size) for cluster, size in answers]
+    waiting = [Response(arrivals, shares[cluster], size) for cluster, size in responses]
     while waiting:
-        ready = [answer for answer in waiting if not answer.is_paused]
+        ready = [response for response in waiting if not response.is_paused]
         assert ready, "all wait for each other"
-        answer = data.draw(st.sampled_from(ready))
+        response = data.draw(st.sampled_from(ready))
         if data.draw(st.integers(0, 9)) == 0:
-            answer.arrival.end()  # the connection broke
-            answer.left = 0
+            response.arrival.end()  # the connection broke
+            response.left = 0
         else:
-            answer.read(data.draw(st.integers(1, _CHUNK)))
-        assert arrivals.used <= _LIMIT + _LARGEST + len(answers) * _CHUNK
-        waiting = [answer for answer in waiting if answer.left]
+            response.read(data.draw(st.integers(1, _CHUNK)))
+        assert arrivals.used <= _LIMIT + _LARGEST + len(responses) * _CHUNK
+        waiting = [response for response in waiting if response.left]
     assert arrivals.used == 0
     assert not any(share.bytes for share in shares)
 
@@ -62,10 +62,10 @@ def test_all_answers_come_and_memory_is_bounded(answers: list[tuple[int, int]], 
 def test_a_cluster_that_never_finishes_leaves_room_for_the_others(sizes: list[int]) -> None:
     arrivals, hostile, other = Arrivals(_LIMIT), Share(), Share()
     for size in sizes:
-        answer = Answer(arrivals, hostile, size + 1)
-        while answer.left > 1 and not answer.is_paused:
-            answer.read(min(_CHUNK, answer.left - 1))
-    small = Answer(arrivals, other, 100)
+        response = Response(arrivals, hostile, size + 1)
+        while response.left > 1 and not response.is_paused:
+            response.read(min(_CHUNK, response.left - 1))
+    small = Response(arrivals, other, 100)
     if arrivals.used <= _LIMIT - 200:
         small.read(100)
         assert not small.is_paused

@@ -203,7 +203,7 @@ def test_a_flipped_bit_of_the_length_never_yields_the_batch(made: Made, bit: int
 
 
 @given(batches(), batches(), st.integers(17, 60), st.integers(0, 7))
-def test_damage_in_the_second_batch_spoils_the_whole_answer(first: Made, second: Made, at: int, bit: int) -> None:
+def test_damage_in_the_second_batch_spoils_the_whole_response(first: Made, second: Made, at: int, bit: int) -> None:
     damaged = bytearray(first.data + second.data)
     damaged[len(first.data) + at] ^= 1 << bit
     with pytest.raises(TornBatchError):

@@ -11,7 +11,7 @@ from tests.property.broker_model import MODULUS, Broker, FirstSequence
 from tests.property.histories import KINDS, RULES, assert_exact_with_gaps, begin, begin_log, finish
 from tests.property.writer_model import Writer
 
-_WORK = ["fetch", "send", "send", "arrive", "answer", "probe", "probe"]
+_WORK = ["fetch", "send", "send", "arrive", "response", "probe", "probe"]
 _LOSS = ["cut", "stale", "lose_again", "watch", "commit"]
 
 Event = tuple[str, int, int]

@@ -15,7 +15,7 @@ from tests.property.broker_model import MARKER, Broker, FirstSequence
 from tests.property.source_model import Source, kept
 from tests.property.writer_model import Writer
 
-_WORK = [*["work"] * 6, "fetch", "send", "arrive", "answer", "probe", "store", "trim", "watch"]
+_WORK = [*["work"] * 6, "fetch", "send", "arrive", "response", "probe", "store", "trim", "watch"]
 _FAULTS = ["cut", "stale", "restart", "succeed", "forget", "checkpoint_mirror", "crash_mirror"]
 _SOURCE = [
     "write",

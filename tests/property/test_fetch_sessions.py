@@ -1,7 +1,7 @@
 """What a source asks in a fetch session, against a model of what a broker makes of it (KIP-227, and Kafka's FetchSession).
 
-Whatever is wanted, dropped or renewed, and whatever the broker forgets: each answer is for what the broker was told, and once
-nothing changes any more the broker has exactly what is wanted, and has answered the ends of each partition since it was wanted.
+Whatever is wanted, dropped or renewed, and whatever the broker forgets: each response is for what the broker was told, and once
+nothing changes any more the broker has exactly what is wanted, and has reported the ends of each partition since it was wanted.
 """
 
 from typing import NamedTuple

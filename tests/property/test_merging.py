@@ -15,7 +15,7 @@ from kio.records.readers import read_batch
 
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError, patch, split
 from clusterlink_engine.wire.records.layout import HEADER_BYTES
-from clusterlink_engine.wire.records.merging import MOST_BYTES, MOST_RECORDS, merge
+from clusterlink_engine.wire.records.merging import MAX_BYTES, MAX_RECORDS, merge
 from clusterlink_engine.wire.records.record import recode
 
 _ATTRIBUTES = {"plain": 0, "append time": 0x08, "transactional": 0x10, "control": 0x20, "horizon": 0x40, "codec": 4}
@@ -102,7 +102,7 @@ _CONTENTS = st.tuples(
 )
 _SMALL = st.lists(_CONTENTS, min_size=1, max_size=1) | st.lists(_CONTENTS, min_size=1, max_size=4)
 _BATCHES = st.tuples(
-    _SMALL | st.lists(_CONTENTS, min_size=MOST_RECORDS + 1, max_size=MOST_RECORDS + 1),
+    _SMALL | st.lists(_CONTENTS, min_size=MAX_RECORDS + 1, max_size=MAX_RECORDS + 1),
     st.sampled_from(["plain"] * 6 + ["transactional"] * 6 + list(_ATTRIBUTES)),
     st.sampled_from(_PRODUCERS),
     st.sampled_from([0] * 15 + [1]),  # hole before it
@@ -155,7 +155,7 @@ def _is_plain(batch: Batch, aborting: frozenset[int]) -> bool:
     header = batch.header
     span = header.last_offset - header.base_offset + 1
     is_committed = header.attributes == 0x10 and header.producer_id not in aborting
-    return (header.attributes == 0 or is_committed) and header.records == span <= MOST_RECORDS
+    return (header.attributes == 0 or is_committed) and header.records == span <= MAX_RECORDS
 
 
 def _parts(merged: list[Batch], fetched: list[Batch]) -> Iterator[tuple[Batch, list[Batch]]]:
@@ -240,17 +240,17 @@ def test_merged_batches_have_a_size(size: int) -> None:
     before = [record for batch in split(memoryview(bytes(data))) for record in seen_by_kafka_python(batch)]
     merged = merge(data, split(data), ())
     assert [record for batch in merged for record in seen_by_kafka_python(batch)] == before
-    if size > MOST_BYTES:
+    if size > MAX_BYTES:
         assert len(merged) == len(made)
     else:
-        assert len(merged) <= -(-sum(len(one) for one in made) // (MOST_BYTES - size - 100))
-    assert all(len(batch.view) <= MOST_BYTES * 1.5 for batch in merged if batch.header.records > 1)
+        assert len(merged) <= -(-sum(len(one) for one in made) // (MAX_BYTES - size - 100))
+    assert all(len(batch.view) <= MAX_BYTES * 1.5 for batch in merged if batch.header.records > 1)
 
 
 def test_what_would_grow_is_left_as_it_is() -> None:
     """Batches of many records with times far apart, each of which takes ten bytes when it is told from the first one's."""
-    early = [Record(number, 0, None, b"", ()) for number in range(MOST_RECORDS)]
-    late = [Record(MOST_RECORDS + number, 2**62, None, b"", ()) for number in range(MOST_RECORDS)]
+    early = [Record(number, 0, None, b"", ()) for number in range(MAX_RECORDS)]
+    late = [Record(MAX_RECORDS + number, 2**62, None, b"", ()) for number in range(MAX_RECORDS)]
     made = [encoded(early), encoded(late)]
     data = memoryview(bytearray(b"".join(made)))
     assert [bytes(batch.view) for batch in merge(data, split(data), ())] == made

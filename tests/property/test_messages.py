@@ -36,7 +36,7 @@ IDS = st.uuids(version=4)
 RECORDS = st.binary(max_size=300)
 HEADER_TAGS = st.sampled_from([b"\0", b"\x01\x05\x03abc", b"\x02\x00\x00\x7f\x01z"])
 
-_MOST = 1000  # partitions, more than any answer here has
+_MAX = 1000  # partitions, more than any response here has
 
 DOCUMENTED = (ValueError, IndexError, struct.error)
 
@@ -189,15 +189,15 @@ def fetched(draw: st.DrawFn) -> Any:
 
 
 @FETCH_VERSIONS
-@given(answer=fetched(), tags=HEADER_TAGS)
-def test_a_fetch_answer_is_read_as_others_wrote_it(version: int, answer: Any, tags: bytes) -> None:
-    data = bytes(answer.encode(version=version))
-    ours = fetch.decode(version, memoryview(bytearray(tags + data)), _MOST)
+@given(response=fetched(), tags=HEADER_TAGS)
+def test_a_fetch_response_is_read_as_others_wrote_it(version: int, response: Any, tags: bytes) -> None:
+    data = bytes(response.encode(version=version))
+    ours = fetch.decode(version, memoryview(bytearray(tags + data)), _MAX)
     second = kio("Fetch", version, "Response", data)
-    assert (ours.throttle_ms, ours.error) == (answer.throttle_time_ms, answer.error_code)
-    assert ours.session_id == answer.session_id
-    assert second.error_code == answer.error_code
-    for topics in (answer.responses, second.responses):
+    assert (ours.throttle_ms, ours.error) == (response.throttle_time_ms, response.error_code)
+    assert ours.session_id == response.session_id
+    assert second.error_code == response.error_code
+    for topics in (response.responses, second.responses):
         assert [
             (
                 key(version, 13, topic),
@@ -215,10 +215,10 @@ def test_a_fetch_answer_is_read_as_others_wrote_it(version: int, answer: Any, ta
 
 
 @FETCH_VERSIONS
-@given(answer=fetched())
-def test_more_partitions_than_were_asked_for_are_refused(version: int, answer: Any) -> None:
-    data = memoryview(b"\0" + bytes(answer.encode(version=version)))
-    count = len(fetch.decode(version, data, _MOST).partitions)
+@given(response=fetched())
+def test_more_partitions_than_were_asked_for_are_refused(version: int, response: Any) -> None:
+    data = memoryview(b"\0" + bytes(response.encode(version=version)))
+    count = len(fetch.decode(version, data, _MAX).partitions)
     assert len(fetch.decode(version, data, count).partitions) == count
     if count:
         with pytest.raises(ValueError, match="than were requested"):
@@ -226,23 +226,23 @@ def test_more_partitions_than_were_asked_for_are_refused(version: int, answer: A
 
 
 @FETCH_VERSIONS
-@given(answer=fetched(), data=st.data())
-def test_a_fetch_answer_that_is_cut_off_is_an_error(version: int, answer: Any, data: st.DataObject) -> None:
-    whole = b"\0" + bytes(answer.encode(version=version))
+@given(response=fetched(), data=st.data())
+def test_a_fetch_response_that_is_cut_off_is_an_error(version: int, response: Any, data: st.DataObject) -> None:
+    whole = b"\0" + bytes(response.encode(version=version))
     cut = memoryview(whole)[: data.draw(st.integers(0, len(whole) - 1))]
     try:
-        ours = fetch.decode(version, cut, _MOST)
+        ours = fetch.decode(version, cut, _MAX)
     except DOCUMENTED:
         return
     assert len(whole) - len(cut) <= 2, "something that means nothing was missing, at most"
-    assert ours == fetch.decode(version, memoryview(whole), _MOST)
+    assert ours == fetch.decode(version, memoryview(whole), _MAX)
 
 
 @FETCH_VERSIONS
 @given(data=st.binary(max_size=300))
-def test_random_bytes_are_no_fetch_answer_or_an_empty_one(version: int, data: bytes) -> None:
+def test_random_bytes_are_no_fetch_response_or_an_empty_one(version: int, data: bytes) -> None:
     try:
-        ours = fetch.decode(version, memoryview(bytearray(data)), _MOST)
+        ours = fetch.decode(version, memoryview(bytearray(data)), _MAX)
     except DOCUMENTED:
         return
     assert sum(len(entry.records) for entry in ours.partitions) <= len(data)
@@ -283,14 +283,14 @@ def listed(draw: st.DrawFn) -> Any:
 
 
 @LIST_OFFSETS_VERSIONS
-@given(answer=listed(), tags=HEADER_TAGS, data=st.data())
-def test_a_list_offsets_answer_is_read_as_others_wrote_it(
-    version: int, answer: Any, tags: bytes, data: st.DataObject
+@given(response=listed(), tags=HEADER_TAGS, data=st.data())
+def test_a_list_offsets_response_is_read_as_others_wrote_it(
+    version: int, response: Any, tags: bytes, data: st.DataObject
 ) -> None:
-    whole = (tags if version >= list_offsets.FLEXIBLE else b"") + bytes(answer.encode(version=version))
+    whole = (tags if version >= list_offsets.FLEXIBLE else b"") + bytes(response.encode(version=version))
     expected = [
         (topic.name, p.partition_index, p.offset, int(p.error_code))
-        for topic in answer.topics
+        for topic in response.topics
         for p in topic.partitions
     ]
     assert list_offsets.decode(version, memoryview(whole), len(expected)) == expected
@@ -307,7 +307,7 @@ def test_a_list_offsets_answer_is_read_as_others_wrote_it(
 
 @LIST_OFFSETS_VERSIONS
 @given(data=st.binary(max_size=300))
-def test_random_bytes_are_no_list_offsets_answer_or_few_offsets(version: int, data: bytes) -> None:
+def test_random_bytes_are_no_list_offsets_response_or_few_offsets(version: int, data: bytes) -> None:
     try:
         assert len(list_offsets.decode(version, memoryview(data), 10)) <= 10
     except DOCUMENTED:
@@ -377,12 +377,12 @@ def produced(draw: st.DrawFn, version: int) -> Any:
 
 @PRODUCE_VERSIONS
 @given(data=st.data(), tags=HEADER_TAGS)
-def test_a_produce_answer_is_read_as_others_wrote_it(version: int, data: st.DataObject, tags: bytes) -> None:
-    answer = data.draw(produced(version))
-    encoded = bytes(answer.encode(version=version))
-    ours = produce.decode(version, memoryview(tags + encoded), _MOST)
+def test_a_produce_response_is_read_as_others_wrote_it(version: int, data: st.DataObject, tags: bytes) -> None:
+    response = data.draw(produced(version))
+    encoded = bytes(response.encode(version=version))
+    ours = produce.decode(version, memoryview(tags + encoded), _MAX)
     second = kio("Produce", version, "Response", encoded)
-    for topics in (answer.responses, second.responses):
+    for topics in (response.responses, second.responses):
         assert [
             produce.Acknowledgement(
                 key(version, 13, topic), p.index, int(p.error_code), p.base_offset, p.error_message or ""
@@ -390,28 +390,28 @@ def test_a_produce_answer_is_read_as_others_wrote_it(version: int, data: st.Data
             for topic in topics
             for p in topic.partition_responses
         ] == ours.partitions
-    assert ours.throttle_ms == answer.throttle_time_ms
+    assert ours.throttle_ms == response.throttle_time_ms
 
 
 @PRODUCE_VERSIONS
 @given(data=st.data())
-def test_a_produce_answer_that_is_cut_off_is_an_error(version: int, data: st.DataObject) -> None:
-    answer = data.draw(produced(version))
-    whole = b"\0" + bytes(answer.encode(version=version))
+def test_a_produce_response_that_is_cut_off_is_an_error(version: int, data: st.DataObject) -> None:
+    response = data.draw(produced(version))
+    whole = b"\0" + bytes(response.encode(version=version))
     cut = memoryview(whole)[: data.draw(st.integers(0, len(whole) - 1))]
     try:
-        ours = produce.decode(version, cut, _MOST)
+        ours = produce.decode(version, cut, _MAX)
     except DOCUMENTED:
         return
     assert len(whole) - len(cut) <= 2, "what means nothing was missing, at most"
-    assert ours == produce.decode(version, memoryview(whole), _MOST)
+    assert ours == produce.decode(version, memoryview(whole), _MAX)
 
 
 @PRODUCE_VERSIONS
 @given(data=st.binary(max_size=300))
-def test_random_bytes_are_no_produce_answer_or_a_short_one(version: int, data: bytes) -> None:
+def test_random_bytes_are_no_produce_response_or_a_short_one(version: int, data: bytes) -> None:
     try:
-        ours = produce.decode(version, memoryview(data), _MOST)
+        ours = produce.decode(version, memoryview(data), _MAX)
     except DOCUMENTED:
         return
     assert len(ours.partitions) <= len(data)
@@ -457,13 +457,13 @@ def marked(draw: st.DrawFn) -> Any:
     return WriteTxnMarkersResponse(markers=draw(st.lists(results, max_size=3)))
 
 
-@given(answer=marked(), tags=HEADER_TAGS, data=st.data())
-def test_an_answer_of_markers_is_read_as_others_wrote_it(answer: Any, tags: bytes, data: st.DataObject) -> None:
+@given(response=marked(), tags=HEADER_TAGS, data=st.data())
+def test_a_response_of_markers_is_read_as_others_wrote_it(response: Any, tags: bytes, data: st.DataObject) -> None:
     """An error of one of several entries for a partition is not lost."""
-    whole = tags + bytes(answer.encode(version=write_txn_markers.HIGHEST))
+    whole = tags + bytes(response.encode(version=write_txn_markers.HIGHEST))
     codes: dict[tuple[str, int], int] = {}
     asked: list[tuple[str, int]] = []
-    for result in answer.markers:
+    for result in response.markers:
         for topic in result.topics:
             for partition in topic.partitions:
                 place = (topic.name, partition.partition_index)
@@ -481,7 +481,7 @@ def test_an_answer_of_markers_is_read_as_others_wrote_it(answer: Any, tags: byte
 
 
 @given(st.binary(max_size=300))
-def test_random_bytes_are_no_answer_of_markers_or_one_of_few(data: bytes) -> None:
+def test_random_bytes_are_no_response_of_markers_or_one_of_few(data: bytes) -> None:
     try:
         assert len(write_txn_markers.decode(memoryview(data), [])) <= len(data)
     except DOCUMENTED:

@@ -25,7 +25,7 @@ _ABORT, _COMMIT = b"\0\0\0\0", b"\0\0\0\1"
 _APPEND_TIME = 8
 
 # The rule is 50 ms. On a busy machine a step can take twice as long as it needs; the fault took seconds.
-_MOST_SECONDS = 0.1
+_MAX_SECONDS = 0.1
 
 # What a producer does next: its id, whether it writes or ends its transaction, and how many offsets are missing before.
 _STEPS = st.lists(
@@ -72,7 +72,7 @@ def test_portions_mean_what_the_whole_means(
     seen: list[int] = []
     wanted, has_more = 0, True
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(portions, "MOST_BATCHES", most)
+        patch.setattr(portions, "MAX_BATCHES", most)
         patch.setattr(portions, "_FEW_ABORTED", few)
         rest = Portions(entry, len(entry.records))
         while has_more:
@@ -99,7 +99,7 @@ async def test_very_many_tiny_batches_do_not_keep_the_event_loop_busy(attributes
     with longest_step() as longest:
         await copying.process_response(entry, len(data), frame, Turns())
     assert copying.core.fetch_offset == 20_000
-    assert longest.seconds < _MOST_SECONDS
+    assert longest.seconds < _MAX_SECONDS
 
 
 def _colliding_with_zero(count: int) -> list[int]:
@@ -122,4 +122,4 @@ async def test_chosen_producer_ids_do_not_keep_the_event_loop_busy() -> None:
     with longest_step() as longest:
         await asyncio.create_task(copying.process_response(entry, len(data), frame, Turns()))
     assert copying.may_fill
-    assert longest.seconds < _MOST_SECONDS
+    assert longest.seconds < _MAX_SECONDS

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from clusterlink_engine.wire.records import native, splitting
 from clusterlink_engine.wire.records.batch import TornBatchError, crc32c, patch_in_python
 from clusterlink_engine.wire.records.layout import HEADER_BYTES
-from clusterlink_engine.wire.records.merging import MOST_BYTES, MOST_RECORDS
+from clusterlink_engine.wire.records.merging import MAX_BYTES, MAX_RECORDS
 from clusterlink_engine.wire.records.portions import skip_in_python
 from clusterlink_engine.wire.records.splitting import Splitter, cut_compiled, cut_in_python, splitter
 from tests.fuzz.batches import damaged_log
@@ -26,8 +26,8 @@ pytestmark = pytest.mark.skipif(
 
 _VARINT_OF_70_BITS = b"\xff" * 9 + b"\x7f"
 _VARINT_OF_77_BITS = b"\xff" * 10 + b"\x7f"
-_LEAST = b"\xff" * 9 + b"\x01"  # -2^63
-_MOST = b"\xfe" + b"\xff" * 8 + b"\x01"  # 2^63 - 1
+_MIN = b"\xff" * 9 + b"\x01"  # -2^63
+_MAX = b"\xfe" + b"\xff" * 8 + b"\x01"  # 2^63 - 1
 
 
 def outcome(cut: Splitter, data: bytes, aborting: frozenset[int], *, merges: bool) -> tuple[object, bytes]:
@@ -51,11 +51,11 @@ def compare(data: bytes, aborting: frozenset[int] = frozenset()) -> None:
 
 
 def is_decided(data: bytes) -> bool:
-    """Return whether the compiled code gives an answer."""
-    answer = native.module.cut(  # type: ignore[union-attr]
-        memoryview(bytearray(data)), frozenset(), True, MOST_RECORDS, MOST_BYTES, fastcrc.crc32.iscsi
+    """Return whether the compiled code gives a response."""
+    response = native.module.cut(  # type: ignore[union-attr]
+        memoryview(bytearray(data)), frozenset(), True, MAX_RECORDS, MAX_BYTES, fastcrc.crc32.iscsi
     )
-    return answer is not None
+    return response is not None
 
 
 def raw(
@@ -122,7 +122,7 @@ def test_of_bytes(data: bytes) -> None:
     compare(data)
 
 
-_NUMBERS = st.sampled_from([_VARINT_OF_70_BITS, _VARINT_OF_77_BITS, _LEAST, _MOST, b"\x80", b"\x80\0", b""]) | (
+_NUMBERS = st.sampled_from([_VARINT_OF_70_BITS, _VARINT_OF_77_BITS, _MIN, _MAX, b"\x80", b"\x80\0", b""]) | (
     st.integers(-2, 20).map(varint) | st.integers(-(2**63), 2**63 - 1).map(varint)
 )
 _BODIES = st.lists(
@@ -137,7 +137,7 @@ _BODIES = st.lists(
 @given(st.lists(st.tuples(_BODIES, st.integers(0, 3), st.integers(-(2**63), 2**63 - 1)), min_size=2, max_size=4))
 @example([(record(b"\0", b"\0"), 1, 5), (record(_VARINT_OF_70_BITS, b"\0"), 1, 5)])
 @example([(record(b"\0", b"\0"), 1, 5), (record(_VARINT_OF_77_BITS, b"\0"), 1, 5)])
-@example([(record(_LEAST, b"\0"), 1, -(2**63)), (record(_MOST, b"\0"), 1, 2**63 - 1)])
+@example([(record(_MIN, b"\0"), 1, -(2**63)), (record(_MAX, b"\0"), 1, 2**63 - 1)])
 @example([(b"", 0, 0), (b"", 1, 0)])
 @example([(b"\0", 1, 0), (b"\0", 1, 0)])
 @example([(record(b"\0", b"\0"), 1, 5), (b"\x80", 1, 5)])
@@ -160,8 +160,8 @@ def test_nothing_is_written_before_all_is_seen() -> None:
     data = bytearray(b"".join(good + odd))
     before = bytes(data)
     view = memoryview(data)
-    answer = native.module.cut(view, frozenset(), True, MOST_RECORDS, MOST_BYTES, fastcrc.crc32.iscsi)  # type: ignore[union-attr]
-    assert answer is None
+    response = native.module.cut(view, frozenset(), True, MAX_RECORDS, MAX_BYTES, fastcrc.crc32.iscsi)  # type: ignore[union-attr]
+    assert response is None
     assert bytes(data) == before
     compare(before)
 
@@ -175,10 +175,10 @@ def test_of_sizes(size: int) -> None:
 def test_of_what_would_grow() -> None:
     """Up to the last byte: times that take more bytes told from another one, and just as many as before."""
     for distance in (2**62, 2**27, 2**20, 8192, 64, 1):
-        for count in range(1, MOST_RECORDS + 1):
+        for count in range(1, MAX_RECORDS + 1):
             first = [Record(number, 0, None, b"", ()) for number in range(count)]
             second = [Record(count + number, distance, None, b"", ()) for number in range(count)]
-            third = [Record(2 * count + number, 0, None, b"", ()) for number in range(MOST_RECORDS)]
+            third = [Record(2 * count + number, 0, None, b"", ()) for number in range(MAX_RECORDS)]
             compare(b"".join(map(encoded, (first, second, third))))
 
 
@@ -216,7 +216,7 @@ def test_of_what_needs_just_as_much_room(more: int, merged: int) -> None:
 
 def test_of_as_many_bytes_as_may_be_merged() -> None:
     (size,) = [size for size in range(4000, 4096) if len(singles(1, size)[0]) == HEADER_BYTES + 4096]
-    data = b"".join(singles(2 * MOST_BYTES // 4096, size))
+    data = b"".join(singles(2 * MAX_BYTES // 4096, size))
     compare(data)
     assert len(cut_compiled(memoryview(bytearray(data)), frozenset(), merges=True).batches) == 2
 
@@ -310,9 +310,9 @@ def test_an_error_of_the_checksum_is_passed_on() -> None:
 
     data = memoryview(bytearray(singles(1, 5000)[0]))
     with pytest.raises(ZeroDivisionError):
-        native.module.cut(data, frozenset(), True, MOST_RECORDS, MOST_BYTES, broken)  # type: ignore[union-attr]
+        native.module.cut(data, frozenset(), True, MAX_RECORDS, MAX_BYTES, broken)  # type: ignore[union-attr]
     with pytest.raises(OverflowError):
-        native.module.cut(data, frozenset(), True, MOST_RECORDS, MOST_BYTES, lambda _: -1)  # type: ignore[union-attr]
+        native.module.cut(data, frozenset(), True, MAX_RECORDS, MAX_BYTES, lambda _: -1)  # type: ignore[union-attr]
 
 
 def test_an_error_of_the_look_up_is_passed_on() -> None:

@@ -10,7 +10,7 @@ from clusterlink_engine.core.events import AppendError, Fetched, LogState, Probe
 from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.core.send_window import WINDOW
-from tests.property.broker_model import MARKER, PRODUCER_ID, TRANSACTION_PRODUCER_ID, Answer, Broker, Request
+from tests.property.broker_model import MARKER, PRODUCER_ID, TRANSACTION_PRODUCER_ID, Broker, Request, Response
 from tests.property.source_model import Source, kept
 
 _PATIENCE = 8
@@ -57,7 +57,7 @@ class Writer:
         self.unsteady_readings = 0
         self.queue: deque[PlanStep] = deque()
         self.requests: deque[Request] = deque()
-        self.answers: deque[Answer] = deque()
+        self.responses: deque[Response] = deque()
         self.stale: deque[Request] = deque()  # of a connection that broke, and still in the broker
         self.stores_late = stores_late
         self.trim_to: int | None = None
@@ -73,7 +73,7 @@ class Writer:
 
     @property
     def in_flight(self) -> int:
-        return len(self.requests) + len(self.answers)
+        return len(self.requests) + len(self.responses)
 
     def apply(self, step: Step | None) -> None:
         if step is not None:
@@ -106,8 +106,8 @@ class Writer:
             return
         diverging = source.diverging(offset, partition.last_fetched_epoch)
         batches = source.read(offset) if diverging is None else []
-        answer = Fetched(_merged(batches, next(self.cuts)), [], source.start, source.end, source.end, diverging)
-        step = partition.fetched(answer)
+        response = Fetched(_merged(batches, next(self.cuts)), [], source.start, source.end, source.end, diverging)
+        step = partition.fetched(response)
         if step is not None:
             self._follow_up(step)
         waiting = len(self.queue)
@@ -195,16 +195,16 @@ class Writer:
         """Let the broker process the oldest request."""
         if self.requests:
             request = self.requests.popleft()
-            answer = self.broker.produce(request)
+            response = self.broker.produce(request)
             if request.sequence == MARKER:
-                self._marked(*answer)
+                self._marked(*response)
             else:
-                self.answers.append(Answer(*answer))
+                self.responses.append(Response(*response))
 
     def _marked(self, appended: AppendError | None, base: int) -> None:
         """Return one response for the markers of a gap, which is that of the last one."""
         if not self.requests:
-            self.answers.append(Answer(appended, base, is_marker=True))
+            self.responses.append(Response(appended, base, is_marker=True))
 
     def refuse(self) -> None:
         """Reject the oldest request for a temporary reason."""
@@ -213,7 +213,7 @@ class Writer:
         if self.requests.popleft().sequence == MARKER:
             self._marked(AppendError.NOT_NOW, -1)
         else:
-            self.answers.append(Answer(AppendError.NOT_NOW, -1))
+            self.responses.append(Response(AppendError.NOT_NOW, -1))
 
     def doubt(self) -> None:
         """Append the oldest request, but not on enough replicas."""
@@ -223,16 +223,16 @@ class Writer:
             if request.sequence == MARKER:
                 self._marked(refusal or AppendError.IN_DOUBT, base)
             else:
-                self.answers.append(Answer(refusal or AppendError.IN_DOUBT, base))
+                self.responses.append(Response(refusal or AppendError.IN_DOUBT, base))
 
-    def answer(self) -> None:
+    def response(self) -> None:
         """Deliver the oldest response."""
-        if not self.answers:
+        if not self.responses:
             return
-        answer = self.answers.popleft()
-        if not answer.is_marker:
-            self.apply(self.partition.acknowledged(answer.appended, answer.base, "a refusal"))
-        elif answer.appended is None:
+        response = self.responses.popleft()
+        if not response.is_marker:
+            self.apply(self.partition.acknowledged(response.appended, response.base, "a refusal"))
+        elif response.appended is None:
             self.is_sealed = self.broker.end == self._sealed_end
             self.apply(self.partition.filled(self.broker.end))
         else:
@@ -242,7 +242,7 @@ class Writer:
         """Break the connection: responses are lost, and only the first requests reach the broker, later."""
         self.stale.extend(list(self.requests)[:reaching])
         self.requests.clear()
-        self.answers.clear()
+        self.responses.clear()
         self.apply(self.partition.lost())
 
     def apply_stale(self) -> None:
@@ -275,7 +275,7 @@ class Writer:
         )
         successor.stale = deque([*self.stale, *self.requests])
         self.requests.clear()
-        self.answers.clear()
+        self.responses.clear()
         return successor
 
     def probe(self) -> None:
@@ -324,7 +324,7 @@ class Writer:
     def work(self) -> None:
         """Everything once, without faults."""
         self.broker.watermark = self.broker.end
-        steps = (self.apply_stale, self.probe, self.fetch, self.store, self.trim, self.send, self.arrive, self.answer)
+        steps = (self.apply_stale, self.probe, self.fetch, self.store, self.trim, self.send, self.arrive, self.response)
         for step in steps:
             step()
 

@@ -1,4 +1,4 @@
-"""The API's server without Kafka. It answers an admitted call with the error that there is no leader.
+"""The API's server without Kafka. It responds to an admitted call with the error that there is no leader.
 
 Callers use `open_channel`, like the command line and the provider.
 """

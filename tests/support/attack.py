@@ -35,42 +35,42 @@ _IDLE = 200
 _OWN_CONNECTION = [("grpc.use_local_subchannel_pool", 1)]
 
 
-def damaged(randomness: random.Random, _key: int, answer: bytes) -> bytes:
-    """Replace an answer of a broker: by zeros, by counts without an end, or by the size of one that never comes."""
+def damaged(randomness: random.Random, _key: int, response: bytes) -> bytes:
+    """Replace a response of a broker: by zeros, by counts without an end, or by the size of one that never comes."""
     kind, size = randomness.randrange(4), randomness.choice((1 << 10, 1 << 20, 8 << 20))
     if kind == 0:
-        return _ANNOUNCED + answer[4:8]
+        return _ANNOUNCED + response[4:8]
     filling = (b"\0", b"\xff\xff\xff\x7f", b"\x01")[kind - 1]
-    body = (answer[8:24] if randomness.random() < 0.5 else b"") + filling * (size // len(filling))
-    return struct.pack(">i", len(body) + 4) + answer[4:8] + body
+    body = (response[8:24] if randomness.random() < 0.5 else b"") + filling * (size // len(filling))
+    return struct.pack(">i", len(body) + 4) + response[4:8] + body
 
 
 async def _many_brokers(broker: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-    """Advertise brokers that announce large answers, and names that cannot be resolved."""
+    """Advertise brokers that announce large responses, and names that cannot be resolved."""
     node = MetadataResponse.MetadataResponseBroker
     brokers = [node(node_id=1, host="127.0.0.1", port=broker.port, rack=None)]
     for number in range(2, _BROKERS):
         host = "127.0.0.1" if number % 2 else f"broker-{random.random()}.invalid"
         brokers.append(node(node_id=number, host=host, port=broker.port, rack=None))
-    answer = MetadataResponse(
+    response = MetadataResponse(
         throttle_time_ms=0, brokers=brokers, cluster_id=broker.cluster_id, controller_id=1, topics=[]
     )
-    writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=request.version))))
+    writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=request.version))))
     if broker.opened > 2:
         writer.write(_ANNOUNCED)
 
 
 async def _handshake(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-    answer = SaslHandshakeResponse(error_code=0, mechanisms=["SCRAM-SHA-512"])
-    writer.write(frame(request.correlation, bytes(answer.encode(version=1))))
+    response = SaslHandshakeResponse(error_code=0, mechanisms=["SCRAM-SHA-512"])
+    writer.write(frame(request.correlation, bytes(response.encode(version=1))))
 
 
 async def _many_iterations(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
     """Ask a SCRAM client to hash its password a million times."""
     nonce = request.body.partition(b"r=")[2][:32]
     first = b"r=" + nonce + b"x,s=c2FsdA==,i=1000000"
-    answer = SaslAuthenticateResponse(error_code=0, error_message=None, auth_bytes=first, session_lifetime_ms=0)
-    writer.write(frame(request.correlation, b"\0" + bytes(answer.encode(version=2))))
+    response = SaslAuthenticateResponse(error_code=0, error_message=None, auth_bytes=first, session_lifetime_ms=0)
+    writer.write(frame(request.correlation, b"\0" + bytes(response.encode(version=2))))
 
 
 class Attack:

@@ -1,4 +1,4 @@
-"""Certificates for the tests: authorities, and what they sign."""
+"""Certificates for the tests: CAs, and what they sign."""
 
 import ipaddress
 from dataclasses import dataclass, field

@@ -23,5 +23,5 @@ def no_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", io.StringIO("y\n"))
 
 
-def terminal(monkeypatch: pytest.MonkeyPatch, answer: str) -> None:
-    monkeypatch.setattr(sys, "stdin", Terminal(answer))
+def terminal(monkeypatch: pytest.MonkeyPatch, response: str) -> None:
+    monkeypatch.setattr(sys, "stdin", Terminal(response))

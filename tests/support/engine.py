@@ -154,10 +154,10 @@ class EngineProcess(engine.EngineProcess):
         """How many shards each process on the state has, by pid; nothing while none leads."""
         with self.api() as api:
             try:
-                answer: v1.Engine = api.engine.GetEngine(v1.GetEngineRequest(), timeout=10)
+                response: v1.Engine = api.engine.GetEngine(v1.GetEngineRequest(), timeout=10)
             except grpc.RpcError:
                 return {}
-        return {process.pid: process.shards for process in answer.processes}
+        return {process.pid: process.shards for process in response.processes}
 
     def wait_for_shares(self, *others: "EngineProcess") -> None:
         """Wait until exactly this process and the others have an even share of the work."""
@@ -180,8 +180,8 @@ class EngineProcess(engine.EngineProcess):
         headers = {"Content-Type": "application/json", **({"Authorization": f"Bearer {token}"} if token else {})}
         call = urllib.request.Request(f"{self.http_address}{path}", data, headers)  # noqa: S310 - http, as it says itself
         try:
-            with urllib.request.urlopen(call, timeout=30) as answer:  # noqa: S310
-                return answer.status, answer.read().decode()
+            with urllib.request.urlopen(call, timeout=30) as response:  # noqa: S310
+                return response.status, response.read().decode()
         except urllib.error.HTTPError as error:
             with error:
                 return error.code, error.read().decode()
@@ -228,22 +228,22 @@ class EngineProcess(engine.EngineProcess):
         """Create a link to a cluster."""
         remote = v1.RemoteCluster(bootstrap_servers=bootstrap.split(","), cluster_id=fields.pop("cluster_id", ""))
         request = v1.CreateLinkRequest(link=v1.Link(name=name, remote_cluster=remote, **fields))
-        answer: v1.Link = self.links.CreateLink(request, timeout=_CALL_SECONDS)
-        return answer
+        response: v1.Link = self.links.CreateLink(request, timeout=_CALL_SECONDS)
+        return response
 
     def create_mirror(self, link: str, source_topic: str, token: str = "", **fields: Any) -> v1.MirrorTopic:
         """Create a mirror topic."""
         mirror = v1.MirrorTopic(link=link, source_topic=source_topic, **fields)
         request = v1.CreateMirrorTopicRequest(mirror_topic=mirror, client_token=token)
-        answer: v1.MirrorTopic = self.mirror_topics.CreateMirrorTopic(request, timeout=_CALL_SECONDS)
-        return answer
+        response: v1.MirrorTopic = self.mirror_topics.CreateMirrorTopic(request, timeout=_CALL_SECONDS)
+        return response
 
     def mirror(self, name: str) -> v1.MirrorTopic:
         """Read a mirror topic with its partitions."""
-        answer: v1.MirrorTopic = self.mirror_topics.GetMirrorTopic(
+        response: v1.MirrorTopic = self.mirror_topics.GetMirrorTopic(
             v1.GetMirrorTopicRequest(name=name), timeout=_CALL_SECONDS
         )
-        return answer
+        return response
 
     def state(self, name: str) -> str:
         """Return the name of a mirror topic's state."""
@@ -279,40 +279,40 @@ class EngineProcess(engine.EngineProcess):
     def promote(self, name: str) -> v1.MirrorTopic:
         """Begins to promote a mirror topic."""
         request = v1.PromoteMirrorTopicRequest(name=name)
-        answer: v1.MirrorTopic = self.mirror_topics.PromoteMirrorTopic(request, timeout=_CALL_SECONDS)
-        return answer
+        response: v1.MirrorTopic = self.mirror_topics.PromoteMirrorTopic(request, timeout=_CALL_SECONDS)
+        return response
 
     def cancel_promote(self, name: str) -> v1.MirrorTopic:
         """Cancel a promote that waits."""
         request = v1.CancelPromoteMirrorTopicRequest(name=name)
-        answer: v1.MirrorTopic = self.mirror_topics.CancelPromoteMirrorTopic(request, timeout=_CALL_SECONDS)
-        return answer
+        response: v1.MirrorTopic = self.mirror_topics.CancelPromoteMirrorTopic(request, timeout=_CALL_SECONDS)
+        return response
 
     def failover(self, name: str, *, validate_only: bool = False) -> v1.MirrorTopic:
         """Begins to fail a mirror topic over."""
         request = v1.FailoverMirrorTopicRequest(name=name, validate_only=validate_only)
-        answer: v1.MirrorTopic = self.mirror_topics.FailoverMirrorTopic(request, timeout=_CALL_SECONDS)
-        return answer
+        response: v1.MirrorTopic = self.mirror_topics.FailoverMirrorTopic(request, timeout=_CALL_SECONDS)
+        return response
 
     def reverse(self, name: str, *, paused: bool = False, validate_only: bool = False) -> v1.MirrorTopic:
         """Begins to reverse a mirror topic."""
         request = v1.ReverseMirrorTopicRequest(name=name, paused=paused, validate_only=validate_only)
-        answer: v1.MirrorTopic = self.mirror_topics.ReverseMirrorTopic(request, timeout=_CALL_SECONDS)
-        return answer
+        response: v1.MirrorTopic = self.mirror_topics.ReverseMirrorTopic(request, timeout=_CALL_SECONDS)
+        return response
 
     def restore(self, name: str, **fields: Any) -> v1.TruncateAndRestoreMirrorTopicResponse:
         """Begins to make the former source of a stopped mirror topic its mirror."""
         request = v1.TruncateAndRestoreMirrorTopicRequest(name=name, **fields)
-        answer: v1.TruncateAndRestoreMirrorTopicResponse = self.mirror_topics.TruncateAndRestoreMirrorTopic(
+        response: v1.TruncateAndRestoreMirrorTopicResponse = self.mirror_topics.TruncateAndRestoreMirrorTopic(
             request, timeout=_CALL_SECONDS
         )
-        return answer
+        return response
 
     def rebuild(self, name: str) -> v1.MirrorTopic:
         """Rebuild a failed mirror topic."""
         request = v1.RebuildMirrorTopicRequest(name=name)
-        answer: v1.MirrorTopic = self.mirror_topics.RebuildMirrorTopic(request, timeout=_CALL_SECONDS)
-        return answer
+        response: v1.MirrorTopic = self.mirror_topics.RebuildMirrorTopic(request, timeout=_CALL_SECONDS)
+        return response
 
     def delete_mirror(self, name: str, *, keep: bool = False, with_data: bool = False) -> None:
         """Detaches or deletes a mirror topic; `with_data` one that is STOPPED, too."""

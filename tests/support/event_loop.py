@@ -12,7 +12,7 @@ import pytest
 
 
 class Longest:
-    """The longest step of the event loop, in seconds of processor time, which other processes do not change much."""
+    """The longest step of the event loop, in seconds of CPU time, which other processes do not change much."""
 
     seconds = 0.0
 

@@ -46,7 +46,7 @@ class Fault:
     change: Callable[[Any], Any] | None = None
 
 
-class RawAnswer:
+class RawResponse:
     """A response that consists of arbitrary bytes."""
 
     def __init__(self, data: bytes) -> None:
@@ -231,7 +231,7 @@ class FakeEngine:
             raise RefusedError(
                 grpc.StatusCode.UNAVAILABLE,
                 "REMOTE_CLUSTER_UNREACHABLE",
-                "No broker answers at 127.0.0.1:1.",
+                "No broker responds at 127.0.0.1:1.",
                 "link.remote_cluster.bootstrap_servers",
             )
         cluster = "remote-cluster"
@@ -309,7 +309,9 @@ class FakeEngine:
                 grpc.StatusCode.ALREADY_EXISTS, "TOPIC_EXISTS", f"There is a topic {name}.", "mirror_topic.source_topic"
             )
         if not self.source_reachable:
-            raise RefusedError(grpc.StatusCode.UNAVAILABLE, "SOURCE_UNAVAILABLE", "The remote cluster does not answer.")
+            raise RefusedError(
+                grpc.StatusCode.UNAVAILABLE, "SOURCE_UNAVAILABLE", "The remote cluster does not respond."
+            )
         partitions = self.source_topics.get(wanted.source_topic)
         if partitions is None:
             raise RefusedError(
@@ -358,10 +360,10 @@ class FakeEngine:
             found = [topic for topic in found if topic.name in request.names]
             for topic in found:
                 self._step(topic)
-        answer = v1.ListMirrorTopicsResponse(mirror_topics=found)
-        for topic in answer.mirror_topics:
+        response = v1.ListMirrorTopicsResponse(mirror_topics=found)
+        for topic in response.mirror_topics:
             topic.lag.CopyFrom(_lag(topic))
-        return answer
+        return response
 
     def _update_mirror_topic(self, request: v1.UpdateMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._topic(request.mirror_topic.name, request.mirror_topic.link)

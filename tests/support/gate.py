@@ -26,9 +26,9 @@ class Gate:
         self._events: dict[str, Callable[[], bool]] = {}
 
     def once(self, method: str, event: Callable[[], bool]) -> None:
-        """Call a function when the engine has answered a call that is not only a check.
+        """Call a function when the engine has responded to a call that is not only a check.
 
-        The client gets the answer if the function returns true. Otherwise it is lost.
+        The client gets the response if the function returns true. Otherwise it is lost.
         """
         self._events[method] = event
 
@@ -42,7 +42,7 @@ class Gate:
 
         def handler(request: Any, context: grpc.ServicerContext) -> Any:
             try:
-                answer = call(request, timeout=context.time_remaining())
+                response = call(request, timeout=context.time_remaining())
             except grpc.RpcError as error:
                 failure: Any = error  # also a Call
                 context.set_trailing_metadata(failure.trailing_metadata() or ())
@@ -50,8 +50,8 @@ class Gate:
             is_check = getattr(request, "validate_only", False)
             event = None if is_check else self._events.pop(method, None)
             if event is not None and not event():
-                context.abort(grpc.StatusCode.UNAVAILABLE, "the answer was lost")
-            return answer
+                context.abort(grpc.StatusCode.UNAVAILABLE, "the response was lost")
+            return response
 
         return handler
 

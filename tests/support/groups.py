@@ -28,15 +28,15 @@ def commit(bootstrap: str, group: str, topic: str, offsets: Mapping[int, int], m
     consumer = _consumer(bootstrap, group)
     try:
         partitions = [TopicPartition(topic, index, offset, metadata, 0) for index, offset in offsets.items()]
-        answer = consumer.commit(offsets=partitions, asynchronous=False)
-        assert all(partition.error is None for partition in answer), answer
+        response = consumer.commit(offsets=partitions, asynchronous=False)
+        assert all(partition.error is None for partition in response), response
     finally:
         consumer.close()
 
 
 def delete(bootstrap: str, group: str) -> None:
     """Delete a group without members, and its offsets."""
-    admin = AdminClient({"bootstrap.servers": bootstrap})  # must live until the answer is there
+    admin = AdminClient({"bootstrap.servers": bootstrap})  # must live until the response is there
     admin.delete_consumer_groups([group])[group].result(30)
 
 

@@ -72,7 +72,7 @@ class ApiServer:
         return str(found).removeprefix("v")
 
     def is_ready(self) -> bool:
-        """Return whether the server answers."""
+        """Return whether the server responds."""
         command = ["kubectl", "get", "--raw", "/readyz"]
         return subprocess.run(command, env=self.environment, check=False, capture_output=True).returncode == 0
 

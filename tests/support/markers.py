@@ -9,7 +9,7 @@ async def write_markers(connection: Connection, written: list[Marker]) -> dict[t
     """Let the leader of all partitions append markers in order, and return Kafka's error codes."""
     version = choose_version(connection, write_txn_markers.API_KEY, write_txn_markers.LOWEST, write_txn_markers.HIGHEST)
     await connection.drain()
-    answer = await connection.send(
+    response = await connection.send(
         write_txn_markers.API_KEY, version, [write_txn_markers.encode(written)], flexible=True
     )
-    return write_txn_markers.decode(answer, [partition for marker in written for partition in marker.partitions])
+    return write_txn_markers.decode(response, [partition for marker in written for partition in marker.partitions])

@@ -51,8 +51,8 @@ class Observer:
     def move(self, group: str, places: Mapping[tuple[str, int], int]) -> None:
         """Commit offsets for a group."""
         offsets = [TopicPartition(*key, offset) for key, offset in places.items()]
-        answer = self._consumer(group).commit(offsets=offsets, asynchronous=False)
-        assert all(place.error is None for place in answer), answer
+        response = self._consumer(group).commit(offsets=offsets, asynchronous=False)
+        assert all(place.error is None for place in response), response
 
     def _consumer(self, group: str) -> Consumer:
         """Return the client of a group; it never joins."""

@@ -17,7 +17,7 @@ Secrets = dict[str, dict[str, str]]
 def secrets_of(manifests: Iterable[Manifest]) -> Secrets:
     """Return the content of all Secrets by name, with those that cert-manager would create."""
     found: Secrets = {}
-    authorities: dict[str, Authority] = {}
+    cas: dict[str, Authority] = {}
     manifests = list(manifests)
     for manifest in manifests:
         if manifest["kind"] == "Secret":
@@ -31,9 +31,9 @@ def secrets_of(manifests: Iterable[Manifest]) -> Secrets:
         issuer = issuers.get(wanted["issuerRef"]["name"], {"outside": True})
         if wanted.get("isCA"):
             assert "selfSigned" in issuer
-            authorities[wanted["secretName"]] = Authority(wanted["commonName"])
+            cas[wanted["secretName"]] = Authority(wanted["commonName"])
             continue
-        signer = authorities[issuer["ca"]["secretName"]] if "ca" in issuer else Authority("outside")
+        signer = cas[issuer["ca"]["secretName"]] if "ca" in issuer else Authority("outside")
         found[wanted["secretName"]] = certificate_secret(signer, *wanted["dnsNames"])
     return found
 

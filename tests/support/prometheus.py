@@ -30,8 +30,8 @@ class Prometheus:
     def query(self, expression: str) -> list[dict[str, Any]]:
         """Return the series of an instant query. A query that Prometheus refuses is an error."""
         parameters = urllib.parse.urlencode({"query": expression})
-        with urllib.request.urlopen(f"http://{self._address}/api/v1/query?{parameters}", timeout=30) as answer:
-            found: list[dict[str, Any]] = json.load(answer)["data"]["result"]
+        with urllib.request.urlopen(f"http://{self._address}/api/v1/query?{parameters}", timeout=30) as response:
+            found: list[dict[str, Any]] = json.load(response)["data"]["result"]
             return found
 
     def alerts(self) -> dict[str, str]:

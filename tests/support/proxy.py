@@ -1,7 +1,7 @@
 """Stands between a client and one Kafka broker, and makes the faults of a network.
 
 It knows of the protocol only what it needs: frames with their length, the API key of a request, and the broker's own address in
-the answers that tell it, which it replaces by its own.
+the responses that tell it, which it replaces by its own.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ INIT_PRODUCER_ID, END_TRANSACTION = 22, 26
 
 _SIZE = struct.Struct(">i")
 
-# Answers what is sent instead of an answer to an API key; both with their sizes before them.
+# Responses what is sent instead of a response to an API key; both with their sizes before them.
 Damaged = Callable[[random.Random, int, bytes], bytes]
 
 
@@ -51,10 +51,10 @@ class Proxy:
         self._replaced = {**(others or {}), port: self.port}
         self._stalled: frozenset[int] = frozenset()
         self._random = random.Random(seed)
-        self._cut_request = self._cut_answer = self._lose_answer = 0.0
+        self._cut_request = self._cut_response = self._lose_response = 0.0
         self._keys: frozenset[int] = frozenset()
         self._delay = self._damage = 0.0
-        self._metadata: dict[bytes, bytes] = {}  # the last answer to each request
+        self._metadata: dict[bytes, bytes] = {}  # the last response to each request
         self._is_stale = False
         self._damaged: Damaged = lambda _, __, frame: frame
         self._loop = asyncio.new_event_loop()
@@ -72,8 +72,8 @@ class Proxy:
         keys: frozenset[int],
         *,
         cut_request: float = 0,
-        cut_answer: float = 0,
-        lose_answer: float = 0,
+        cut_response: float = 0,
+        lose_response: float = 0,
         delay: float = 0,
     ) -> None:
         """Cause faults from now on.
@@ -81,20 +81,20 @@ class Proxy:
         Args:
             keys: API keys that are hit.
             cut_request: Part of the requests in the middle of which the connection breaks.
-            cut_answer: Part of the answers in the middle of which it does.
-            lose_answer: Part of the answers after which it breaks before anything of them is sent: the broker has done it.
-            delay: Seconds by which each answer comes later, at most.
+            cut_response: Part of the responses in the middle of which it does.
+            lose_response: Part of the responses after which it breaks before anything of them is sent: the broker has done it.
+            delay: Seconds by which each response comes later, at most.
         """
         self._keys = keys
-        self._cut_request, self._cut_answer, self._lose_answer, self._delay = (
+        self._cut_request, self._cut_response, self._lose_response, self._delay = (
             cut_request,
-            cut_answer,
-            lose_answer,
+            cut_response,
+            lose_response,
             delay,
         )
 
     def damage(self, part: float, damaged: Damaged) -> None:
-        """Damages a part of all answers from now on."""
+        """Damages a part of all responses from now on."""
         self._damage, self._damaged = part, damaged
 
     def stall(self, keys: frozenset[int]) -> None:
@@ -102,7 +102,7 @@ class Proxy:
         self._stalled = keys
 
     def replay_metadata(self, is_stale: bool = True) -> None:
-        """Answer requests for metadata as before from now on, like a broker that hears nothing new from its controller."""
+        """Respond to requests for metadata as before from now on, like a broker that hears nothing new from its controller."""
         self._is_stale = is_stale
 
     def heal(self) -> None:
@@ -154,7 +154,7 @@ class Proxy:
         asked: asyncio.Queue[tuple[int, bytes]] = asyncio.Queue()
         both = [
             asyncio.ensure_future(self._requests(reader, back_writer, asked)),
-            asyncio.ensure_future(self._answers(back_reader, writer, asked)),
+            asyncio.ensure_future(self._responses(back_reader, writer, asked)),
         ]
         try:
             await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
@@ -182,7 +182,7 @@ class Proxy:
                 writer.write(frame)
                 await writer.drain()
 
-    async def _answers(
+    async def _responses(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, asked: "asyncio.Queue[tuple[int, bytes]]"
     ) -> None:
         with suppress(OSError, asyncio.IncompleteReadError):
@@ -196,9 +196,9 @@ class Proxy:
                     frame = self._remembered(request, frame)
                 if self._delay and key in self._keys:
                     await asyncio.sleep(self._random.uniform(0, self._delay))
-                if self._happens(key, self._lose_answer):
+                if self._happens(key, self._lose_response):
                     return
-                if self._happens(key, self._cut_answer):
+                if self._happens(key, self._cut_response):
                     writer.write(frame[: self._random.randrange(1, len(frame))])
                     await writer.drain()
                     return
@@ -208,17 +208,17 @@ class Proxy:
                 writer.write(frame)
                 await writer.drain()
 
-    def _remembered(self, request: bytes, answer: bytes) -> bytes:
-        """Return the answer, or the last one to the same request while metadata are replayed."""
+    def _remembered(self, request: bytes, response: bytes) -> bytes:
+        """Return the response, or the last one to the same request while metadata are replayed."""
         what = (
             request[4:8] + request[12:]
-        )  # without the size and the correlation id, which the answer has behind its size
+        )  # without the size and the correlation id, which the response has behind its size
         if not self._is_stale or what not in self._metadata:
-            self._metadata[what] = answer[8:]
-            return answer
+            self._metadata[what] = response[8:]
+            return response
         old = self._metadata[what]
-        self.faults += old != answer[8:]
-        return _SIZE.pack(4 + len(old)) + answer[4:8] + old
+        self.faults += old != response[8:]
+        return _SIZE.pack(4 + len(old)) + response[4:8] + old
 
     def _happens(self, key: int, part: float) -> bool:
         happens = key in self._keys and self._random.random() < part

@@ -34,9 +34,9 @@ class Connection:
         request.with_header(number, "compare")
         self._socket.sendall(request.encode(version=version, header=True, framed=True))
         frame = self._receive(*struct.unpack(">i", self._receive(4)))
-        answer = response.decode(frame, version=version, header=True)
-        assert struct.unpack_from(">i", frame) == (number,), "an answer to another request"
-        return answer
+        reply = response.decode(frame, version=version, header=True)
+        assert struct.unpack_from(">i", frame) == (number,), "a response to another request"
+        return reply
 
     def _receive(self, length: int) -> bytes:
         frame = bytearray(length)
@@ -74,9 +74,9 @@ def leaders(bootstrap: str, topic: str) -> dict[int, tuple[str, int]]:
         topics=[MetadataRequest.MetadataRequestTopic(name=topic)], allow_auto_topic_creation=False
     )
     with _any(bootstrap) as connection:
-        answer = connection.call(request, MetadataResponse, 5)
-    brokers = {broker.node_id: (broker.host, broker.port) for broker in answer.brokers}
-    (found,) = answer.topics
+        response = connection.call(request, MetadataResponse, 5)
+    brokers = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
+    (found,) = response.topics
     assert found.error_code == 0, f"metadata of {topic}: error {found.error_code}"
     return {p.partition_index: brokers[p.leader_id] for p in found.partitions}
 
@@ -163,9 +163,9 @@ def _fetch(connection: Connection, topic: str, partition: int, offset: int) -> b
         forgotten_topics_data=[],
         rack_id="",
     )
-    answer = connection.call(request, FetchResponse, 11)
-    (found,) = answer.responses[0].partitions
-    assert answer.error_code == 0, f"fetch: error {answer.error_code}"
+    response = connection.call(request, FetchResponse, 11)
+    (found,) = response.responses[0].partitions
+    assert response.error_code == 0, f"fetch: error {response.error_code}"
     assert found.error_code == 0, f"fetch of {topic}-{partition} at {offset}: error {found.error_code}"
     assert found.records, f"nothing at {topic}-{partition} offset {offset}"
     return bytes(found.records)
@@ -191,6 +191,6 @@ def write(bootstrap: str, topic: str, batch: bytes, times: int) -> None:
                 timeout_ms=30_000,
                 topic_data=[topic_class(name=topic, partition_data=[data])],
             )
-            answer = connection.call(request, ProduceResponse, 8)
-            code = answer.responses[0].partition_responses[0].error_code
+            response = connection.call(request, ProduceResponse, 8)
+            code = response.responses[0].partition_responses[0].error_code
             assert code == 0, f"writing to {topic}: error {code}"

@@ -39,10 +39,10 @@ def remote(sources: str) -> list[Right]:
     return [of(right, names) for right in RIGHTS if right.side is Side.REMOTE and right.feature is Feature.RECORDS]
 
 
-def going_back(sources: str, groups: str) -> list[Right]:
+def failback(sources: str, groups: str) -> list[Right]:
     """On the remote cluster, besides: so that mirror topics can be reversed and restored, with groups of these beginnings."""
     names = {Scope.SOURCE_TOPICS: sources, Scope.KEPT_GROUPS: groups}
-    return [of(right, names) for right in RIGHTS if right.side is Side.REMOTE and right.feature is Feature.GOING_BACK]
+    return [of(right, names) for right in RIGHTS if right.side is Side.REMOTE and right.feature is Feature.FAILBACK]
 
 
 def of(right: permissions.Permission, names: Mapping[Scope, str]) -> Right:

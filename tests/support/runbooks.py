@@ -32,7 +32,7 @@ _IS_BAD_NEWS = re.compile("clusterlink (status|link check)")
 _CONTROL = re.compile(r"(\r|\x1b\[[\d;]*[A-Za-z])+\n?")
 
 # A command that waits for longer hangs.
-_MOST_SECONDS = 300.0
+_MAX_SECONDS = 300.0
 
 
 class Step(NamedTuple):
@@ -88,8 +88,8 @@ class Runbook:
 
     def _carry_out(self, step: Step) -> bool:
         command, expected = self._with_real_names(step.command), self._with_real_names(step.output)
-        _, _, answer = expected.partition(_QUESTION)
-        code, output = _run(command, answer[:1], self._environment, self._directory)
+        _, _, response = expected.partition(_QUESTION)
+        code, output = _run(command, response[:1], self._environment, self._directory)
         printed = f"$ {command}\n{output}"
         assert _pattern(expected).search(" ".join(output.split())), f"{printed}\ninstead of\n{expected}"
         assert not code or _IS_BAD_NEWS.search(step.command) or "clusterlink: " in expected, (
@@ -130,8 +130,8 @@ def _pattern(expected: str) -> re.Pattern[str]:
     return re.compile(r"\s+".join(words).replace(r"\s+.*?", r".*?").replace(r".*?\s+", r".*?"))
 
 
-def _run(command: str, answer: str, environment: Mapping[str, str], directory: Path) -> tuple[int, str]:
-    """Run a command at a terminal, answer its question, and return the exit code and everything it printed."""
+def _run(command: str, response: str, environment: Mapping[str, str], directory: Path) -> tuple[int, str]:
+    """Run a command at a terminal, response its question, and return the exit code and everything it printed."""
     terminal, inner = pty.openpty()
     process = subprocess.Popen(
         ["bash", "-c", command],
@@ -143,13 +143,13 @@ def _run(command: str, answer: str, environment: Mapping[str, str], directory: P
         start_new_session=True,
     )
     os.close(inner)
-    output, end = b"", time.monotonic() + _MOST_SECONDS
+    output, end = b"", time.monotonic() + _MAX_SECONDS
     try:
         while got := _read(terminal, end):
             output += got
-            if answer and output.endswith(_QUESTION.encode()):
-                os.write(terminal, f"{answer}\n".encode())
-                answer = ""
+            if response and output.endswith(_QUESTION.encode()):
+                os.write(terminal, f"{response}\n".encode())
+                response = ""
         return process.wait(max(end - time.monotonic(), 1)), _CONTROL.sub("\n", output.decode(errors="replace"))
     except (TimeoutError, subprocess.TimeoutExpired) as error:
         raise AssertionError(f"$ {command}\n{output.decode(errors='replace')}\ndoes not end") from error

@@ -31,15 +31,15 @@ class TokenServer:
         clients: Secret by client id.
         lifetime: Of the tokens, in seconds.
         asked: The form fields of each request, and the client that was let in.
-        answer: Status and body for all clients instead; None for what is right.
-        delay: Seconds before an answer.
+        response: Status and body for all clients instead; None for what is right.
+        delay: Seconds before a response.
     """
 
     clients: dict[str, str] = field(default_factory=dict)
     lifetime: float = 300.0
     certificate: Certificate | None = None
     asked: list[dict[str, str]] = field(default_factory=list)
-    answer: tuple[int, dict[str, str], bytes] | None = None
+    response: tuple[int, dict[str, str], bytes] | None = None
     delay: float = 0.0
 
     def __post_init__(self) -> None:
@@ -113,8 +113,8 @@ class TokenServer:
         client, _, secret = b64decode(shown.removeprefix("Basic ")).decode().partition(":")
         client, secret = unquote_plus(client), unquote_plus(secret)
         json_type = {"Content-Type": "application/json"}
-        if self.answer is not None:
-            return self.answer
+        if self.response is not None:
+            return self.response
         if self.clients.get(client) != secret:
             return 401, json_type, json.dumps({"error": "invalid_client", "error_description": "Who is it?"}).encode()
         self.asked.append({"client": client, **fields})
@@ -132,12 +132,12 @@ class TokenServer:
             def do_POST(self) -> None:
                 body = self.rfile.read(int(self.headers["Content-Length"])).decode()
                 fields = {name: values[0] for name, values in parse_qs(body).items()}
-                status, headers, answer = owner.respond(self.headers["Authorization"], fields)
+                status, headers, response = owner.respond(self.headers["Authorization"], fields)
                 self.send_response(status)
-                for name, value in {**headers, "Content-Length": str(len(answer))}.items():
+                for name, value in {**headers, "Content-Length": str(len(response))}.items():
                     self.send_header(name, value)
                 self.end_headers()
-                self.wfile.write(answer)
+                self.wfile.write(response)
 
             def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the name is the library's
                 pass

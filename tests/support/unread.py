@@ -10,7 +10,7 @@ _NO_WINDOW = b"\0\x04" + bytes(4)  # SETTINGS_INITIAL_WINDOW_SIZE = 0 (RFC 9113,
 
 
 class UnreadCalls:
-    """Calls over one HTTP/2 connection whose window for answers is closed, until the end of a `with` block."""
+    """Calls over one HTTP/2 connection whose window for responses is closed, until the end of a `with` block."""
 
     def __init__(self, address: str, method: str, token: str, count: int) -> None:
         """Send the calls, with empty requests."""
@@ -41,7 +41,7 @@ class UnreadCalls:
         self._connection.close()
 
     def ended(self) -> int:
-        """Return the number of calls that have ended. Those with an answer cannot end."""
+        """Return the number of calls that have ended. Those with a response cannot end."""
         self._connection.settimeout(0.05)
         try:
             self._received += self._connection.recv(1 << 16)

@@ -15,26 +15,26 @@ T = TypeVar("T")
 
 
 def wait_until(condition: Callable[[], T], deadline: float, what: str, pause: float = _PAUSE_SECONDS) -> T:
-    """Call `condition` until its answer is true, and return the answer.
+    """Call `condition` until its response is true, and return the response.
 
     Args:
         condition: What is asked; an exception counts as no, and is shown if it stays.
         deadline: Seconds from now; at least `PATIENCE`.
         what: What is waited for, for the message.
-        pause: Seconds between two calls; longer where an answer costs much.
+        pause: Seconds between two calls; longer where a response costs much.
     """
     deadline = max(deadline, PATIENCE)
     end = time.monotonic() + deadline
     while True:
-        answer, trouble = None, None
+        response, trouble = None, None
         try:
-            answer = condition()
-            if answer:
-                return answer
+            response = condition()
+            if response:
+                return response
         except Exception as error:
             trouble = error
         if time.monotonic() > end:
-            raise AssertionError(_message(what, deadline, answer, trouble)) from trouble
+            raise AssertionError(_message(what, deadline, response, trouble)) from trouble
         time.sleep(pause)
 
 
@@ -43,15 +43,15 @@ async def wait_until_async(condition: Callable[[], Awaitable[T]], deadline: floa
     deadline = max(deadline, PATIENCE)
     end = time.monotonic() + deadline
     while True:
-        answer, trouble = None, None
+        response, trouble = None, None
         try:
-            answer = await condition()
-            if answer:
-                return answer
+            response = await condition()
+            if response:
+                return response
         except Exception as error:
             trouble = error
         if time.monotonic() > end:
-            raise AssertionError(_message(what, deadline, answer, trouble)) from trouble
+            raise AssertionError(_message(what, deadline, response, trouble)) from trouble
         await asyncio.sleep(_PAUSE_SECONDS)
 
 
@@ -64,8 +64,8 @@ async def until(condition: Callable[[], object], what: str, deadline: float = PA
     await wait_until_async(asked, deadline, what)
 
 
-def _message(what: str, deadline: float, answer: object, trouble: Exception | None) -> str:
-    last = f"error {trouble!r}" if trouble is not None else f"answer {answer!r}"
+def _message(what: str, deadline: float, response: object, trouble: Exception | None) -> str:
+    last = f"error {trouble!r}" if trouble is not None else f"response {response!r}"
     return f"waited {deadline:g} s for {what}; the last {last}"
 
 

@@ -21,7 +21,7 @@ from clusterlink_proto import v1
 from tests.support.waiting import PATIENCE
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     status: int
     headers: http.client.HTTPMessage
     body: bytes
@@ -42,8 +42,8 @@ class FakeProcess:
         self.ready = False
         self.events: list[Event] = []
         self.asked: list[tuple[str, str, Message]] = []
-        self.answer: Message | Refusal = v1.Engine(version="1.2.3")
-        self.answers: dict[str, Message] = {}  # By method, instead of `answer`.
+        self.response: Message | Refusal = v1.Engine(version="1.2.3")
+        self.responses: dict[str, Message] = {}  # By method, instead of `response`.
         self.callers: list[str] = []
         local = {"bootstrap_servers": "broker:9092"}
         settings = Settings.model_validate(
@@ -60,7 +60,7 @@ class FakeProcess:
     async def execute(self, service: str, method: str, request: Message) -> Message | Refusal:
         self.asked.append((service, method, request))
         self.callers.append(caller_metadata()[0][1].decode())
-        return self.answers.get(method, self.answer)
+        return self.responses.get(method, self.response)
 
     async def metrics(self) -> str:
         return "# nothing\n"
@@ -68,11 +68,11 @@ class FakeProcess:
     async def is_ready(self) -> bool:
         return self.ready
 
-    async def get(self, path: str, tls: ssl.SSLContext | None = None, **headers: str) -> Answer:
+    async def get(self, path: str, tls: ssl.SSLContext | None = None, **headers: str) -> Response:
         """Get a page. Names of headers are written with underscores."""
         return await asyncio.to_thread(ask, self.server.address, "GET", path, headers=headers, tls=tls)
 
-    async def post(self, method: str, body: Any = None, tls: ssl.SSLContext | None = None, **headers: str) -> Answer:
+    async def post(self, method: str, body: Any = None, tls: ssl.SSLContext | None = None, **headers: str) -> Response:
         """Call a method, for example LinkService/GetLink."""
         data = body if isinstance(body, bytes) else json.dumps(body or {}).encode()
         given = {"Content-Type": "application/json", **headers}
@@ -94,7 +94,7 @@ def ask(
     headers: Mapping[str, str] | None = None,
     body: bytes | None = None,
     tls: ssl.SSLContext | None = None,
-) -> Answer:
+) -> Response:
     """Send a request to a server with this URL."""
     host, port = place(address)
     connection = (
@@ -105,8 +105,8 @@ def ask(
     try:
         given = {name.replace("_", "-"): value for name, value in (headers or {}).items()}
         connection.request(method, path, body, given)
-        answer = connection.getresponse()
-        return Answer(answer.status, answer.headers, answer.read())
+        response = connection.getresponse()
+        return Response(response.status, response.headers, response.read())
     finally:
         connection.close()
 

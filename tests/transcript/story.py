@@ -11,7 +11,7 @@ Events and their words, of which those with a default can be left out:
         [last=A..B/PRODUCER_ID/SEQUENCE[/EPOCH]] [control]                        of the last batch
         [for_good]                                                                what was refused is allowed by the settings
     fetched A..B [records=N] [control] [transactional] [append_time] [magic=2]     a batch of the source arrives,
-        [producer=ID] [epoch=LEADER_EPOCH] [aborted=ID/FIRST]                     in an answer that names an aborted transaction
+        [producer=ID] [epoch=LEADER_EPOCH] [aborted=ID/FIRST]                     in a response with an aborted transaction
     send                                                                          the oldest piece that waits is sent, a batch
     fill                                                                          it is filled, a gap
     filled END                                                                    the fill was answered; the log ends there
@@ -159,7 +159,7 @@ class Teller:
             "fill": self._fill,
             "filled": lambda words: self._apply(self.partition.filled(int(words.bare[0]))),
             "diverged": lambda words: self._apply(
-                self.partition.fetched(self._answer()._replace(diverging=(int(words.bare[0]), int(words.bare[1]))))
+                self.partition.fetched(self._response()._replace(diverging=(int(words.bare[0]), int(words.bare[1]))))
             ),
             "stored": self._stored,
             "log_start": lambda words: self._apply(self.partition.log_start_seen(int(words.bare[0]))),
@@ -193,8 +193,8 @@ class Teller:
             self._waiting.extend(step.plan)
         return told(step)
 
-    def _answer(self, *batches: BatchHeader, aborted: Sequence[tuple[int, int]] = ()) -> Fetched:
-        """Return an answer whose ends are the last ones that the story told, or those that change nothing."""
+    def _response(self, *batches: BatchHeader, aborted: Sequence[tuple[int, int]] = ()) -> Fetched:
+        """Return a response whose ends are the last ones that the story told, or those that change nothing."""
         end = batches[-1].last_offset + 1 if batches else self.partition.fetch_offset
         ends = self._ends or (max(self.partition.log_start, 0), end, end)
         return Fetched(batches, aborted, *ends)
@@ -202,7 +202,7 @@ class Teller:
     def _source(self, words: Words) -> str:
         end = words.number("high_watermark")
         self._ends = words.number("log_start"), end, words.number("last_stable", end)
-        return self._apply(self.partition.fetched(self._answer()))
+        return self._apply(self.partition.fetched(self._response()))
 
     def _probed(self, words: Words) -> str:
         end = words.number("end")
@@ -227,7 +227,7 @@ class Teller:
         if "aborted" in words.values:
             producer_id, _, start = words.values["aborted"].partition("/")
             aborted = [(int(producer_id), int(start))]
-        step = self.partition.fetched(self._answer(batch, aborted=aborted))
+        step = self.partition.fetched(self._response(batch, aborted=aborted))
         outcome = self._apply(step)
         if step is None or (step.failure is not None and not step.plan):
             return "nothing of it" + (f", {outcome}" if step is not None else "")

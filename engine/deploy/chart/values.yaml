@@ -11,8 +11,8 @@ localCluster:
   tls:
     # Whether to use TLS. It is always used if `caSecret` is set, or with a client certificate.
     enabled: false
-    # Secret with the certificates of the trusted authorities: every key that ends with `.crt` or
-    # `.pem`. With Strimzi this is `CLUSTER-cluster-ca-cert`. Default: the authorities in the image.
+    # Secret with the certificates of the trusted CAs: every key that ends with `.crt` or `.pem`.
+    # With Strimzi this is `CLUSTER-cluster-ca-cert`. Default: the CAs in the image.
     caSecret: ""
   # Credentials for the local cluster. The engine reads them again when the Secret changes.
   authentication:
@@ -45,13 +45,13 @@ stateKey:
 
 # TLS between the pods, which share the work. Required for more than one replica.
 peers:
-  # Certificates from cert-manager, signed by an authority that only this release uses.
+  # Certificates from cert-manager, signed by a CA that only this release uses.
   certManager:
     # Whether cert-manager issues the certificates. It has to be installed in the cluster.
     enabled: false
   # Secret with `tls.crt`, `tls.key` and `ca.crt`, instead of cert-manager. The certificate must be
   # valid for `*.RELEASE-peers.NAMESPACE.svc`, as a server and as a client. Every client with a
-  # certificate of this authority can read the secrets of links, so it must sign nothing else.
+  # certificate of this CA can read the secrets of links, so it must sign nothing else.
   secret: ""
 
 # API, web console and metrics for other pods and machines.
@@ -70,9 +70,9 @@ api:
   # Secret with `tls.crt` and `tls.key`, instead of cert-manager. The ServiceMonitor needs `ca.crt`,
   # too.
   secret: ""
-  # Secret with `ca.crt`: authorities that sign client certificates. If it is set, every client of
-  # port 7171 must present one. `settings.api.certificates` names those that need no token. The
-  # console and the API as JSON, at port 7172, need only a token.
+  # Secret with `ca.crt`: CAs that sign client certificates. If it is set, every client of port 7171
+  # must present one. `settings.api.certificates` names those that need no token. The console and
+  # the API as JSON, at port 7172, need only a token.
   clientCaSecret: ""
   # Callers. `clusterlink token new NAME --role ROLE` prints a token and the entry for this list.
   tokens: []
@@ -95,7 +95,7 @@ monitoring:
     # Time between two scrapes.
     interval: 15s
     # Further fields of its endpoint, such as `authorization`. Set `tlsConfig` if the Secret of the
-    # API has no `ca.crt`, as with a public authority.
+    # API has no `ca.crt`, as with a public CA.
     endpoint: {}
   # Alert rules for the Prometheus Operator.
   prometheusRule:

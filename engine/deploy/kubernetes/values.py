@@ -47,8 +47,8 @@ class LocalTls(Values):
     """Whether to use TLS. It is always used if `caSecret` is set, or with a client certificate."""
 
     ca_secret: str = ""
-    """Secret with the certificates of the trusted authorities: every key that ends with `.crt` or
-    `.pem`. With Strimzi this is `CLUSTER-cluster-ca-cert`. Default: the authorities in the image."""
+    """Secret with the certificates of the trusted CAs: every key that ends with `.crt` or
+    `.pem`. With Strimzi this is `CLUSTER-cluster-ca-cert`. Default: the CAs in the image."""
 
 
 class SecretKeys(Values):
@@ -105,7 +105,7 @@ class StateKey(Values):
 
 
 class PeersCertManager(Values):
-    """Certificates from cert-manager, signed by an authority that only this release uses."""
+    """Certificates from cert-manager, signed by a CA that only this release uses."""
 
     enabled: bool = False
     """Whether cert-manager issues the certificates. It has to be installed in the cluster."""
@@ -119,7 +119,7 @@ class Peers(Values):
     secret: str = ""
     """Secret with `tls.crt`, `tls.key` and `ca.crt`, instead of cert-manager. The certificate must be
     valid for `*.RELEASE-peers.NAMESPACE.svc`, as a server and as a client. Every client with a
-    certificate of this authority can read the secrets of links, so it must sign nothing else."""
+    certificate of this CA can read the secrets of links, so it must sign nothing else."""
 
 
 class ApiCertManager(Values):
@@ -148,7 +148,7 @@ class Api(Values):
     """Secret with `tls.crt` and `tls.key`, instead of cert-manager. The ServiceMonitor needs `ca.crt`, too."""
 
     client_ca_secret: str = ""
-    """Secret with `ca.crt`: authorities that sign client certificates. If it is set, every client of
+    """Secret with `ca.crt`: CAs that sign client certificates. If it is set, every client of
     port 7171 must present one. `settings.api.certificates` names those that need no token. The console
     and the API as JSON, at port 7172, need only a token."""
 
@@ -180,7 +180,7 @@ class ServiceMonitor(Values):
 
     endpoint: Object = Field(default_factory=dict)
     """Further fields of its endpoint, such as `authorization`. Set `tlsConfig` if the Secret of the API has
-    no `ca.crt`, as with a public authority."""
+    no `ca.crt`, as with a public CA."""
 
 
 class PrometheusRule(Values):

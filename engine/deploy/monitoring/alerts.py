@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 _PARTITION = "job, link, topic, partition"
 
-# An idle source answers every half second.
+# An idle source responds every half second.
 _SILENT = "max by (job, link) (clusterlink_link_last_heard_seconds) > 10"
 _DOWN = "max by (job, link) (clusterlink_link_up) == 0"
 
@@ -44,7 +44,7 @@ ALERTS = [
         "critical",
         "30s",
         _SILENT,
-        "The source of link {{ $labels.link }} has not answered for {{ $value | humanizeDuration }}.",
+        "The source of link {{ $labels.link }} has not responded for {{ $value | humanizeDuration }}.",
         "New records at the source are not copied, and a failover would lose them. `clusterlink status` shows whether all "
         "partitions are affected, or only some that have no leader.",
         "source-is-down",
@@ -59,7 +59,7 @@ ALERTS = [
         unless on (job, link) (max by (job, link) (clusterlink_link_paused) == 1)
         """,
         "Link {{ $labels.link }} cannot use its remote cluster.",
-        "The remote cluster does not answer, refuses the credentials, or is another cluster than before. "
+        "The remote cluster does not respond, refuses the credentials, or is another cluster than before. "
         "`clusterlink link check {{ $labels.link }}` names the reason.",
         "source-is-down",
     ),
@@ -153,7 +153,7 @@ ALERTS = [
           unless on (job) clusterlink_leads
         or on () absent(clusterlink_leads)
         """,
-        "No engine process answers{{ with $labels.job }} in job {{ . }}{{ end }}.",
+        "No engine process responds{{ with $labels.job }} in job {{ . }}{{ end }}.",
         "Nothing is copied. The mirror topics continue where they are as soon as a process runs.",
         "engine-is-down",
     ),
@@ -166,7 +166,7 @@ ALERTS = [
         and on (job, instance) count_over_time(clusterlink_leads[1d])
         and on (job) clusterlink_leads
         """,
-        "Engine process {{ $labels.instance }} does not answer.",
+        "Engine process {{ $labels.instance }} does not respond.",
         "The other processes have taken over its work. If one more fails, nothing may be copied any more.",
         "engine-is-down",
     ),

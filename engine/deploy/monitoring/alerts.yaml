@@ -8,7 +8,7 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: The source of link {{ $labels.link }} has not answered for {{ $value | humanizeDuration }}.
+      summary: The source of link {{ $labels.link }} has not responded for {{ $value | humanizeDuration }}.
       description: New records at the source are not copied, and a failover would lose them. `clusterlink status` shows whether all partitions are affected, or only some that have no leader.
       runbook_url: docs/operations/runbooks/source-is-down.md
   - alert: ClusterlinkLinkDown
@@ -21,7 +21,7 @@ groups:
       severity: critical
     annotations:
       summary: Link {{ $labels.link }} cannot use its remote cluster.
-      description: The remote cluster does not answer, refuses the credentials, or is another cluster than before. `clusterlink link check {{ $labels.link }}` names the reason.
+      description: The remote cluster does not respond, refuses the credentials, or is another cluster than before. `clusterlink link check {{ $labels.link }}` names the reason.
       runbook_url: docs/operations/runbooks/source-is-down.md
   - alert: ClusterlinkMirrorFailed
     expr: sum by (job, link, topic) (max by (job, link, topic, partition) (clusterlink_mirror_failed)) > 0
@@ -100,7 +100,7 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: No engine process answers{{ with $labels.job }} in job {{ . }}{{ end }}.
+      summary: No engine process responds{{ with $labels.job }} in job {{ . }}{{ end }}.
       description: Nothing is copied. The mirror topics continue where they are as soon as a process runs.
       runbook_url: docs/operations/runbooks/engine-is-down.md
   - alert: ClusterlinkProcessDown
@@ -112,7 +112,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Engine process {{ $labels.instance }} does not answer.
+      summary: Engine process {{ $labels.instance }} does not respond.
       description: The other processes have taken over its work. If one more fails, nothing may be copied any more.
       runbook_url: docs/operations/runbooks/engine-is-down.md
   - alert: ClusterlinkNotOneLeader

@@ -1,6 +1,6 @@
 """Grafana dashboard of the engine.
 
-The first row answers whether everything is copied, how much is at risk, and what is wrong. The rows below are for the
+The first row shows whether everything is copied, how much is at risk, and what is wrong. The rows below are for the
 search for the reason, from the links to the processes.
 """
 
@@ -166,7 +166,7 @@ def _overview() -> list[stat.Panel | table.Panel]:
         _number(
             "Furthest behind",
             "Time since the mirror topic that is furthest behind last had all records of its source. It also grows while "
-            "the source does not answer. A failover now would lose the records of this time.",
+            "the source does not respond. A failover now would lose the records of this time.",
             f"max(clusterlink_mirror_lag_seconds{{{_LINK}}})",
             _SECONDS,
             orange=60,
@@ -174,12 +174,12 @@ def _overview() -> list[stat.Panel | table.Panel]:
         ),
         _number(
             "Records at risk",
-            "Offsets that the sources have and the mirror topics do not, as far as the sources have answered.",
+            "Offsets that the sources have and the mirror topics do not, as far as the sources have responded.",
             f"sum({_each('clusterlink_mirror_lag_offsets')})",
         ),
         _number(
             "Silence of the source",
-            "Time since a source last answered. 0 while all sources answer.",
+            "Time since a source last responded. 0 while all sources respond.",
             f"max(clusterlink_link_last_heard_seconds{{{_LINK}}})",
             _SECONDS,
             orange=5,
@@ -197,7 +197,7 @@ def _overview() -> list[stat.Panel | table.Panel]:
             f"sum({states % '(LINK_)?PAUSED'})",
             orange=1,
         ),
-        _number("Engine processes", "Processes that answer.", f"count(clusterlink_leads{{{_JOB}}})").thresholds(
+        _number("Engine processes", "Processes that respond.", f"count(clusterlink_leads{{{_JOB}}})").thresholds(
             dashboards.ThresholdsConfig().steps([Threshold(value=None, color=_RED), Threshold(value=1, color=_GREEN)])
         ),
         _list(
@@ -239,7 +239,7 @@ def _links() -> list[timeseries.Panel]:
         ),
         _graph(
             "Silence of the source",
-            "Time since the source last answered, for the partition for which this is longest ago.",
+            "Time since the source last responded, for the partition for which this is longest ago.",
             [(f"max by (link) (clusterlink_link_last_heard_seconds{{{_LINK}}})", "{{link}}")],
             _SECONDS,
         ),
@@ -369,7 +369,7 @@ def _processes() -> list[timeseries.Panel | table.Panel]:
     return [
         _list(
             "Processes",
-            "Processes that answer. Exactly one of them leads.",
+            "Processes that respond. Exactly one of them leads.",
             [
                 ("Leads", _COUNT, f"max by ({_PROCESS}) (clusterlink_leads{{{_JOB}}})"),
                 ("Partitions", _COUNT, f"count by ({_PROCESS}) (clusterlink_mirror_log_end_offset{{{_JOB}}})"),
@@ -381,7 +381,7 @@ def _processes() -> list[timeseries.Panel | table.Panel]:
                 ("", "", f"max by ({_PROCESS}, version, python) (clusterlink_build_info{{{_JOB}}})"),
             ],
             [("instance", "Process"), ("worker", "Worker"), ("version", "Version"), ("python", "Python")],
-            nothing="No engine process answers.",
+            nothing="No engine process responds.",
             width=16,
         ),
         _graph(
@@ -390,7 +390,7 @@ def _processes() -> list[timeseries.Panel | table.Panel]:
             [(f"min by (job) (clusterlink_state_writable{{{_JOB}}})", "{{job}}")],
         ),
         _graph(
-            "Processor use",
+            "CPU use",
             "A process uses at most one core. If it does so all the time, add workers.",
             [(f"rate(process_cpu_seconds_total{{{_JOB}}}[$__rate_interval]){is_engine}", name)],
             _SHARE,

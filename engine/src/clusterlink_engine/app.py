@@ -73,7 +73,7 @@ from clusterlink_engine.wire.records.splitting import cut_compiled, splitter
 
 log = logging.getLogger(__name__)
 
-# Processor time, memory, files and start time of this process, with the names that all programs use for them.
+# CPU time, memory, files and start time of this process, with the names that all programs use for them.
 _USAGE = ProcessCollector(registry=None)
 
 # Seconds to read and claim the state topic. Longer than a transaction that a dead process left open.

@@ -52,8 +52,8 @@ class LocalCluster(Security):
     """Credentials. Required for SASL_PLAINTEXT and SASL_SSL, and not allowed for other protocols."""
 
     tls: TlsFiles | None = None
-    """TLS certificates, for SSL and SASL_SSL only. By default the engine trusts the certificate
-    authorities of its machine and presents no client certificate."""
+    """TLS certificates, for SSL and SASL_SSL only. By default the engine trusts the CAs of its machine
+    and presents no client certificate."""
 
     @field_validator("bootstrap_servers", mode="before")
     @classmethod
@@ -235,7 +235,7 @@ class Settings(Section):
     replication: Replication = Replication()
     workers: int = Field(default=1, ge=1, le=64)
     """Processes that share the work on this machine. Each one can use the memory of
-    `replication.buffer_bytes`. Default 1. More processes than processor cores bring no benefit."""
+    `replication.buffer_bytes`. Default 1. More processes than CPU cores bring no benefit."""
 
     log_level: Literal["debug", "info", "warning", "error"] = "info"
     """Minimum severity of the printed log lines. Default info."""
@@ -267,7 +267,7 @@ class Settings(Section):
                 raise ValueError(
                     f"{name}.tls.client_ca_file and peers.tls.ca_file are the same file, so every caller with a "
                     "certificate could act as "
-                    "a process of the engine; set peers.tls.ca_file to certificate authorities that sign nothing else"
+                    "a process of the engine; set peers.tls.ca_file to CAs that sign nothing else"
                 )
         return self
 

@@ -105,7 +105,7 @@ class Api(Section):
 
     max_message_bytes: int = Field(default=512 * 1024, ge=64 * 1024, le=256 * 1024 * 1024)
     """Largest request in bytes. Default 512 KiB. A larger value is rarely needed, because each
-    field of a request has its own limit, and it lets a caller use more processor time."""
+    field of a request has its own limit, and it lets a caller use more CPU time."""
 
     max_concurrent_calls: int = Field(default=100, ge=1)
     """Calls that the API handles at the same time, for all callers together. A single caller can use half of them."""

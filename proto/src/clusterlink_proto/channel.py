@@ -22,11 +22,11 @@ _NO_TLS: Final = "WRONG_VERSION_NUMBER"
 _CAUSES: Final = (
     (
         re.compile(r"parsing HTTP/2|ALPN"),
-        "the web console or another program answers there; the API has its own port, by default 7171",
+        "the web console or another program responds there; the API has its own port, by default 7171",
     ),
     (re.compile(r"refused", re.IGNORECASE), "the connection was refused"),
     (re.compile(r"DNS|resol|not known", re.IGNORECASE), "the host name cannot be resolved"),
-    (re.compile(r"timed? ?out|deadline", re.IGNORECASE), "there was no answer"),
+    (re.compile(r"timed? ?out|deadline", re.IGNORECASE), "there was no response"),
     (re.compile(r"No such file"), "there is no such socket"),
     (re.compile(r"unreachable|no route", re.IGNORECASE), "there is no route to it"),
 )

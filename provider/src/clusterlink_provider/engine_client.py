@@ -273,14 +273,14 @@ class EngineClient:
         return verification
 
     def get_verification(self, verification_id: str) -> v1.Verification | None:
-        """Return a comparison, or None if the engine does not know it any more."""
+        """Return a verification, or None if the engine does not know it any more."""
         request = v1.GetVerificationRequest(id=verification_id)
-        return self._call_or_none(self._topics.GetVerification, request, READ_SECONDS, "read a comparison")
+        return self._call_or_none(self._topics.GetVerification, request, READ_SECONDS, "read a verification")
 
     def cancel_verification(self, verification_id: str) -> None:
-        """End a comparison. The call is not repeated, because the engine ends a comparison that no client asks for."""
+        """End a verification. The call is not repeated, because the engine ends a verification that no client asks for."""
         request = v1.CancelVerificationRequest(id=verification_id)
-        self._call(self._topics.CancelVerification, request, READ_SECONDS, "cancel a comparison", retry=False)
+        self._call(self._topics.CancelVerification, request, READ_SECONDS, "cancel a verification", retry=False)
 
     def rebuild_mirror_topic(self, name: str, link: str, *, seconds: float) -> v1.MirrorTopic:
         """Delete a failed mirror topic and mirror it again. It is safe to repeat the call."""

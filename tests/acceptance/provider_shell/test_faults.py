@@ -101,7 +101,7 @@ def test_unreachable_source_is_a_warning_at_plan(terraform: Terraform, fake_engi
     planned = terraform.plan()
     assert planned.code == 2
     assert planned.diagnostics("warning")[0]["summary"] == "Source topic not checked"
-    assert terraform.apply(check=False).error("does not answer")
+    assert terraform.apply(check=False).error("does not respond")
     assert "clusterlink_mirror_topic.o" not in terraform.state
 
 

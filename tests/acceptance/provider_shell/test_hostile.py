@@ -11,21 +11,21 @@ import pytest
 from clusterlink_proto import v1
 from tests.acceptance.provider_shell.test_faults import CONFIG, LINK
 from tests.acceptance.terraform import Run, Terraform
-from tests.support.fake_engine import FakeEngine, Fault, RawAnswer
+from tests.support.fake_engine import FakeEngine, Fault, RawResponse
 
 
-def _newer(answer: Any) -> Any:
-    for link in getattr(answer, "links", [answer]):
+def _newer(response: Any) -> Any:
+    for link in getattr(response, "links", [response]):
         link.mode = 7
-    return answer
+    return response
 
 
 _FAULTS = {
-    "not protobuf": Fault(change=lambda _: RawAnswer(b"\xff" * 20)),
+    "not protobuf": Fault(change=lambda _: RawResponse(b"\xff" * 20)),
     "of a newer version": Fault(change=_newer),
     "nothing": Fault(
-        change=lambda answer: (
-            type(answer)() if isinstance(answer, v1.Link) else v1.ListLinksResponse(links=[v1.Link(name="a")])
+        change=lambda response: (
+            type(response)() if isinstance(response, v1.Link) else v1.ListLinksResponse(links=[v1.Link(name="a")])
         )
     ),
     "an error with details that are none": Fault(grpc.StatusCode.INTERNAL, details=b"\xff\xff"),

@@ -24,7 +24,7 @@ def test_a_table_has_medians_and_ranges_and_ratios_to_each_base() -> None:
     lines = _result().tables()
     assert "| engine | 200 [100-300] | 1.50 [1.50-1.50] |" in lines
     assert "| engine, MB/s | 5.00 | 2.50 | 0.50 |" in lines  # the limit of the throughput is the slower one
-    assert "| engine, copier CPU-s/GB | 0.05 | 0.10 | 1.25 |" in lines  # that of the processor time is the sum
+    assert "| engine, copier CPU-s/GB | 0.05 | 0.10 | 1.25 |" in lines  # that of the CPU time is the sum
     assert "| MirrorMaker 2, tuned, MB/s | 2.00 |  | 0.20 |" in lines
 
 

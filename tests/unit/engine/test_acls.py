@@ -62,7 +62,7 @@ def test_what_is_selected_no_longer_but_is_at_the_source_stays() -> None:
 
 def test_a_link_creates_only_so_many_acls(monkeypatch: pytest.MonkeyPatch) -> None:
     """The engine works on all of them at each change: with 50,000 it stood still for 0.3 s each time."""
-    monkeypatch.setattr(acls, "_MOST_ACLS", 3)
+    monkeypatch.setattr(acls, "_MAX_ACLS", 3)
     found = plan({A, B, C, D}, {A}, {A}, [EVERY])
     assert (found.create, found.surplus) == ((B, C), 1)
     found = plan({A, B, C, D}, {B}, {A, B, C}, [EVERY])

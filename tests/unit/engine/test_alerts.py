@@ -74,7 +74,7 @@ _CASES = [
         "ClusterlinkSourceSilent",
         "1m",
         "1m30s",
-        "The source of link shop has not answered for 45s.",
+        "The source of link shop has not responded for 45s.",
     ),
     _Case(
         {"clusterlink_link_up a": "1x3 0x177"},
@@ -162,7 +162,7 @@ _CASES = [
         "ClusterlinkEngineDown",
         "1m45s",
         "2m",
-        "No engine process answers in job clusterlink.",
+        "No engine process responds in job clusterlink.",
         _OF_ENGINE,
     ),
     _Case(
@@ -170,7 +170,7 @@ _CASES = [
         "ClusterlinkEngineDown",
         "45s",
         "1m",
-        "No engine process answers.",
+        "No engine process responds.",
         {},
     ),
     _Case(
@@ -178,7 +178,7 @@ _CASES = [
         "ClusterlinkProcessDown",
         "5m45s",
         "6m",
-        "Engine process a does not answer.",
+        "Engine process a does not respond.",
         _OF_PROCESS,
     ),
     _Case(

@@ -56,7 +56,7 @@ def commands(*names: str) -> tuple[BulkChanges, Commands]:
 
 
 async def test_each_mirror_topic_has_its_own_result(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(bulk_changes, "_ANSWER_SECONDS", 0.05)
+    monkeypatch.setattr(bulk_changes, "_RESPONSE_SECONDS", 0.05)
     names = ("a", "refused", "hangs", "broken", "missing", "b", "a")
     bulk, single = commands("a", "b", "refused", "hangs", "broken")
     outcomes = await bulk.run(Change(Action.PAUSE, names=names))

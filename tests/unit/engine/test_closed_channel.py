@@ -14,12 +14,12 @@ async def test_a_call_over_a_channel_that_is_closed_does_not_cancel_its_caller()
     """The task that stores the progress of partitions ended without a trace, and partitions stood still for ever."""
     asked = asyncio.Event()
 
-    async def never_answer(_: bytes, __: object) -> bytes:
+    async def never_respond(_: bytes, __: object) -> bytes:
         asked.set()
         await asyncio.Event().wait()
         return b""
 
-    handler = grpc.unary_unary_rpc_method_handler(never_answer)
+    handler = grpc.unary_unary_rpc_method_handler(never_respond)
     server = aio.server()
     server.add_generic_rpc_handlers(
         (grpc.method_handlers_generic_handler("clusterlink.peers.Work", {"Events": handler}),)

@@ -194,8 +194,8 @@ def _run_tests(python_path: str, modules: str, *tests: str) -> None:
 def _runtime(name: str) -> str:
     """Where the compiler has a library; empty if it has none."""
     assert _COMPILER is not None
-    answer = subprocess.run([_COMPILER, f"-print-file-name={name}"], check=False, capture_output=True, text=True)
-    return answer.stdout.strip() if Path(answer.stdout.strip()).is_absolute() else ""
+    response = subprocess.run([_COMPILER, f"-print-file-name={name}"], check=False, capture_output=True, text=True)
+    return response.stdout.strip() if Path(response.stdout.strip()).is_absolute() else ""
 
 
 @needs_compiler

@@ -40,7 +40,7 @@ MIRROR = MirrorTopic(
 )
 
 
-def test_what_a_link_answers_can_be_sent_again() -> None:
+def test_what_a_link_responds_to_can_be_sent_again() -> None:
     message = convert.link(LINK, None, None, 4, None)
     assert convert.link_spec(message) == SPEC
     assert (message.link_id, message.mirror_topic_count, message.state) == ("id", 4, v1.LINK_STATE_UNSPECIFIED)
@@ -158,7 +158,7 @@ def test_what_is_wrong_with_a_token_endpoint_is_named(oauth: dict[str, Any], fie
 
 
 def test_a_link_with_a_certificate_can_be_changed_without_its_key() -> None:
-    """What the API answers has no key, and goes back to it when something else is changed."""
+    """What the API responses has no key, and goes back to it when something else is changed."""
     client = Authority("tests").issue("mirror")
     tls = Tls(certificate_pem=client.certificate, key_pem=client.key)
     remote = RemoteCluster(bootstrap_servers=("a:1",), cluster_id="c", security_protocol="SSL", tls=tls)
@@ -168,7 +168,7 @@ def test_a_link_with_a_certificate_can_be_changed_without_its_key() -> None:
         convert.changed_link_spec(message, ["remote_cluster.tls"])
 
 
-def test_what_a_mirror_topic_answers_can_be_sent_again() -> None:
+def test_what_a_mirror_topic_responses_can_be_sent_again() -> None:
     message = convert_mirrors.mirror_topic(MIRROR, None, partitions=True)
     assert convert_mirrors.mirror_spec(message) == MirrorTopicSpec(
         link="eu",

@@ -23,7 +23,7 @@ def _metadata() -> None:
         validation.decode(MetadataResponse, memoryview(body), 12, 60 << 20)
 
 
-def _fetch() -> fetch.FetchAnswer:
+def _fetch() -> fetch.FetchResponse:
     count = 100_000
     partition = struct.pack(">ihqqq", 0, 0, 0, 0, 0) + bytes(7)
     body = bytes(11) + b"\2" + bytes(16) + varint(count + 1) + partition * count + bytes(2)

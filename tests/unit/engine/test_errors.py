@@ -1,4 +1,4 @@
-"""Which errors may be tried again, which error codes say what of a batch, and how errors become gRPC answers."""
+"""Which errors may be tried again, which error codes say what of a batch, and how errors become gRPC responses."""
 
 import pytest
 from google.rpc import error_details_pb2, status_pb2

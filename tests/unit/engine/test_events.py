@@ -12,8 +12,8 @@ from clusterlink_engine.api.events import _event, matches
 from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, Side
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.reader import EventReader, Query, later, newest
-from clusterlink_engine.model.events import MOST_NAMES, Event, EventKind, Occurrence, combine, decode, encode, limited
-from clusterlink_engine.model.lag import MOST_RECORDS
+from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind, Occurrence, combine, decode, encode, limited
+from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.records import batch, record
 from clusterlink_proto import v1
@@ -54,8 +54,8 @@ def test_a_long_message_is_cut() -> None:
 def test_an_impossible_number_of_lost_records_does_not_end_the_history() -> None:
     """A remote broker can report any log end. The API cannot return an event with a larger number than 64 bits."""
     lost = limited(event("orders", kind=EventKind.DATA_LOSS, records_lost=2**64))
-    (one,) = combine([Occurrence(lost, "{topics} topics lost {records} records.")] * MOST_NAMES)
-    assert v1.Event(records_lost=one.records_lost).records_lost == MOST_NAMES * MOST_RECORDS
+    (one,) = combine([Occurrence(lost, "{topics} topics lost {records} records.")] * MAX_NAMES)
+    assert v1.Event(records_lost=one.records_lost).records_lost == MAX_NAMES * MAX_RECORDS
 
 
 def test_changes_of_many_mirror_topics_are_one_event() -> None:
@@ -64,7 +64,7 @@ def test_changes_of_many_mirror_topics_are_one_event() -> None:
     (one,) = combine(many)
     assert (len(one.mirror_topics), one.records_lost, one.message) == (1000, 2000, "1,000 topics lost 2,000 records.")
     first, second = combine([*many, Occurrence(event("last", state="STOPPED"), together)])
-    assert (len(first.mirror_topics), second.mirror_topics) == (MOST_NAMES, ("last",))
+    assert (len(first.mirror_topics), second.mirror_topics) == (MAX_NAMES, ("last",))
 
 
 def test_events_are_only_combined_if_each_topic_keeps_its_order() -> None:
@@ -277,10 +277,10 @@ async def test_callers_that_wait_for_an_event_share_the_requests() -> None:
     before = topic.requests
     journal.add(event("orders"), "")
     await journal.flush(1)
-    # This call comes after the event, so an answer from before must not be used for it.
+    # This call comes after the event, so a response from before must not be used for it.
     late = await reader.list(Query(lambda _: True, 10))
-    answers = await asyncio.gather(*waiting)
-    assert [answer.events for answer in (late, *answers)] == [topic.events] * 51
+    responses = await asyncio.gather(*waiting)
+    assert [response.events for response in (late, *responses)] == [topic.events] * 51
     assert max(before, topic.requests - before) < 10
 
 
@@ -291,4 +291,4 @@ def test_what_another_client_writes_to_the_topic_can_be_shown_or_is_left_out(fie
     """One such event was an error for everyone who asked for the history."""
     value = {"time": "2026-01-31T12:00:00Z", "kind": "STATE", **fields}
     found = decode(json.dumps(value).encode())
-    assert found is None or _event(found).records_lost == MOST_RECORDS
+    assert found is None or _event(found).records_lost == MAX_RECORDS

@@ -41,7 +41,7 @@ class _Store:
 
 
 class _Groups:
-    """The groups "g" and "h" of a cluster, each with a coordinator of its own. The answers for "g" begin with some errors."""
+    """The groups "g" and "h" of a cluster, each with a coordinator of its own. The responses for "g" begin with some errors."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, **errors: list[int]) -> None:
         self.committed: dict[str, dict[Any, Committed]] = {"g": {}, "h": {}}

@@ -187,8 +187,8 @@ async def test_other_machines_use_the_certificate_of_the_api(pki: Pki) -> None:
     tls = pki.files("certificate_file", "key_file")
     async with serving(REMOTE, tls=tls, tokens=TOKENS) as process:
         assert process.server.address.startswith("https://127.0.0.2:")
-        answer = await process.post("EngineService/GetEngine", tls=pki.client(), Authorization=BEARER)
-        assert answer.status == 200
+        response = await process.post("EngineService/GetEngine", tls=pki.client(), Authorization=BEARER)
+        assert response.status == 200
         assert (await process.get("/metrics", tls=pki.client())).status == 401
         with pytest.raises(OSError, match=r"closed connection|reset|aborted"):
             await process.get("/healthz")
@@ -281,5 +281,5 @@ async def test_scrapes_at_the_same_time_share_their_work() -> None:
 
 async def test_the_status_has_the_role_of_its_caller() -> None:
     async with serving() as process:
-        process.answer = v1.Status(problem_count=1)
+        process.response = v1.Status(problem_count=1)
         assert (await process.post("EngineService/GetStatus")).json["role"] == "admin"

@@ -83,10 +83,10 @@ async def test_who_does_not_take_a_response_is_disconnected(monkeypatch: pytest.
     monkeypatch.setattr(server, "_RESPONSE_SECONDS", 0.3)
     async with serving(max_concurrent_calls=2) as process:
         large = v1.Engine(warnings=["x" * 1000] * 20_000)
-        process.answer = large
+        process.response = large
         client = await connected(process, HEAD + b"Content-Length: 2\r\n\r\n{}")
         await asyncio.to_thread(wait_until, lambda: process.asked, PATIENCE, "the call")
-        process.answer = v1.Engine()
+        process.response = v1.Engine()
         refused = await process.post("EngineService/GetEngine")
         assert refused.status == 429
         async with asyncio.timeout(PATIENCE):
@@ -97,7 +97,7 @@ async def test_who_does_not_take_a_response_is_disconnected(monkeypatch: pytest.
 
 async def test_large_requests_that_never_end_take_memory_only_for_a_few(monkeypatch: pytest.MonkeyPatch) -> None:
     """They are counted before their call begins, and only large ones, so that silent clients keep no others out."""
-    monkeypatch.setattr(json_api, "_MOST_LARGE_OF_ONE", 3)
+    monkeypatch.setattr(json_api, "_MAX_LARGE_OF_ONE", 3)
     async with serving() as process:
         begun = HEAD + b"Content-Length: 200000\r\n\r\n" + b" " * 100_000
         clients = [await connected(process, begun) for _ in range(5)]
@@ -110,9 +110,9 @@ async def test_large_requests_that_never_end_take_memory_only_for_a_few(monkeypa
 
 
 async def test_unread_responses_take_memory_only_for_a_few(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(gate, "_MOST_UNREAD_BYTES_OF_ONE", 1000)
+    monkeypatch.setattr(gate, "_MAX_UNREAD_BYTES_OF_ONE", 1000)
     async with serving() as process:
-        process.answer = v1.Engine(warnings=["x" * 1000] * 20_000)
+        process.response = v1.Engine(warnings=["x" * 1000] * 20_000)
         client = await connected(process, HEAD + b"Content-Length: 2\r\n\r\n{}")
         with client:
             await asyncio.to_thread(wait_until, lambda: process.asked, PATIENCE, "the call")
@@ -230,7 +230,7 @@ async def test_random_requests_are_answered_or_ended_without_a_trace(caplog: pyt
 
 
 async def test_a_large_request_is_not_kept() -> None:
-    """The answer comes after the largest allowed size, whatever was announced."""
+    """The response comes after the largest allowed size, whatever was announced."""
     async with serving() as process:
         client = await connected(process, HEAD + b"Content-Length: 10000000000\r\n\r\n" + b" " * 600_000)
         client.shutdown(socket.SHUT_WR)
@@ -246,7 +246,7 @@ async def test_silent_connections_do_not_keep_others_out() -> None:
 
 async def test_requests_that_never_end_do_not_keep_others_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """A client needs no token to send more requests than are answered at once."""
-    monkeypatch.setattr(protection, "_MOST_PER_SECOND", 30)
+    monkeypatch.setattr(protection, "_MAX_PER_SECOND", 30)
     monkeypatch.setattr(protection, "_WAIT_SECONDS", 10 * PATIENCE)
     request = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n"
     async with crowd(300, (request + b"\r\n") * 20) as process:
@@ -270,7 +270,7 @@ async def crowd(size: int, data: bytes = b"") -> AsyncIterator[FakeProcess]:
 
 
 async def test_a_client_with_too_many_requests_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(protection, "_MOST_PER_SECOND", 1)
+    monkeypatch.setattr(protection, "_MAX_PER_SECOND", 1)
     monkeypatch.setattr(protection, "_WAIT_SECONDS", PATIENCE)
     async with serving() as process:
         assert (await process.get("/healthz")).status == 200

@@ -1,4 +1,4 @@
-"""Calls of many tasks share requests, and each one gets its own answer."""
+"""Calls of many tasks share requests, and each one gets its own response."""
 
 import asyncio
 from collections.abc import Mapping
@@ -12,11 +12,11 @@ from tests.support.waiting import let_others_run
 
 async def test_what_is_asked_during_a_request_is_in_the_next_one() -> None:
     sent: list[list[str]] = []
-    may_answer = asyncio.Event()
+    may_response = asyncio.Event()
 
     async def send(items: Mapping[str, int]) -> dict[str, int | ClusterlinkError]:
         sent.append(list(items))
-        await may_answer.wait()
+        await may_response.wait()
         return {name: NotFoundError("no") if name == "missing" else item + 1 for name, item in items.items()}
 
     requests = JointRequests(send)
@@ -28,7 +28,7 @@ async def test_what_is_asked_during_a_request_is_in_the_next_one() -> None:
     await let_others_run()
     cancelled.cancel()
     await asyncio.sleep(0)
-    may_answer.set()
+    may_response.set()
     results = await asyncio.gather(first, *others, return_exceptions=True)
     assert isinstance(results.pop(2), NotFoundError)
     assert results == [2, 1, 3, 4]
@@ -48,11 +48,11 @@ async def test_a_value_that_is_changed_back_is_sent_last() -> None:
 
 
 async def test_all_callers_learn_that_a_request_failed_and_later_ones_are_sent() -> None:
-    answers = [OSError("gone")]
+    responses = [OSError("gone")]
 
     async def send(items: Mapping[str, None]) -> dict[str, str | ClusterlinkError]:
-        if answers:
-            raise answers.pop()
+        if responses:
+            raise responses.pop()
         return dict.fromkeys(items, "yes")
 
     requests = JointRequests(send)
@@ -86,7 +86,7 @@ async def test_a_request_without_callers_is_cancelled() -> None:
     assert sent == [["a", "b"]]
 
 
-async def test_callers_that_ask_for_the_same_share_one_answer() -> None:
+async def test_callers_that_ask_for_the_same_share_one_response() -> None:
     """A thousand new mirror topics ask for the settings of the same topic."""
     sent: list[Mapping[str, int]] = []
 

@@ -32,11 +32,11 @@ def bearer(role: Role) -> str:
 
 async def test_a_method_is_called_with_json() -> None:
     async with serving() as process:
-        process.answer = v1.Link(name='<script>alert("ü")</script>', state=v1.LINK_STATE_ACTIVE, mirror_topic_count=7)
-        answer = await process.post("LinkService/GetLink", {"name": "l"})
-        assert (answer.status, answer.headers["Content-Type"]) == (200, "application/json")
-        assert answer.headers["Cache-Control"] == "no-store"
-        found = answer.json
+        process.response = v1.Link(name='<script>alert("ü")</script>', state=v1.LINK_STATE_ACTIVE, mirror_topic_count=7)
+        response = await process.post("LinkService/GetLink", {"name": "l"})
+        assert (response.status, response.headers["Content-Type"]) == (200, "application/json")
+        assert response.headers["Cache-Control"] == "no-store"
+        found = response.json
         assert (found["name"], found["state"]) == ('<script>alert("ü")</script>', "ACTIVE")
         assert found["mirror_topic_count"] == 7
         assert process.asked == [("LinkService", "GetLink", v1.GetLinkRequest(name="l"))]
@@ -45,13 +45,13 @@ async def test_a_method_is_called_with_json() -> None:
 async def test_lists_are_complete() -> None:
     async with serving() as process:
         names = [f"topic-{number}" for number in range(3000)]
-        process.answer = v1.ListMirrorTopicsResponse(mirror_topics=[v1.MirrorTopic(name=name) for name in names])
-        answer = await process.post("MirrorTopicService/ListMirrorTopics")
-        assert [topic["name"] for topic in answer.json["mirror_topics"]] == names
+        process.response = v1.ListMirrorTopicsResponse(mirror_topics=[v1.MirrorTopic(name=name) for name in names])
+        response = await process.post("MirrorTopicService/ListMirrorTopics")
+        assert [topic["name"] for topic in response.json["mirror_topics"]] == names
         compressed = await process.post("MirrorTopicService/ListMirrorTopics", Accept_Encoding="gzip")
-        assert gzip.decompress(compressed.body) == answer.body
-        assert len(compressed.body) < len(answer.body) / 10
-        process.answer = v1.ListMirrorTopicsResponse()
+        assert gzip.decompress(compressed.body) == response.body
+        assert len(compressed.body) < len(response.body) / 10
+        process.response = v1.ListMirrorTopicsResponse()
         assert (await process.post("MirrorTopicService/ListMirrorTopics")).json == {"mirror_topics": []}
 
 
@@ -61,15 +61,15 @@ async def test_every_method_for_each_role_and_without_a_role(role: Role | None) 
         for method, needed in METHODS.items():
             service, name = method.removeprefix("/clusterlink.v1.").split("/")
             token = bearer(role) if role is not None else ""
-            answer = await process.post(f"{service}/{name}", Authorization=token)
+            response = await process.post(f"{service}/{name}", Authorization=token)
             if role is None:
-                assert (answer.status, answer.headers["WWW-Authenticate"]) == (401, "Bearer"), method
-                assert answer.json["code"] == "UNAUTHENTICATED"
+                assert (response.status, response.headers["WWW-Authenticate"]) == (401, "Bearer"), method
+                assert response.json["code"] == "UNAUTHENTICATED"
             elif role.includes(needed):
-                assert answer.status == 200, method
+                assert response.status == 200, method
             else:
-                assert (answer.status, answer.json["code"]) == (403, "PERMISSION_DENIED"), method
-                assert answer.json["message"] == (
+                assert (response.status, response.json["code"]) == (403, "PERMISSION_DENIED"), method
+                assert response.json["message"] == (
                     f'{name} needs the role {needed}; the token "the-{role}" has the role {role}.'
                 )
         allowed = [method for method, needed in METHODS.items() if role is not None and role.includes(needed)]
@@ -140,17 +140,17 @@ async def test_a_call_with_a_token_may_come_through_a_proxy_with_another_name() 
 )
 async def test_errors(error: ClusterlinkError, status: int, expected: dict[str, str]) -> None:
     async with serving() as process:
-        process.answer = refusal_of(error)
-        answer = await process.post(GET)
-        assert (answer.status, answer.json) == (status, expected)
+        process.response = refusal_of(error)
+        response = await process.post(GET)
+        assert (response.status, response.json) == (status, expected)
 
 
 async def test_an_error_without_details() -> None:
     """As gRPC has it if the leader does not respond."""
     async with serving() as process:
-        process.answer = Refusal(StatusCode.UNAVAILABLE, "connection lost")
-        answer = await process.post(GET)
-        assert (answer.status, answer.json["message"], answer.json["reason"]) == (503, "connection lost", "")
+        process.response = Refusal(StatusCode.UNAVAILABLE, "connection lost")
+        response = await process.post(GET)
+        assert (response.status, response.json["message"], response.json["reason"]) == (503, "connection lost", "")
 
 
 @pytest.mark.parametrize(
@@ -169,9 +169,9 @@ async def test_an_error_without_details() -> None:
 )
 async def test_requests_that_are_wrong(body: bytes, said: str) -> None:
     async with serving() as process:
-        answer = await process.post("LinkService/GetLink", body)
-        assert (answer.status, answer.json["code"]) == (400, "INVALID_ARGUMENT")
-        assert answer.json["message"].startswith(said)
+        response = await process.post("LinkService/GetLink", body)
+        assert (response.status, response.json["code"]) == (400, "INVALID_ARGUMENT")
+        assert response.json["message"].startswith(said)
         assert not process.asked
 
 
@@ -184,8 +184,8 @@ async def test_a_method_that_does_not_exist() -> None:
 async def test_callers_have_limits() -> None:
     async with serving(tokens=KNOWN, max_calls_per_second=1) as process:
         viewer = bearer(Role.VIEWER)
-        answers = [await process.post(GET, Authorization=viewer) for _ in range(30)]
-        refused = [answer for answer in answers if answer.status == 429]
+        responses = [await process.post(GET, Authorization=viewer) for _ in range(30)]
+        refused = [response for response in responses if response.status == 429]
         assert refused
         assert refused[0].json["reason"] == "TOO_MANY_CALLS"
         assert (await process.post(GET, Authorization=bearer(Role.ADMIN))).status == 200
@@ -199,9 +199,9 @@ async def test_an_unexpected_error_is_in_the_log_only(
 
     monkeypatch.setattr(FakeProcess, "execute", fail)
     async with serving(tokens=KNOWN) as process:
-        answer = await process.post(GET, Authorization=bearer(Role.ADMIN))
-        assert answer.status == 500
-        assert "a detail" not in answer.text
+        response = await process.post(GET, Authorization=bearer(Role.ADMIN))
+        assert response.status == 500
+        assert "a detail" not in response.text
         assert "a detail" in caplog.text
         assert TOKENS[Role.ADMIN] not in caplog.text
 
@@ -210,7 +210,7 @@ async def test_large_requests_and_responses_do_not_delay_the_engine() -> None:
     """They are converted in the thread of the server. The rule for the event loop of the engine is 50 ms."""
     async with serving() as process:
         topics = [v1.MirrorTopic(name=f"topic-{number}", config={"a": "b"}) for number in range(10_000)]
-        process.answer = v1.ListMirrorTopicsResponse(mirror_topics=topics)
+        process.response = v1.ListMirrorTopicsResponse(mirror_topics=topics)
         request = {"names": ["x"] * 100_000}
         with longest_step() as longest:
             assert (await process.post("MirrorTopicService/ListMirrorTopics")).status == 200

@@ -6,7 +6,7 @@ import pytest
 
 from clusterlink_engine.api.convert_mirrors import mirror_lag
 from clusterlink_engine.lifecycle.history import History, Point
-from clusterlink_engine.model.lag import MOST_RECORDS, PartitionLag, TopicLag, combined, total
+from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, combined, total
 from clusterlink_engine.replication.lag import Contact, Lag
 from clusterlink_proto import v1
 
@@ -49,13 +49,13 @@ def test_many_ends_take_little_room_and_it_is_never_said_to_be_less(seed: int) -
     assert lag.since(end) == 0
 
 
-def test_an_answer_confirms_the_log_ends_of_all_partitions_that_were_asked_for() -> None:
-    """A broker names a partition in its answer only if it has changed."""
+def test_a_response_confirms_the_log_ends_of_all_partitions_that_were_asked_for() -> None:
+    """A broker names a partition in its response only if it has changed."""
     lag, idle, contact = Lag(), Lag(), Contact()
     contact.answered(500)
     for each in (lag, idle):
         each.follow(contact)
-        assert each.heard_at == 0, "the answer came before the partition was asked for"
+        assert each.heard_at == 0, "the response came before the partition was asked for"
     lag.seen(1000, 5)
     contact.answered(1000)
     contact.answered(1500)
@@ -114,4 +114,4 @@ def test_a_broker_with_an_impossible_log_end_does_not_end_the_status_of_all_link
     (_, point), *_ = history.of("link")
     measurement = v1.Measurement(lag_records=round(point.lag_records))
     found = {partition.records, mirror_lag(topic, NOW).records, mirror_lag(link, NOW).records, measurement.lag_records}
-    assert found == {MOST_RECORDS}
+    assert found == {MAX_RECORDS}

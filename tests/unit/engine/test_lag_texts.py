@@ -39,7 +39,7 @@ _MIRROR = MirrorTopic(
         (
             v1.MirrorLag(unknown_partitions=3),
             "unknown",
-            "It is unknown how many records are missing, because the source has not answered.",
+            "It is unknown how many records are missing, because the source has not responded.",
         ),
     ],
 )
@@ -85,7 +85,7 @@ def test_a_promote_always_says_what_it_waits_for() -> None:
     assert promoting(None, now, now, "") == "checking that the mirror has all records of the source"
     assert promoting(None, now, now, "3 offsets are missing") == "3 offsets are missing"
     silent = promoting(None, now - 62_000, now, "3 offsets are missing")
-    assert silent == "the source has not answered since 07:58:58 UTC; a failover does not wait for it"
+    assert silent == "the source has not responded since 07:58:58 UTC; a failover does not wait for it"
     assert promoting(ClusterUnavailableError("No broker.", side=Side.REMOTE), now, now, "").startswith(
         "the remote cluster is unavailable: "
     )

@@ -55,7 +55,7 @@ async def test_a_doubt_ends_only_with_a_later_heartbeat() -> None:
 
 
 async def test_a_doubt_ends_with_the_lease() -> None:
-    """Nothing waits for a coordinator that does not answer for longer than the lease, or that refuses the process."""
+    """Nothing waits for a coordinator that does not respond for longer than the lease, or that refuses the process."""
     lease = Lease()
     lease.extend(grant.now(), 0.15)
     lease.doubt()

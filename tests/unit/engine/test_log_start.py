@@ -1,7 +1,7 @@
 """What is deleted at the start of a mirror's log, and what is stored before that."""
 
 from clusterlink_engine.core.events import Step
-from clusterlink_engine.core.log_start import MOST_TRIMS_REFUSED, LogStart
+from clusterlink_engine.core.log_start import MAX_TRIMS_REFUSED, LogStart
 from clusterlink_engine.core.memory import Memory, StoreRequest
 from clusterlink_engine.model.states import MirrorWarning
 
@@ -41,7 +41,7 @@ def test_fillers_are_deleted_before_the_seal_and_records_of_the_source_are_kept(
 
 def test_a_failover_completes_although_the_fillers_cannot_be_deleted() -> None:
     start, _ = _start(Memory(fillers=(0, 20)))
-    for _ in range(MOST_TRIMS_REFUSED - 1):
+    for _ in range(MAX_TRIMS_REFUSED - 1):
         assert start.moved(None, "orders-0", 40, is_sealing=True) is None
     step = start.moved(None, "orders-0", 40, is_sealing=True)
     assert step is not None

@@ -7,7 +7,7 @@ from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.core.lost_tombstones import SOON_MS, LostTombstones
 from clusterlink_engine.core.partition import Partition
-from tests.support.fetches import answer
+from tests.support.fetches import response
 
 HOUR = 3_600_000
 DAY = 24 * HOUR
@@ -111,5 +111,5 @@ def test_a_new_owner_takes_the_time_of_the_mirrors_last_record(hours: int) -> No
     partition.lost_tombstones.update_settings(NOW, DAY)
     last = BatchHeader(0, 9, 10, 0, 2, 700, 7, 1, 0, 0, NOW - hours * HOUR)
     partition.probed(ProbeResult(10, 10, 0, Producer(1, 9), last, settled=True))
-    partition.fetched(answer(BatchHeader(50, 59, 10, 0, 2, 700, -1, -1, -1, 0, NOW), now=NOW))
+    partition.fetched(response(BatchHeader(50, 59, 10, 0, 2, 700, -1, -1, -1, 0, NOW), now=NOW))
     assert partition.lost_tombstones.is_sought is (hours == 48)

@@ -20,7 +20,7 @@ _EXISTING = "existing"
 
 
 class _Cluster:
-    """A cluster that knows a new topic only in the second answer after its creation. It counts the requests."""
+    """A cluster that knows a new topic only in the second response after its creation. It counts the requests."""
 
     side = Side.LOCAL
 
@@ -36,7 +36,7 @@ class _Cluster:
     async def topics(self, names: Collection[str]) -> dict[str, TopicInfo]:
         self.requests.append(names)
         await asyncio.sleep(0)
-        answer = {
+        response = {
             name: TopicInfo(
                 name, f"id of {name}", {i: PartitionInfo(1, 0, (1,)) for i in range(self.created[name].partitions)}, 0
             )
@@ -44,7 +44,7 @@ class _Cluster:
             if name in self._known
         }
         self._known |= set(names) & self.created.keys()
-        return answer
+        return response
 
 
 async def _create_topics(

@@ -10,5 +10,5 @@ _Topic = MetadataResponse.MetadataResponseTopic
 def test_topics_that_were_not_requested_are_dropped() -> None:
     """A hostile cluster could fill the memory with them."""
     topics = [_Topic(name=name, error_code=0, partitions=[]) for name in ("orders", "invented", "payments")]
-    answer = MetadataResponse(brokers=[], topics=topics, cluster_id="remote")
-    assert metadata_of(answer, wanted={"orders", "payments", "missing"}).topics.keys() == {"orders", "payments"}
+    response = MetadataResponse(brokers=[], topics=topics, cluster_id="remote")
+    assert metadata_of(response, wanted={"orders", "payments", "missing"}).topics.keys() == {"orders", "payments"}

@@ -7,7 +7,7 @@ import pytest
 
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.core.topic_rules import (
-    MOST_PARTITIONS,
+    MAX_PARTITIONS,
     Grow,
     Suspicion,
     TopicObservation,
@@ -72,14 +72,14 @@ def test_a_mirror_topics_name_is_prefix_and_source_topic_and_not_too_long() -> N
 
 @pytest.mark.parametrize("entry", properties.PROPERTIES.values(), ids=lambda entry: entry.name)
 def test_each_property_takes_its_range_and_nothing_beyond(entry: properties.Property) -> None:
-    assert entry.least <= entry.default <= entry.most
+    assert entry.minimum <= entry.default <= entry.maximum
     assert properties.value_of({}, entry.name) == entry.default
-    for value in (entry.least, entry.most):
+    for value in (entry.minimum, entry.maximum):
         properties.check_config({entry.name: str(value)}, "config")
         assert properties.value_of({entry.name: str(value)}, entry.name) == value
-    for value in (entry.least - 1, entry.most + 1):
+    for value in (entry.minimum - 1, entry.maximum + 1):
         with pytest.raises(
-            InvalidArgumentError, match=f"use a whole number from {entry.least} to {entry.most}"
+            InvalidArgumentError, match=f"use a whole number from {entry.minimum} to {entry.maximum}"
         ) as caught:
             properties.check_config({entry.name: str(value)}, "config")
         assert caught.value.field == f'config["{entry.name}"]'
@@ -391,8 +391,8 @@ def test_what_a_broker_claims_about_a_mirror_topic(sighting: TopicObservation, s
 
 def test_a_source_does_not_decide_alone_how_many_partitions_are_made() -> None:
     many = seen(partitions=1_000_000)
-    assert claim_about_source("id", 3, many) == Grow(MOST_PARTITIONS)
-    assert claim_about_source("id", MOST_PARTITIONS, many) is None
+    assert claim_about_source("id", 3, many) == Grow(MAX_PARTITIONS)
+    assert claim_about_source("id", MAX_PARTITIONS, many) is None
 
 
 def test_a_claim_counts_when_several_brokers_agree_for_a_while() -> None:

@@ -68,7 +68,7 @@ async def asked(channel: aio.Channel) -> tuple[str, str]:
 
 
 async def test_processes_of_one_machine_meet_where_only_their_user_may_look(directory: Path) -> None:
-    """The socket is where no other user can enter; it answers without a token, since who asks there has asked for one."""
+    """The socket is where no other user can enter; it responds without a token, since who asks there has asked for one."""
     private = directory / f"clusterlink-{os.getuid()}"
     private.mkdir(mode=0o700)
     with socket.socket(socket.AF_UNIX) as left:

@@ -84,7 +84,7 @@ def test_a_context_verifies_and_is_not_old() -> None:
     ("pems", "words"),
     [
         (pem.Pems(AUTHORITY.pem, CLIENT.certificate, OTHER.key), "the key belongs to a different certificate"),
-        (pem.Pems(AUTHORITY.pem.replace("M", "!", 1)), "cannot read the certificates of the authorities"),
+        (pem.Pems(AUTHORITY.pem.replace("M", "!", 1)), "cannot read the certificates of the CAs"),
         (
             pem.Pems(AUTHORITY.pem, CLIENT.certificate, CLIENT.key.replace("M", "!", 1)),
             "cannot use the certificate with its key",
@@ -104,7 +104,7 @@ def test_a_key_is_not_shown() -> None:
     assert line not in repr(Security(security_protocol="SSL", tls=tls))
 
 
-def test_authorities_in_a_directory(tmp_path: Path) -> None:
+def test_cas_in_a_directory(tmp_path: Path) -> None:
     """As Kubernetes mounts a Secret of Strimzi while the authority is replaced: links to a hidden directory."""
     content = tmp_path / "..2026_12_24"
     content.mkdir()

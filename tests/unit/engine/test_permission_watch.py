@@ -22,11 +22,11 @@ def _row(name: str, status: Status) -> Check:
 
 
 def _watch(check: Callable[[], Sequence[Check]]) -> tuple[PermissionWatch, dict[str, Link]]:
-    async def answer(*_: object) -> Sequence[Check]:
+    async def response(*_: object) -> Sequence[Check]:
         return check()
 
     stored = {"a": LINK}
-    links: Any = SimpleNamespace(get=stored.__getitem__, check=answer)
+    links: Any = SimpleNamespace(get=stored.__getitem__, check=response)
     view: Any = SimpleNamespace(links=stored)
     return PermissionWatch(links, view), stored
 
@@ -83,13 +83,13 @@ def test_topics_that_are_not_mirrored_yet_are_no_problem() -> None:
 def test_regular_checks_go_on_after_an_error(monkeypatch: pytest.MonkeyPatch, error: Exception) -> None:
     for name in ("_FIRST_SECONDS", "_INTERVAL_SECONDS", "_MISSING_SECONDS", "_LOOK_SECONDS"):
         monkeypatch.setattr(permission_watch, name, 0.0)
-    answers: list[Exception | list[Check]] = [error, [_row("READ", Status.MISSING)]]
+    responses: list[Exception | list[Check]] = [error, [_row("READ", Status.MISSING)]]
 
     def check() -> Sequence[Check]:
-        answer = answers.pop(0) if len(answers) > 1 else answers[0]
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        response = responses.pop(0) if len(responses) > 1 else responses[0]
+        if isinstance(response, Exception):
+            raise response
+        return response
 
     watch, stored = _watch(check)
 

@@ -120,7 +120,7 @@ def test_a_dead_source_is_one_problem_with_all_records_at_risk(state: str, shown
     topics = [topic(name, silent_ms=62_000, records=100) for name in ("t", "u")]
     found = seen(link(*topics, topic("f", "FAILED"), state=state, error=DOWN if state == "UNAVAILABLE" else None))
     assert [(problem.state, problem.name) for problem in found] == [("FAILED", "f"), (shown, "a")]
-    assert "The source has not answered for 62 s. 200 records of 2 partitions are missing" in found[1].reason
+    assert "The source has not responded for 62 s. 200 records of 2 partitions are missing" in found[1].reason
     assert "as of 2027-01-15 07:58:58 UTC (62 s before)" in found[1].reason
 
 
@@ -128,7 +128,7 @@ def test_a_dead_source_is_one_problem_with_all_records_at_risk(state: str, shown
 def test_after_a_restart_the_lag_of_a_dead_source_is_unknown(state: str, shown: str) -> None:
     (found,) = seen(link(topic("t", unknown=3), state=state, error=DOWN if state == "UNAVAILABLE" else None))
     assert found.state == shown
-    assert "It is unknown how many records are missing, because the source has not answered." in found.reason
+    assert "It is unknown how many records are missing, because the source has not responded." in found.reason
 
 
 def test_partitions_that_cannot_be_read_are_not_the_whole_source() -> None:
@@ -183,7 +183,7 @@ def test_a_partition_whose_lag_stays_unknown() -> None:
     [
         ("PENDING_STOPPED", {"phase": Phase.PROMOTING, "stop": Stop.PROMOTE}, "PENDING_STOPPED", "promote"),
         ("PENDING_SYNCHRONIZE", {"phase": Phase.PROMOTING, "stop": Stop.REVERSE_AND_START}, "", "reverse"),
-        ("PENDING_MIRROR", {"phase": Phase.TURNING}, "PENDING_MIRROR", "reverse"),
+        ("PENDING_MIRROR", {"phase": Phase.REVERSING}, "PENDING_MIRROR", "reverse"),
         ("CREATING", {"phase": Phase.DETACHING}, "DETACHING", "detach"),
         ("CREATING", {"phase": Phase.DELETING}, "DELETING", "deletion"),
         ("CREATING", {"phase": Phase.CREATING}, "CREATING", "creation"),

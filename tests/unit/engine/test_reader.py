@@ -65,8 +65,8 @@ def test_partitions_behind_too_many_refused_records_are_left_out() -> None:
     """The partition whose records were refused is answered, so that it is not tried again for ever."""
     refused = struct.pack(">ihqqq", 0, 87, -1, -1, 0) + varint(30_001) + (bytes(4) + b"\1\0") * 30_000
     body = b"\0" + varint(2) + compact_string("orders") + varint(3) + refused + _ZEROS
-    answer = produce.decode(9, memoryview(body), 2)
-    assert [(entry.partition, entry.error) for entry in answer.partitions] == [(0, 87)]
+    response = produce.decode(9, memoryview(body), 2)
+    assert [(entry.partition, entry.error) for entry in response.partitions] == [(0, 87)]
 
 
 def test_an_assignment_with_counts_that_cannot_be_names_no_topic() -> None:

@@ -76,7 +76,7 @@ class _Store:
 
 
 class _Topics:
-    """The topics of a cluster that answers deletions, and questions for log ends, with an error while there is one."""
+    """The topics of a cluster that responds to deletions, and questions for log ends, with an error while there is one."""
 
     def __init__(self, error: Exception | None) -> None:
         self.error = error
@@ -121,7 +121,7 @@ def _mirror(**fields: object) -> MirrorTopic:
 
 
 def _make(mirror: MirrorTopic, error: Exception | None = None) -> tuple[MirrorTopicReconciler, StateStore, _Topics]:
-    """Return a reconciler with one mirror topic, on a cluster that answers deletions with an error."""
+    """Return a reconciler with one mirror topic, on a cluster that responds to deletions with an error."""
     store: Any = _Store()
     _FATAL.clear()
     state = StateStore(store, store, {key_of("mirror", "t"): mirror}, "id", _FATAL.append)
@@ -245,7 +245,7 @@ async def test_a_command_does_not_wait_for_the_back_off_and_can_take_another_way
 
 async def test_what_is_left_to_do_does_not_wait_for_each_other() -> None:
     """The source is away, so producers stay blocked there; the phase goes on all the same."""
-    reconciler, state, _ = _make(_mirror(phase=Phase.SEALING, held_off={"max.message.bytes": "1"}))
+    reconciler, state, _ = _make(_mirror(phase=Phase.SEALING, producer_block={"max.message.bytes": "1"}))
 
     async def stop(mirror: MirrorTopic) -> str:
         await state.change_mirror(mirror.name, {"phase": Phase.STOPPED})
@@ -256,7 +256,7 @@ async def test_what_is_left_to_do_does_not_wait_for_each_other() -> None:
         raise _AWAY
 
     _use(reconciler, Phase.SEALING, stop)
-    reconciler._side_steps = ((lambda mirror: bool(mirror.held_off), release),)
+    reconciler._side_steps = ((lambda mirror: bool(mirror.producer_block), release),)
     with pytest.raises(ClusterUnavailableError):
         await reconciler.wait_until_left("t", Phase.SEALING)
     assert state.mirrors["t"].phase is Phase.STOPPED
@@ -278,7 +278,7 @@ def _commands(state: Any, reconciler: MirrorTopicReconciler) -> StopCommands:
 async def test_a_failover_ends_a_reversal_whose_other_cluster_is_gone() -> None:
     """The topic that blocked its producers gets its own settings back. Producers of other topics stay blocked."""
     own = {"max.message.bytes": "1048588"}
-    reconciler, state, _ = _make(_mirror(phase=Phase.TURNING, held_off=own, desired=own, start_offsets={0: 7}))
+    reconciler, state, _ = _make(_mirror(phase=Phase.REVERSING, producer_block=own, desired=own, start_offsets={0: 7}))
 
     async def wait(_: MirrorTopic) -> str:
         return "the seal"
@@ -286,7 +286,7 @@ async def test_a_failover_ends_a_reversal_whose_other_cluster_is_gone() -> None:
     _use(reconciler, Phase.SEALING, wait)
     stops = _commands(state, reconciler)
     found = await stops.failover("t", "", validate_only=False)
-    assert (found.phase, found.held_off, found.desired) == (Phase.SEALING, {}, own)
+    assert (found.phase, found.producer_block, found.desired) == (Phase.SEALING, {}, own)
     assert found.source_at_failover is not None
     assert (found.source_at_failover.ends, found.source_at_failover.heard_at) == ({0: 12}, 1000)
 
@@ -334,7 +334,7 @@ async def test_a_failover_is_refused_where_there_is_nothing_to_fail_over(phase: 
     assert state.mirrors["t"].phase is phase
 
 
-async def test_a_failover_does_not_wait_for_a_promote_whose_source_does_not_answer() -> None:
+async def test_a_failover_does_not_wait_for_a_promote_whose_source_does_not_respond() -> None:
     """A cluster that swallows requests holds each of them up for its whole time limit."""
     reconciler, state, _ = _make(_mirror(phase=Phase.PROMOTING, stop="PROMOTE"))
     asked = asyncio.Event()
@@ -689,7 +689,7 @@ async def test_a_turned_mirror_keeps_the_warnings_about_records_only() -> None:
         state.mirrors["t"]
     )
     turned = state.mirrors["t"]
-    assert turned.phase is Phase.TURNING
+    assert turned.phase is Phase.REVERSING
     assert turned.warnings == {"RECORDS_MAY_BE_MISSING": "a"}
 
 
@@ -716,7 +716,7 @@ async def test_partitions_without_a_leader_are_looked_at_ever_more_seldom(monkey
 
 async def test_a_reversal_that_an_earlier_version_began_can_be_failed_over() -> None:
     """Before its topic gets the settings of a mirror, it is stored what the topic had. Both topics had the same."""
-    _, state, _ = _make(_mirror(phase=Phase.TURNING, start_offsets={0: 5}))
+    _, state, _ = _make(_mirror(phase=Phase.REVERSING, start_offsets={0: 5}))
     await state.write(_LINK)
 
     async def alter(*_: object) -> None:
@@ -737,7 +737,9 @@ async def test_a_reversal_that_an_earlier_version_began_can_be_failed_over() -> 
 
 async def test_a_failover_does_not_wait_for_a_source_that_does_not_release_its_producers() -> None:
     """It takes several looks, and each of them would wait for the time limit of a request."""
-    reconciler, state, _ = _make(_mirror(phase=Phase.SEALING, stop="FAILOVER", held_off={"max.message.bytes": "1"}))
+    reconciler, state, _ = _make(
+        _mirror(phase=Phase.SEALING, stop="FAILOVER", producer_block={"max.message.bytes": "1"})
+    )
     looks, releases = 0, 0
 
     async def stop(mirror: MirrorTopic) -> str:
@@ -754,7 +756,7 @@ async def test_a_failover_does_not_wait_for_a_source_that_does_not_release_its_p
         return ""
 
     _use(reconciler, Phase.SEALING, stop)
-    reconciler._side_steps = ((lambda mirror: bool(mirror.held_off), release),)
+    reconciler._side_steps = ((lambda mirror: bool(mirror.producer_block), release),)
     async with asyncio.timeout(PATIENCE):
         await reconciler.wait_until_left("t", Phase.SEALING)
     assert releases == 1
@@ -770,19 +772,19 @@ async def test_released_producers_get_their_limit_back_whatever_a_late_broker_sh
 ) -> None:
     """The broker that is asked may not know yet that the setting was reset, or even that producers were blocked."""
     limit = {"max.message.bytes": "5000000"}
-    _, state, _ = _make(_mirror(phase=Phase.ACTIVE, held_off=limit))
+    _, state, _ = _make(_mirror(phase=Phase.ACTIVE, producer_block=limit))
     present = {"max.message.bytes": shown}
     admin = Mock(reset=AsyncMock(), alter=AsyncMock())
     admin.settings_and_own = AsyncMock(return_value=(present, present if is_own else {}))
     worker = SimpleNamespace(flow=lambda _: SimpleNamespace(source=SimpleNamespace(admin=admin)))
     await Reversal(state, cast("Any", worker), cast("Any", None)).release_producers(state.mirrors["t"])
     admin.alter.assert_awaited_once_with("t", limit if changes else {})
-    assert not state.mirrors["t"].held_off
+    assert not state.mirrors["t"].producer_block
 
 
 async def test_producers_are_not_blocked_again_before_they_are_released() -> None:
     """Otherwise the block would be taken for the topic's own setting, and stay for ever."""
-    reconciler, state, _ = _make(_mirror(phase=Phase.SEEDING, held_off={"max.message.bytes": "1"}))
+    reconciler, state, _ = _make(_mirror(phase=Phase.SEEDING, producer_block={"max.message.bytes": "1"}))
     looked, released = asyncio.Event(), asyncio.Event()
     done: list[str] = []
 

@@ -1,4 +1,4 @@
-"""Rights of a link and what their rows say: the table, the commands, and what an attempt's answer means."""
+"""Rights of a link and what their rows say: the table, the commands, and what an attempt's response means."""
 
 import asyncio
 import shlex
@@ -21,7 +21,7 @@ from clusterlink_engine.wire.error_codes import Code
 from tests.support.waiting import until
 
 _REMOTE = RemoteCluster(bootstrap_servers=("a:1",), cluster_id="")
-_ALWAYS = set(Feature) - {Feature.OFFSETS, Feature.ACLS, Feature.GOING_BACK}
+_ALWAYS = set(Feature) - {Feature.OFFSETS, Feature.ACLS, Feature.FAILBACK}
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ _ALWAYS = set(Feature) - {Feature.OFFSETS, Feature.ACLS, Feature.GOING_BACK}
         ),
         ({"acl_sync": AclSync(enable=True, filters=(AclFilter(),))}, {Feature.ACLS}),
         ({"acl_sync": AclSync(enable=False, filters=(AclFilter(),))}, set()),
-        ({"mode": LinkMode.BIDIRECTIONAL}, {Feature.GOING_BACK}),
+        ({"mode": LinkMode.BIDIRECTIONAL}, {Feature.FAILBACK}),
     ],
 )
 def test_a_link_needs_what_its_features_need(values: dict[str, object], features: set[Feature]) -> None:
@@ -48,7 +48,7 @@ def test_every_right_can_be_tried() -> None:
     assert tried == set(ATTEMPTED)
 
 
-def test_an_answer_that_says_nothing_of_rights_is_no_right() -> None:
+def test_a_response_that_says_nothing_of_rights_is_no_right() -> None:
     assert verdict(Code.TOPIC_AUTHORIZATION_FAILED) is False
     assert verdict(Code.UNKNOWN_TOPIC_OR_PARTITION) is True
     for code in (-1, Code.REQUEST_TIMED_OUT, Code.SECURITY_DISABLED, 42):

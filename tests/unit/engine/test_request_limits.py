@@ -31,14 +31,14 @@ from tests.support.event_loop import longest_step
 from tests.support.links_state import LinksState
 
 # The rule is 50 ms. On a busy machine a step can take twice as long as it needs; the faults took seconds.
-_MOST_SECONDS = 0.1
+_MAX_SECONDS = 0.1
 
-_AUTHORITIES = "".join(Authority(str(number)).pem for number in range(125))
+_CA_BUNDLE = "".join(Authority(str(number)).pem for number in range(125))
 _PEMS = (
     "-----BEGIN A-----",
     "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
     "-----END CERTIFICATE-----\n-----BEGIN CERTIFICATE-----",
-    _AUTHORITIES,
+    _CA_BUNDLE,
 )
 _TEXTS = ("https://a:1@[", "漢", "9")
 
@@ -147,7 +147,7 @@ async def test_no_request_keeps_the_event_loop_busy(server: Server) -> None:
                         except aio.AioRpcError as error:
                             assert error.code() is not grpc.StatusCode.UNAUTHENTICATED  # noqa: PT017
                     slowest = max(slowest, (longest.seconds, f"{method.name}: {str(request)[:300]}"))
-    assert slowest[0] < _MOST_SECONDS, slowest
+    assert slowest[0] < _MAX_SECONDS, slowest
 
 
 async def test_a_long_text_of_a_viewer_is_refused_at_once(server: Server) -> None:
@@ -157,7 +157,7 @@ async def test_a_long_text_of_a_viewer_is_refused_at_once(server: Server) -> Non
         call: Any = channel.unary_unary("/clusterlink.v1.LinkService/CreateLink", None, None)
         with longest_step() as longest, pytest.raises(aio.AioRpcError) as caught:
             await call(request.SerializeToString(), timeout=60, metadata=(("authorization", "Bearer token"),))
-    assert longest.seconds < _MOST_SECONDS
+    assert longest.seconds < _MAX_SECONDS
     assert caught.value.code() is grpc.StatusCode.INVALID_ARGUMENT
     assert (caught.value.details() or "").startswith(
         "`link.remote_cluster.tls.ca_pem` has 119,000 characters; at most 65,536 are allowed. Include only the "

@@ -17,7 +17,7 @@ from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
 from tests.fake_broker.mirroring import batch, cursor
-from tests.support.fetches import answer
+from tests.support.fetches import response
 from tests.unit.engine.test_convert import LINK, MIRROR
 
 _END = 3_000_000
@@ -25,7 +25,7 @@ _FIRST = 250_000
 
 
 async def _fetch(mirrored: Cursor, *batches: bytearray, log_start: int = 0) -> None:
-    """Have the source answer with these batches, and its log start."""
+    """Have the source respond with these batches, and its log start."""
     records = memoryview(bytearray(b"".join(batches)))
     fetched = FetchedPartition(mirrored.source_topic, 0, 0, _END, _END, log_start, records, [], None)
     await mirrored.process_response(fetched, 1 << 20, Frame(Budget(1 << 20), memoryview(bytearray(1))), Turns())
@@ -118,14 +118,14 @@ def test_a_tombstone_that_the_source_removes_between_two_fetches_is_sought() -> 
         BatchHeader(offset, offset, 1, 0, 2, 70, -1, -1, -1, 0, timestamp)
         for offset, timestamp in ((10, 1000), (11, 2000), (12, now))
     )
-    partition.fetched(answer(old, tombstone, newest, now=now))
+    partition.fetched(response(old, tombstone, newest, now=now))
     partition.stored(partition.memory)
     partition.begin_send(old)
     partition.acknowledged(None, 10, "")
     partition.refetch()
     partition.probed(ProbeResult(11, 11, 0, Producer(0, 10), None, settled=True))
     assert not partition.lost_tombstones.is_sought
-    partition.fetched(answer(newest, now=now))
+    partition.fetched(response(newest, now=now))
     assert partition.lost_tombstones.is_sought
 
 

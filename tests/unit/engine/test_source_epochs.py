@@ -4,22 +4,22 @@ import json
 
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import ProbeResult, Producer
-from clusterlink_engine.core.memory import MOST_EPOCHS, Memory
+from clusterlink_engine.core.memory import MAX_EPOCHS, Memory
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.resources import PartitionProgress
 from clusterlink_engine.state.records import decode, encode
-from tests.support.fetches import answer
+from tests.support.fetches import response
 
 
 def test_a_source_that_makes_up_leader_epochs_does_not_fill_the_state() -> None:
     partition = Partition("orders-0", 7)
     partition.probed(ProbeResult(0, 0, 0, None, None, True))
-    count = 3 * MOST_EPOCHS
+    count = 3 * MAX_EPOCHS
     batches = [BatchHeader(offset, offset, 1, 0, 2, 70, -1, -1, -1, offset) for offset in range(count)]
-    step = partition.fetched(answer(*batches))
+    step = partition.fetched(response(*batches))
     assert step is not None
     assert len(step.plan) == count
-    assert partition.source_epochs == [(epoch, epoch) for epoch in range(count - MOST_EPOCHS, count)]
+    assert partition.source_epochs == [(epoch, epoch) for epoch in range(count - MAX_EPOCHS, count)]
     assert partition.last_fetched_epoch == count - 1
 
 
@@ -37,7 +37,7 @@ def test_the_epoch_behind_a_hole_is_remembered_although_a_seeded_mirror_must_not
     """Else the next fetch, at the end of the hole, would name the epoch before it, and the source would say that it ended."""
     partition = _mirror(log_end=0)
     partition.hold_at = 120
-    partition.fetched(answer(_batch(0, 99, 0), _batch(15100, 15109, 4)))
+    partition.fetched(response(_batch(0, 99, 0), _batch(15100, 15109, 4)))
     assert partition.fetch_offset == 15100
     assert partition.memory.source_epochs == ((0, 0), (-1, 100), (4, 15100))
     assert partition.last_fetched_epoch == -1
@@ -45,7 +45,7 @@ def test_the_epoch_behind_a_hole_is_remembered_although_a_seeded_mirror_must_not
 
 def test_a_source_that_lost_records_which_were_not_mirrored_yet_has_its_new_epoch_remembered() -> None:
     partition = _mirror(log_end=150, epochs=((3, 100), (4, 200)))
-    assert partition.fetched(answer(_batch(150, 179, 3), _batch(180, 209, 5)))
+    assert partition.fetched(response(_batch(150, 179, 3), _batch(180, 209, 5)))
     assert partition.memory.source_epochs == ((3, 100), (5, 180))
 
 

@@ -48,7 +48,7 @@ PRECEDENCE: list[tuple[MirrorTopicState, dict[str, Any]]] = [
     (MirrorTopicState.PAUSED, {"paused": True}),
     (MirrorTopicState.LINK_FAILED, {"link": LinkState.FAILED}),
     (MirrorTopicState.FAILED, {"has_failed": True}),
-    (MirrorTopicState.PENDING_MIRROR, {"is_turning": True}),
+    (MirrorTopicState.PENDING_MIRROR, {"is_reversing": True}),
     (MirrorTopicState.PENDING_SYNCHRONIZE, {"is_synchronizing": True}),
     (MirrorTopicState.PENDING_STOPPED, {"is_stopping": True}),
     (MirrorTopicState.STOPPED, {"is_stopped": True}),

@@ -341,7 +341,7 @@ async def test_only_a_topic_that_no_broker_finds_is_missing() -> None:
     assert not home.is_missing
 
 
-async def test_without_a_broker_that_answers_the_topic_is_assumed_to_exist() -> None:
+async def test_without_a_broker_that_responds_to_the_topic_is_assumed_to_exist() -> None:
     state, store, fatal = _make()
     await state.write(_mirror("there"))
     store.is_away = True

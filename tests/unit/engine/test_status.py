@@ -127,7 +127,7 @@ def test_sums_are_the_same_for_cursors_and_for_their_statuses() -> None:
     assert copy_status_at(cursors[1:2], now).heard is None
 
 
-def test_a_source_that_denies_a_partition_has_answered() -> None:
+def test_a_source_that_denies_a_partition_has_responded() -> None:
     """Otherwise a deleted source topic would look like a source that is down, with the advice to fail over."""
     now = time.time_ns() // 1_000_000
     made = _copying(log_end=5, source_end=5, heard_at=now - 62_000)

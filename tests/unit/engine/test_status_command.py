@@ -73,7 +73,7 @@ def test_each_problem_has_its_state_reason_and_command(capsys: pytest.CaptureFix
     assert "112 more; `clusterlink status -o json` lists up to 100." in text
 
 
-def test_a_source_that_does_not_answer_needs_a_decision(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_source_that_does_not_respond_to_needs_a_decision(capsys: pytest.CaptureFixture[str]) -> None:
     shown = _status(1)
     shown.problems[0].MergeFrom(v1.Problem(severity=v1.SEVERITY_SILENT, kind="link", name="a", state="UNAVAILABLE"))
     with patch.object(status, "_read", return_value=shown):
@@ -104,7 +104,7 @@ def test_the_address_of_the_console_is_not_that_of_the_api(capsys: pytest.Captur
         assert main.main(["status", "--engine", f"127.0.0.1:{server.server_port}"]) == 2
         server.shutdown()
     assert (
-        "(the web console or another program answers there; the API has its own port, by default 7171)"
+        "(the web console or another program responds there; the API has its own port, by default 7171)"
         in capsys.readouterr().err
     )
 

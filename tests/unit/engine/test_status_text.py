@@ -15,7 +15,7 @@ from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lease import Lease, WriteGrant
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.replication.status import status_of
-from tests.support.fetches import answer
+from tests.support.fetches import response
 
 MIRROR = MirrorTopic(
     name="orders",
@@ -56,14 +56,14 @@ def cursor(index: int, log_end: int = 0, **attributes: Any) -> Cursor:
 
 def held(index: int, at: int) -> Cursor:
     made = cursor(index, at)
-    made.core.fetched(answer(log_start=0, end=at + 7, last_stable=at))
+    made.core.fetched(response(log_start=0, end=at + 7, last_stable=at))
     return made
 
 
 def waiting_for_state(index: int) -> Cursor:
     """Return a partition whose source has a new leader epoch, which cannot be stored."""
     made = cursor(index, is_unstorable=True)
-    made.core.fetched(answer(BatchHeader(0, 0, 1, 0, 2, 70, -1, -1, -1, leader_epoch=3)))
+    made.core.fetched(response(BatchHeader(0, 0, 1, 0, 2, 70, -1, -1, -1, leader_epoch=3)))
     return made
 
 
@@ -165,7 +165,7 @@ def test_sentences(state: MirrorTopicState, mirror: MirrorTopic, cursors: list[C
 
 def test_what_the_sources_retention_overtook_is_seeded_to_where_it_begins_now() -> None:
     overtaken = cursor(0, 100)
-    overtaken.core.fetched(answer(log_start=500, end=900, last_stable=900))
+    overtaken.core.fetched(response(log_start=500, end=900, last_stable=900))
     assert detail(MirrorTopicState.SEEDING, MIRROR, [overtaken, cursor(1, 70)], 0.0) == "seeding: 100 of 500 offsets"
 
 

@@ -16,7 +16,7 @@ def _mirror(phase: Phase, stop: Stop | None) -> MirrorTopic:
     ("phase", "stop", "has_reversed", "has_present"),
     [
         (Phase.ACTIVE, None, False, True),
-        (Phase.TURNING, None, False, True),
+        (Phase.REVERSING, None, False, True),
         (Phase.PROMOTING, Stop.REVERSE_AND_START, True, None),
         (Phase.SEALING, Stop.REVERSE_AND_PAUSE, True, None),
         # The commands refuse these afterwards.

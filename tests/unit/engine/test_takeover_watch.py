@@ -18,11 +18,11 @@ from tests.support.waiting import until
 
 
 class _Connection:
-    """Connection to the leader of the state topic, which answers when the test says so."""
+    """Connection to the leader of the state topic, which responds when the test says so."""
 
     def __init__(self) -> None:
         self.requests: list[asyncio.Future[memoryview]] = []
-        self.answer_began_at = 0.0
+        self.response_began_at = 0.0
         self.may_send = asyncio.Event()
         self.may_send.set()
 
@@ -107,7 +107,7 @@ async def test_a_broken_connection_puts_the_lease_in_doubt(watch: Watch) -> None
 
 async def test_the_first_part_of_a_response_puts_the_lease_in_doubt_once(watch: Watch) -> None:
     connection, lease = watch
-    connection.answer_began_at = 1.0
+    connection.response_began_at = 1.0
     assert lease.is_in_doubt
     assert _is_trusted(lease)
 
@@ -122,7 +122,7 @@ async def test_a_hung_authentication_does_not_stop_writes_to_other_brokers(watch
 
 async def test_a_quota_does_not_end_the_watch(watch: Watch, monkeypatch: pytest.MonkeyPatch) -> None:
     connection, _ = watch
-    monkeypatch.setattr(fetch, "decode", lambda *_: fetch.FetchAnswer(100, 0, 0, []))
+    monkeypatch.setattr(fetch, "decode", lambda *_: fetch.FetchResponse(100, 0, 0, []))
     connection.requests[0].set_result(memoryview(b""))
     await asyncio.sleep(0)
     assert len(connection.requests) == 2

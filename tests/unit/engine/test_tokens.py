@@ -70,27 +70,27 @@ async def test_one_fetch_is_for_all_who_wait_and_the_loop_does_not() -> None:
 
 
 def test_a_token_is_replaced_before_its_end_and_kept_if_there_is_no_other() -> None:
-    answers: list[Token | TokenError] = []
+    responses: list[Token | TokenError] = []
 
     def fetch() -> Token:
-        answer = answers.pop(0)
-        if isinstance(answer, TokenError):
-            raise answer
-        return answer
+        response = responses.pop(0)
+        if isinstance(response, TokenError):
+            raise response
+        return response
 
     def aged(value: str, share: float) -> Token:
         now = time.time()
         return Token(value, now - 1000 * share, now + 1000 * (1 - share))
 
     source = TokenSource(fetch)
-    answers += [aged("young", 0.5)]
+    responses += [aged("young", 0.5)]
     assert source.token_now().value == source.token_now().value == "young"
     source = TokenSource(fetch)
-    answers += [aged("old", 0.7), TokenError("away")]
+    responses += [aged("old", 0.7), TokenError("away")]
     assert [source.token_now().value for _ in range(3)] == ["old", "old", "old"]
-    assert answers == []  # asked once, failed once, and left in peace for a while
+    assert responses == []  # asked once, failed once, and left in peace for a while
     source = TokenSource(fetch)
-    answers += [aged("over", 1.5), TokenError("away")]
+    responses += [aged("over", 1.5), TokenError("away")]
     assert source.token_now().value == "over"  # whether it is, the broker says
     for _ in range(2):
         with pytest.raises(TokenError, match="away"):
@@ -199,7 +199,7 @@ def test_the_endpoint_must_be_the_one_that_is_trusted(tmp_path: Path) -> None:
 
 def test_an_error_of_the_endpoint_shows_no_secret(server: TokenServer) -> None:
     text = f'{{"error": "x", "error_description": "it was {ways.CLIENT_SECRET}\\u0007"}}'
-    server.answer = (400, {}, text.encode())
+    server.response = (400, {}, text.encode())
     with pytest.raises(TokenError, match=r"rejected the request \(status 400; x: it was \*\*\*\)") as caught:
         source_of(sasl(server)).token_now()
     assert ways.CLIENT_SECRET not in str(caught.value)

@@ -240,7 +240,7 @@ async def test_a_mirror_that_was_compacted_for_a_while_is_told_to_be_incomplete(
 async def test_a_value_that_the_engine_could_not_change_is_not_another_clients(
     mirrors: _Mirrors, theirs: _Admin, ours: _Admin, monkeypatch: pytest.MonkeyPatch, *, is_refused: bool
 ) -> None:
-    """The source keeps tombstones for longer from now on, and the mirror's cluster refuses that, or does not answer."""
+    """The source keeps tombstones for longer from now on, and the mirror's cluster refuses that, or does not respond."""
     for admin in (theirs, ours):
         admin.topics["a"] |= {"cleanup.policy": "compact", "delete.retention.ms": "1000"}
     task = mirrors.task(theirs, ours)
@@ -252,7 +252,7 @@ async def test_a_value_that_the_engine_could_not_change_is_not_another_clients(
     else:
 
         async def fail(*_: object) -> None:
-            raise ClusterUnavailableError("The cluster does not answer.", side=Side.LOCAL)
+            raise ClusterUnavailableError("The cluster does not respond.", side=Side.LOCAL)
 
         with monkeypatch.context() as patch:
             patch.setattr(ours, "alter_what_is_allowed", fail)
@@ -383,7 +383,7 @@ async def test_a_promote_counts_only_what_the_normal_topic_will_lack(
     assert may_pass
 
 
-async def test_a_source_that_answers_after_a_failover_changes_nothing(
+async def test_a_source_that_responds_after_a_failover_changes_nothing(
     mirrors: _Mirrors, theirs: _Admin, ours: _Admin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The topic is a normal one by then, with its own settings. As a mirror topic it would never delete records."""

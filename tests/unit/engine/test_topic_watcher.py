@@ -29,7 +29,7 @@ def described(topic_id: str, partitions: int = 2, replicas: int = 1, error: int 
 
 
 class _Cluster:
-    """A cluster of three brokers, of which each answers in turn."""
+    """A cluster of three brokers, of which each responses in turn."""
 
     def __init__(self) -> None:
         self.number = 0
@@ -174,7 +174,7 @@ async def test_a_remote_cluster_cannot_make_a_mirror_grow_without_end(
     scene: _Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only the creation of mirror topics had a limit for the partitions of a link, so topics could grow after it."""
-    monkeypatch.setattr(topic_watcher, "MOST_LINK_PARTITIONS", 4)
+    monkeypatch.setattr(topic_watcher, "MAX_LINK_PARTITIONS", 4)
     scene.refusal = 0
     scene.see("source", described(_MIRROR.source_topic_id, partitions=5))
     await asyncio.gather(*scene.work)

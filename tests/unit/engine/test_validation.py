@@ -29,7 +29,7 @@ def refused(response: Any, body: bytes, version: int, reason: str) -> None:
         validation.decode(response, memoryview(body), version)
 
 
-def test_a_good_answer_is_decoded() -> None:
+def test_a_good_response_is_decoded() -> None:
     topic = Topic(error_code=0, name="orders", topic_id=uuid4(), is_internal=False, partitions=[])
     found = validation.decode(MetadataResponse, memoryview(metadata(topics=[topic])), VERSION)
     assert (found.cluster_id, found.topics[0].name) == ("c", "orders")
@@ -75,7 +75,7 @@ def test_a_few_bytes_do_not_become_much_memory(kind: str) -> None:
 
 
 def test_many_sections_of_tagged_fields_are_refused() -> None:
-    """The library copies the rest of the answer for each."""
+    """The library copies the rest of the response for each."""
     group = b"\x01\x01\x01\x01" + b"\x01\x63\x01x"
     body = struct.pack(">ih", 0, 0) + varint(100_001) + group * 100_000 + b"\0"
     refused(ListGroupsResponse, body, 5, "memory")

@@ -1,4 +1,4 @@
-"""Comparisons that clients start at the engine: their results, their limits and their end."""
+"""Verifications that clients start at the engine: their results, their limits and their end."""
 
 import asyncio
 import random
@@ -81,7 +81,7 @@ class Comparer:
 
 
 class Engine:
-    """The comparisons of a leader, with mirror topics of these names."""
+    """The verifications of a leader, with mirror topics of these names."""
 
     def __init__(self, *names: str) -> None:
         state = State()
@@ -140,7 +140,7 @@ async def test_what_is_promoted_meanwhile_has_no_differences(make: type[Engine])
     )
 
 
-async def test_a_cluster_that_is_away_ends_the_comparison(make: type[Engine]) -> None:
+async def test_a_cluster_that_is_away_ends_the_verification(make: type[Engine]) -> None:
     """After three mirror topics: each one takes a minute. A single one does not hide the result of the others."""
     found = await make(*(f"unreadable-{number}" for number in range(9))).result()
     assert (found.result, len(found.uncompared)) == (Result.INCOMPLETE, 3)
@@ -156,7 +156,7 @@ async def test_one_runs_at_a_time_and_each_can_be_cancelled(make: type[Engine]) 
     assert await engine.start("1") is first
     assert (await engine.all.cancel("1")).result is Result.INCOMPLETE
     await until(lambda: second.records, "the second one to run")
-    assert (await engine.all.cancel("2")).detail == "The comparison was cancelled."
+    assert (await engine.all.cancel("2")).detail == "The verification was cancelled."
     assert (engine.comparer.running, (await engine.all.cancel("2")).result) == (0, Result.INCOMPLETE)
 
 
@@ -182,8 +182,8 @@ async def test_it_ends_with_the_leader(make: type[Engine]) -> None:
 
 
 async def test_the_number_is_limited(make: type[Engine], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(verifications, "_MOST_ACTIVE", 2)
-    monkeypatch.setattr(verifications, "_MOST_KEPT", 1)
+    monkeypatch.setattr(verifications, "_MAX_ACTIVE", 2)
+    monkeypatch.setattr(verifications, "_MAX_KEPT", 1)
     engine = make("hangs", "equal")
     ended = [await engine.result(names=("equal",)) for _ in range(3)]
     for number in range(2):
@@ -252,8 +252,8 @@ class Records:
         return ((offset, one) for offset, one in self.contents.items() if start <= offset < end)
 
 
-@pytest.mark.parametrize("most_keys", [3, 20, 1_000])
-def test_keys_are_compared_with_any_memory(most_keys: int) -> None:
+@pytest.mark.parametrize("max_keys", [3, 20, 1_000])
+def test_keys_are_compared_with_any_memory(max_keys: int) -> None:
     """A topic with more keys than fit is read several times, and has the same differences."""
     chance = random.Random(1)
     source: dict[int, Content] = {
@@ -264,7 +264,7 @@ def test_keys_are_compared_with_any_memory(most_keys: int) -> None:
     missing = sorted(last.values())[10:13]
     for offset in missing:
         del mirror[offset]
-    options = Options(most_keys=most_keys, keep=100)
+    options = Options(max_keys=max_keys, keep=100)
     both: Any = Records(source), Records(mirror)
     report = compare(both[0], both[1], 0, 0, compacted=True, options=options, progress=lambda *_: None)
     assert sorted(one.offset for one in report.differences) == sorted(2 * missing)
@@ -273,8 +273,8 @@ def test_keys_are_compared_with_any_memory(most_keys: int) -> None:
 def test_the_limit_for_keys_bounds_the_memory() -> None:
     topic: Any = Records({offset: (b"%d" % offset, b"value", (), 1, 1) for offset in range(1_000)})
 
-    def peak(most_keys: int) -> int:
-        options = Options(most_keys=most_keys)
+    def peak(max_keys: int) -> int:
+        options = Options(max_keys=max_keys)
         tracemalloc.start()
         try:
             assert not compare(topic, topic, 0, 0, compacted=True, options=options, progress=lambda *_: None).count

@@ -72,8 +72,8 @@ async def test_a_guard_remains_until_no_process_writes_to_the_topic(monkeypatch:
     released = mirror.model_copy(update={"phase": Phase.RELEASING, "stop": Stop.FAILOVER})
     delete = AsyncMock(return_value=[(0, "")])
     canary = GuardAcl(name="_state-guard", operation="DESCRIBE").acl
-    for name, answer in (("describe_acls", {canary, denial("t")}), ("may_describe", True), ("may_be_open", False)):
-        monkeypatch.setattr(write_guard, name, AsyncMock(return_value=answer))
+    for name, response in (("describe_acls", {canary, denial("t")}), ("may_describe", True), ("may_be_open", False)):
+        monkeypatch.setattr(write_guard, name, AsyncMock(return_value=response))
     monkeypatch.setattr(write_guard, "delete_acls", delete)
     state: Any = SimpleNamespace(
         denials={"t": GuardAcl(name="t")}, links={"a": None}, mirrors={"t": released}, listeners=[], write=AsyncMock()

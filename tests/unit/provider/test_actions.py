@@ -216,7 +216,7 @@ def test_no_progress_after_an_interrupt(
     _prepare(engine, action)
     interrupted = threading.Event()
     call = CALLS[action]
-    engine.inject(call, Fault(change=lambda answer: answer if interrupted.wait(PATIENCE) else None))
+    engine.inject(call, Fault(change=lambda response: response if interrupted.wait(PATIENCE) else None))
     stream = client.begin(action, **config)
     if action == "check_link":
         next(stream)  # It is sent before the call.
@@ -240,7 +240,7 @@ def test_a_cancelled_call_ends_the_run(client: Client, engine: FakeEngine, actio
     next(stream)
     stream.cancel()
     if action == "verify":
-        wait_until(lambda: "CancelVerification" in engine.calls, 30, "the end of the comparison")
+        wait_until(lambda: "CancelVerification" in engine.calls, 30, "the end of the verification")
         return
 
     def is_quiet() -> bool:
@@ -265,7 +265,7 @@ def test_time_limit(client: Client, engine: FakeEngine, action: str, config: dic
 def test_the_engine_restarts_in_the_middle(
     client: Client, engine: FakeEngine, action: str, config: dict[str, Any]
 ) -> None:
-    """A new leader continues changes, but does not know comparisons, which start again."""
+    """A new leader continues changes, but does not know verifications, which start again."""
     _prepare(engine, action)
     engine.waits_for = "a broker is restarting"
     stream = client.begin(action, **config)

@@ -20,7 +20,7 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.resources import failover
 from clusterlink_provider.resources.mirror_topic import plan as mirror_topic_plan
 from clusterlink_provider.resources.provider import ClusterlinkProvider
-from tests.support.fake_engine import FakeEngine, Fault, RawAnswer
+from tests.support.fake_engine import FakeEngine, Fault, RawResponse
 from tests.support.provider_calls import ProviderCalls
 from tests.support.terraform_core import Object, Stored, TerraformCore
 
@@ -92,10 +92,10 @@ FAULTS = {
     "details about nothing": Fault(grpc.StatusCode.INVALID_ARGUMENT, details=b"\x1a\x04\x0a\x02zz"),
     "no message": Fault(grpc.StatusCode.FAILED_PRECONDITION, message=""),
     "a huge message": Fault(grpc.StatusCode.FAILED_PRECONDITION, message="x" * 100_000),
-    "not protobuf": Fault(change=lambda _: RawAnswer(b"\xff" * 20)),
-    "wrong types": Fault(change=lambda _: RawAnswer(b"\x08\x01\x12\x02\x08\x01\x18\xff\x01")),
-    "cut off": Fault(change=lambda message: RawAnswer(message.SerializeToString()[:-1])),
-    "text that is none": Fault(change=lambda _: RawAnswer(b"\x0a\x02\xff\xfe")),
+    "not protobuf": Fault(change=lambda _: RawResponse(b"\xff" * 20)),
+    "wrong types": Fault(change=lambda _: RawResponse(b"\x08\x01\x12\x02\x08\x01\x18\xff\x01")),
+    "cut off": Fault(change=lambda message: RawResponse(message.SerializeToString()[:-1])),
+    "text that is none": Fault(change=lambda _: RawResponse(b"\x0a\x02\xff\xfe")),
     "nothing at all": Fault(change=_clear()),
     "no name": Fault(change=_clear("name")),
     "another name": Fault(change=_set(name="z", link="z")),

@@ -407,7 +407,7 @@ def test_identities_are_described_and_upgraded(caller: Caller) -> None:
     assert summaries(newer) == ["Identity from a newer provider"]
 
 
-def test_the_identity_is_in_every_answer_once_it_is_known(caller: Caller) -> None:
+def test_the_identity_is_in_every_response_once_it_is_known(caller: Caller) -> None:
     plan = {"type_name": "test_thing", "config": value({**PRIOR, "id": None})}
     created = caller.call("PlanResourceChange", proposed_new_state=value({**PRIOR, "id": UNKNOWN}), **plan)
     assert created.planned_identity == identity("a")

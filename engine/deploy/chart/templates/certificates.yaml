@@ -1,7 +1,7 @@
 {{- $name := include "clusterlink.fullname" . }}
 {{- $labels := include "clusterlink.labels" . }}
 {{- if .Values.peers.certManager.enabled }}
-# Every client with a certificate of the authority for peers can read the secrets of links. So this release has an authority
+# Every client with a certificate of the CA for peers can read the secrets of links. So this release has a CA
 # of its own, which signs only the certificate of the pods.
 apiVersion: cert-manager.io/v1
 kind: Issuer

@@ -9,8 +9,8 @@
 {{- $endpoint := dict "port" "http" "interval" .interval }}
 {{- if $api }}
 {{- $server := $.Values.api.certManager.dnsNames | first | default (printf "%s.%s.svc" $name $.Release.Namespace) }}
-{{- $authority := dict "secret" (dict "name" $api "key" "ca.crt") }}
-{{- $endpoint = merge $endpoint (dict "scheme" "https" "tlsConfig" (dict "serverName" $server "ca" $authority)) }}
+{{- $ca := dict "secret" (dict "name" $api "key" "ca.crt") }}
+{{- $endpoint = merge $endpoint (dict "scheme" "https" "tlsConfig" (dict "serverName" $server "ca" $ca)) }}
 {{- end }}
 {{- range $key, $value := .endpoint }}
 {{- $_ := set $endpoint $key $value }}

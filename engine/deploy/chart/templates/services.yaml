@@ -22,7 +22,7 @@ spec:
       targetPort: http
 {{- if include "clusterlink.apiSecret" . }}
 ---
-# The API and the console. Every pod answers for all of them.
+# The API and the console. Every pod responds for all of them.
 apiVersion: v1
 kind: Service
 metadata:

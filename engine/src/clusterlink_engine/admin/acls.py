@@ -67,17 +67,17 @@ async def describe_acls(cluster: Cluster, wanted: AclFilter = _EVERY, node: int 
         operation=AclOperation[wanted.operation],
         permission_type=AclPermission[wanted.permission_type],
     )
-    answer = await cluster.call(node, request, DescribeAclsResponse, _DESCRIBE_ACLS)
-    if answer.error_code:
+    response = await cluster.call(node, request, DescribeAclsResponse, _DESCRIBE_ACLS)
+    if response.error_code:
         # The error text of the broker is different each time, so it is left out.
-        raise broker_error(answer.error_code, "Reading the ACLs", cluster.side)
+        raise broker_error(response.error_code, "Reading the ACLs", cluster.side)
     # Converting 20,000 ACLs takes 0.4 s, and other links need the event loop in the meantime.
-    return await asyncio.to_thread(_acls_of, answer)
+    return await asyncio.to_thread(_acls_of, response)
 
 
-def _acls_of(answer: Any) -> frozenset[Acl]:
+def _acls_of(response: Any) -> frozenset[Acl]:
     found = set()
-    for resource in answer.resources:
+    for resource in response.resources:
         for entry in resource.acls:
             try:
                 found.add(
@@ -114,8 +114,8 @@ async def create_acls(cluster: Cluster, acls: Sequence[Acl]) -> list[tuple[int, 
         )
         for acl in acls
     ]
-    answer = await cluster.call(-1, CreateAclsRequest(creations=creations), CreateAclsResponse, _CREATE_ACLS)
-    results = as_many(cluster, "CreateAcls", answer.results, len(acls))
+    response = await cluster.call(-1, CreateAclsRequest(creations=creations), CreateAclsResponse, _CREATE_ACLS)
+    results = as_many(cluster, "CreateAcls", response.results, len(acls))
     return [(int(result.error_code), result.error_message or "") for result in results]
 
 
@@ -137,9 +137,9 @@ async def delete_acls(cluster: Cluster, acls: Sequence[Acl]) -> list[tuple[int, 
         )
         for acl in acls
     ]
-    answer = await cluster.call(-1, DeleteAclsRequest(filters=filters), DeleteAclsResponse, _DELETE_ACLS)
+    response = await cluster.call(-1, DeleteAclsRequest(filters=filters), DeleteAclsResponse, _DELETE_ACLS)
     results = []
-    for result in as_many(cluster, "DeleteAcls", answer.filter_results, len(acls)):
+    for result in as_many(cluster, "DeleteAcls", response.filter_results, len(acls)):
         inner = next(((acl.error_code, acl.error_message) for acl in result.matching_acls if acl.error_code), None)
         code, text = inner if inner is not None and not result.error_code else (result.error_code, result.error_message)
         results.append((int(code or Code.NONE), text or ""))
@@ -157,8 +157,8 @@ async def may_describe(cluster: Cluster, node: int, topic: str) -> bool:
         allow_auto_topic_creation=False,
         include_topic_authorized_operations=False,
     )
-    answer = await cluster.call(node, request, MetadataResponse, _METADATA)
-    return all(found.error_code in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION) for found in answer.topics)
+    response = await cluster.call(node, request, MetadataResponse, _METADATA)
+    return all(found.error_code in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION) for found in response.topics)
 
 
 async def may_be_open(cluster: Cluster, node: int) -> bool:

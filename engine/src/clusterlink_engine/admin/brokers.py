@@ -67,7 +67,7 @@ async def described(
     kind: int,
     resources: Collection[str],
     names: Collection[str] | None = None,
-    use: Callable[[Any], Any] = lambda answer: answer.results,
+    use: Callable[[Any], Any] = lambda response: response.results,
     last: LastResult[Any] | None = None,
 ) -> Any:
     """Return the results of DescribeConfigs for resources of one type. Without names, return all settings.
@@ -94,10 +94,10 @@ async def _allowed(
     return found
 
 
-def _values_of(answer: Any) -> dict[str, dict[str, str | None]]:
+def _values_of(response: Any) -> dict[str, dict[str, str | None]]:
     return {
         result.resource_name: {entry.name: entry.value for entry in result.configs}
-        for result in answer.results
+        for result in response.results
         if not result.error_code
     }
 
@@ -115,10 +115,10 @@ async def controller_time(cluster: Cluster) -> int:
     """
     topic = DescribeQuorumRequest.TopicData
     asked = topic(topic_name=_METADATA_LOG, partitions=[topic.PartitionData(partition_index=0)])
-    answer = await cluster.call(-1, DescribeQuorumRequest(topics=[asked]), DescribeQuorumResponse, _DESCRIBE_QUORUM)
-    if answer.error_code:
-        raise broker_error(answer.error_code, "DescribeQuorum", cluster.side)
-    for found in answer.topics:
+    response = await cluster.call(-1, DescribeQuorumRequest(topics=[asked]), DescribeQuorumResponse, _DESCRIBE_QUORUM)
+    if response.error_code:
+        raise broker_error(response.error_code, "DescribeQuorum", cluster.side)
+    for found in response.topics:
         for partition in found.partitions:
             for voter in partition.current_voters:
                 if voter.replica_id == partition.leader_id and voter.last_caught_up_timestamp > 0:

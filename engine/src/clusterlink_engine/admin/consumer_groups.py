@@ -29,7 +29,7 @@ _INT32 = struct.Struct(">i")
 _VERSION_BYTES = 2
 
 # Maximum number of topics in the assignment of one member.
-_MOST_ASSIGNED_TOPICS = 10_000
+_MAX_ASSIGNED_TOPICS = 10_000
 
 
 class ListedGroup(NamedTuple):
@@ -77,15 +77,15 @@ async def describe_listed(cluster: Cluster, node: int) -> list[ListedGroup]:
     return found
 
 
-def _listed(answer: Any) -> tuple[int, list[ListedGroup]]:
+def _listed(response: Any) -> tuple[int, list[ListedGroup]]:
     """Return the error code and the groups of a ListGroups response, without share groups."""
     groups = [
         ListedGroup(
             group.group_id, group.group_state or "", (group.group_type or "").lower(), group.protocol_type or ""
         )
-        for group in answer.groups
+        for group in response.groups
     ]
-    return answer.error_code, [group for group in groups if group.type != _SHARE]
+    return response.error_code, [group for group in groups if group.type != _SHARE]
 
 
 async def groups_with_members(cluster: Cluster, topic: str) -> dict[str, bool]:
@@ -111,21 +111,21 @@ async def groups_with_members(cluster: Cluster, topic: str) -> dict[str, bool]:
 
 async def _described(cluster: Cluster, node: int, groups: Sequence[str], topic: str) -> dict[str, bool]:
     request = DescribeGroupsRequest(groups=list(groups), include_authorized_operations=False)
-    answer = await cluster.call(node, request, DescribeGroupsResponse, _DESCRIBE_GROUPS)
-    for group in _each_once(cluster, groups, answer.groups):
+    response = await cluster.call(node, request, DescribeGroupsResponse, _DESCRIBE_GROUPS)
+    for group in _each_once(cluster, groups, response.groups):
         if group.group_state == _GONE:
             raise broker_error(Code.GROUP_ID_NOT_FOUND, _looking_at(group.group_id), cluster.side)
     return {
         group.group_id: group.protocol_type == _PROTOCOL_TYPE
         and any(topic in _assigned_topics(bytes(member.member_assignment or b"")) for member in group.members)
-        for group in answer.groups
+        for group in response.groups
         if group.members
     }
 
 
 async def _described_consumers(cluster: Cluster, node: int, groups: Sequence[str], topic: str) -> dict[str, bool]:
     request = ConsumerGroupDescribeRequest(group_ids=list(groups), include_authorized_operations=False)
-    answer = await cluster.call(node, request, ConsumerGroupDescribeResponse, _CONSUMER_GROUP_DESCRIBE)
+    response = await cluster.call(node, request, ConsumerGroupDescribeResponse, _CONSUMER_GROUP_DESCRIBE)
     return {
         group.group_id: any(
             partitions.topic_name == topic
@@ -133,7 +133,7 @@ async def _described_consumers(cluster: Cluster, node: int, groups: Sequence[str
             for assignment in (member.assignment, member.target_assignment)
             for partitions in assignment.topic_partitions
         )
-        for group in _each_once(cluster, groups, answer.groups)
+        for group in _each_once(cluster, groups, response.groups)
         if group.members
     }
 
@@ -158,10 +158,10 @@ def _assigned_topics(assignment: bytes) -> set[str]:
     the name and the partition numbers of each topic, and data of the assignor.
     """
     names: set[str] = set()
-    reader = Reader(memoryview(assignment), 0, _MOST_ASSIGNED_TOPICS)
+    reader = Reader(memoryview(assignment), 0, _MAX_ASSIGNED_TOPICS)
     try:
         reader.skip(_VERSION_BYTES)
-        for _ in range(reader.old_array(_MOST_ASSIGNED_TOPICS)):
+        for _ in range(reader.old_array(_MAX_ASSIGNED_TOPICS)):
             topic = reader.old_text()
             (partitions,) = reader.fixed(_INT32)
             reader.skip(max(partitions, 0) * _INT32.size)

@@ -35,7 +35,7 @@ _LEAVE_GROUP = (4, 4)  # API key 13; since version 3, any client may remove a me
 
 # The broker responds to JoinGroup only after all members have joined, or after their time limit.
 # This is additional time for the response.
-_ANSWER_SECONDS = 5.0
+_RESPONSE_SECONDS = 5.0
 
 
 class Joined(NamedTuple):
@@ -64,10 +64,10 @@ async def find_coordinator(cluster: Cluster, key: str, kind: int) -> int:
             cluster has started.
     """
     request = FindCoordinatorRequest(key=key, key_type=kind)
-    answer = await cluster.call(-1, request, FindCoordinatorResponse, _FIND_COORDINATOR)
-    if answer.error_code:
-        raise broker_error(answer.error_code, f'FindCoordinator of "{key}"', cluster.side, answer.error_message)
-    return int(answer.node_id)
+    response = await cluster.call(-1, request, FindCoordinatorResponse, _FIND_COORDINATOR)
+    if response.error_code:
+        raise broker_error(response.error_code, f'FindCoordinator of "{key}"', cluster.side, response.error_message)
+    return int(response.node_id)
 
 
 async def find_coordinators(
@@ -82,8 +82,8 @@ async def find_coordinators(
         KafkaError: The request failed.
     """
     request = FindCoordinatorRequest(key_type=kind, coordinator_keys=sorted(keys))
-    answer = await cluster.call(-1, request, FindCoordinatorResponse, _FIND_COORDINATORS)
-    asked = [found for found in answer.coordinators if found.key in keys]
+    response = await cluster.call(-1, request, FindCoordinatorResponse, _FIND_COORDINATORS)
+    asked = [found for found in response.coordinators if found.key in keys]
     nodes = {found.key: int(found.node_id) for found in asked if not found.error_code}
     return nodes, {found.key: int(found.error_code) for found in asked if found.error_code}
 
@@ -136,19 +136,21 @@ class GroupConnection:
                 protocol_type=self._protocol_type,
                 protocols=offered,
             )
-            answer = await rpc.call(
+            response = await rpc.call(
                 self._connection,
                 request,
                 JoinGroupResponse,
                 choose_version(self._connection, request.API_KEY, *_JOIN_GROUP),
-                timeout=rebalance_seconds + session_seconds + _ANSWER_SECONDS,
+                timeout=rebalance_seconds + session_seconds + _RESPONSE_SECONDS,
             )
-            if answer.error_code != Code.MEMBER_ID_REQUIRED:
+            if response.error_code != Code.MEMBER_ID_REQUIRED:
                 break
-            member_id = answer.member_id
-        self._check(answer.error_code, "JoinGroup")
-        members = {member.member_id: bytes(member.metadata) for member in answer.members}
-        return Joined(int(answer.generation_id), answer.member_id, answer.leader, answer.protocol_name or "", members)
+            member_id = response.member_id
+        self._check(response.error_code, "JoinGroup")
+        members = {member.member_id: bytes(member.metadata) for member in response.members}
+        return Joined(
+            int(response.generation_id), response.member_id, response.leader, response.protocol_name or "", members
+        )
 
     async def sync(self, joined: Joined, assignments: Mapping[str, bytes]) -> bytes:
         """Return the assignment of this member. The leader provides all assignments.
@@ -171,9 +173,9 @@ class GroupConnection:
             ],
         )
         version = choose_version(self._connection, request.API_KEY, *_SYNC_GROUP)
-        answer = await rpc.call(self._connection, request, SyncGroupResponse, version)
-        self._check(answer.error_code, "SyncGroup")
-        return bytes(answer.assignment)
+        response = await rpc.call(self._connection, request, SyncGroupResponse, version)
+        self._check(response.error_code, "SyncGroup")
+        return bytes(response.assignment)
 
     async def heartbeat(self, joined: Joined) -> int:
         """Send a heartbeat and return Kafka's error code, for example REBALANCE_IN_PROGRESS.
@@ -188,8 +190,8 @@ class GroupConnection:
             group_instance_id=None,
         )
         version = choose_version(self._connection, request.API_KEY, *_HEARTBEAT)
-        answer = await rpc.call(self._connection, request, HeartbeatResponse, version)
-        return int(answer.error_code)
+        response = await rpc.call(self._connection, request, HeartbeatResponse, version)
+        return int(response.error_code)
 
     async def leave(self, member_id: str) -> None:
         """Remove a member from the group: this one, or another one that has certainly ended.

@@ -70,9 +70,9 @@ async def fetch_offsets(
 
 
 def _fetched(
-    answer: Any, asked: Container[str], topics: Container[str] | None, *, with_undecided: bool
+    response: Any, asked: Container[str], topics: Container[str] | None, *, with_undecided: bool
 ) -> tuple[dict[str, Offsets], dict[str, int]]:
-    groups = [group for group in answer.groups if group.group_id in asked]
+    groups = [group for group in response.groups if group.group_id in asked]
     return (
         {
             group.group_id: _offsets_of(group, topics, with_undecided=with_undecided)
@@ -95,8 +95,8 @@ async def read_offsets(connection: Connection, group: str) -> Offsets | None:
     """
     request = _fetch([group])
     version = choose_version(connection, request.API_KEY, *_OFFSET_FETCH)
-    answer = await rpc.call(connection, request, OffsetFetchResponse, version)
-    for found in answer.groups:
+    response = await rpc.call(connection, request, OffsetFetchResponse, version)
+    for found in response.groups:
         if found.group_id == group and not found.error_code:
             return _offsets_of(found, with_undecided=True)
     return None
@@ -168,10 +168,10 @@ async def commit_offsets(connection: Connection, group: str, offsets: Offsets) -
         ],
     )
     version = choose_version(connection, request.API_KEY, *_OFFSET_COMMIT)
-    answer = await rpc.call(connection, request, OffsetCommitResponse, version)
+    response = await rpc.call(connection, request, OffsetCommitResponse, version)
     return {
         (topic.name, partition.partition_index): partition.error_code
-        for topic in answer.topics
+        for topic in response.topics
         for partition in topic.partitions
         if (topic.name, partition.partition_index) in offsets
     }

@@ -7,10 +7,10 @@ from typing import TypeVar
 from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import BrokerRefusedError, is_retriable
 
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 
-async def when_loaded(ask: Callable[[], Awaitable[Answer]], seconds: float) -> Answer:
+async def when_loaded(ask: Callable[[], Awaitable[Response]], seconds: float) -> Response:
     """Return the result of `ask`, and call it again while a broker refuses it for a reason that passes.
 
     Raises:

@@ -42,14 +42,14 @@ async def log_sizes(cluster: Cluster, node: int, topic: str, partitions: Collect
     """
     topic_class = DescribeLogDirsRequest.DescribableLogDirTopic
     request = DescribeLogDirsRequest(topics=[topic_class(topic=topic, partitions=sorted(partitions))])
-    answer = await cluster.call(node, request, DescribeLogDirsResponse, _VERSIONS)
+    response = await cluster.call(node, request, DescribeLogDirsResponse, _VERSIONS)
     # Before version 3, a response without directories means that the permission is missing.
-    if answer.error_code == Code.CLUSTER_AUTHORIZATION_FAILED or not (answer.error_code or answer.results):
+    if response.error_code == Code.CLUSTER_AUTHORIZATION_FAILED or not (response.error_code or response.results):
         return None
-    if answer.error_code:
-        raise broker_error(answer.error_code, f"DescribeLogDirs of broker {node}", cluster.side)
+    if response.error_code:
+        raise broker_error(response.error_code, f"DescribeLogDirs of broker {node}", cluster.side)
     sizes: dict[int, int] = {}
-    for directory in answer.results:
+    for directory in response.results:
         for found in directory.topics:
             for partition in found.partitions:
                 if found.name == topic and partition.partition_index in partitions:

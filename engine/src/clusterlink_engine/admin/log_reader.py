@@ -19,7 +19,7 @@ _BYTES = 1024 * 1024
 # A broker returns no records if a quota is exceeded (KIP-219), or if it has just become the leader
 # and does not know the committed end yet. A log that ends in a gap also returns no records. So the
 # end is accepted only after this many empty responses of a broker that knows it.
-_EMPTY_ANSWERS = 5
+_EMPTY_RESPONSES = 5
 _EMPTY_SECONDS = 0.2
 
 # Maximum time without progress. The reader must not skip records, so a stalled broker is an error.
@@ -49,17 +49,17 @@ async def committed_batches(
     connection = await cluster.open(node)
     try:
         empty, moved_at = 0, loop.time()
-        while at.offset < end and empty < _EMPTY_ANSWERS:
-            answer = await _fetch(connection, at)
-            entry = next(iter(answer.partitions), None)
-            await obey(len(entry.records) if entry is not None else 0, answer.throttle_ms)
-            code = answer.error or (entry.error if entry is not None else 0)
+        while at.offset < end and empty < _EMPTY_RESPONSES:
+            response = await _fetch(connection, at)
+            entry = next(iter(response.partitions), None)
+            await obey(len(entry.records) if entry is not None else 0, response.throttle_ms)
+            code = response.error or (entry.error if entry is not None else 0)
             if code:
                 raise broker_error(code, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", connection.side)
             portions = _portions(entry)
             first = next(portions, None)
             if first is None:
-                empty += entry is not None and not answer.throttle_ms and entry.last_stable_offset >= end
+                empty += entry is not None and not response.throttle_ms and entry.last_stable_offset >= end
                 if loop.time() - moved_at > _PATIENCE_SECONDS:
                     message = (
                         f"{at.topic}-{at.partition} has returned no records from offset {at.offset} on for "
@@ -93,12 +93,12 @@ def _portions(entry: fetch.FetchedPartition | None) -> Iterator[tuple[list[batch
             yield batches, list(portion.aborted)
 
 
-async def _fetch(connection: Connection, at: LogOffset) -> fetch.FetchAnswer:
+async def _fetch(connection: Connection, at: LogOffset) -> fetch.FetchResponse:
     version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
     wanted = fetch.FetchPartition(at.topic, at.topic_id, at.partition, at.offset, _BYTES)
     body = fetch.encode(version, [wanted], max_wait_ms=0, min_bytes=0, max_bytes=_BYTES)
     await connection.drain()
-    most = fetch.largest_answer(_BYTES)
+    most = fetch.largest_response(_BYTES)
     frame = await connection.send(fetch.API_KEY, version, [body], flexible=True, most=most)
     try:
         return fetch.decode(version, frame, 1)

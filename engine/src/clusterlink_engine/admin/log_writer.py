@@ -13,7 +13,7 @@ from clusterlink_engine.wire.protocol import produce
 from clusterlink_engine.wire.records import batch, record
 
 _TIMEOUT_MS = 10_000
-_ANSWER_BYTES = 1024 * 1024
+_RESPONSE_BYTES = 1024 * 1024
 
 # Sequence numbers start again after the largest one.
 _SEQUENCES = 2**31
@@ -84,11 +84,11 @@ class LogWriter:
             version, [produce.ProducePartition(topic.name, topic.topic_id, 0, view)], timeout_ms=_TIMEOUT_MS
         )
         await connection.drain()
-        answer = await connection.send(
-            produce.API_KEY, version, body, flexible=True, most=_ANSWER_BYTES, timeout=_TIMEOUT_MS / 1000 + 5
+        response = await connection.send(
+            produce.API_KEY, version, body, flexible=True, most=_RESPONSE_BYTES, timeout=_TIMEOUT_MS / 1000 + 5
         )
         try:
-            (result,) = produce.decode(version, answer, 1).partitions
+            (result,) = produce.decode(version, response, 1).partitions
         except Exception as error:
             raise connection.violated(f"sent an undecodable Produce response ({error})") from error
         if not result.error:

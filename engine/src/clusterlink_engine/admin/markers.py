@@ -23,11 +23,11 @@ async def write_marker(cluster: Cluster, node: int, marker: Marker) -> None:
         topics=[marker_class.WritableTxnMarkerTopic(name=name, partition_indexes=[index])],
         coordinator_epoch=marker.generation,
     )
-    answer = await cluster.call(
+    response = await cluster.call(
         node, WriteTxnMarkersRequest(markers=[entry]), WriteTxnMarkersResponse, (LOWEST, HIGHEST)
     )
     codes = [
-        partition.error_code for result in answer.markers for topic in result.topics for partition in topic.partitions
+        partition.error_code for result in response.markers for topic in result.topics for partition in topic.partitions
     ]
     code = as_many(cluster, "WriteTxnMarkers", codes, 1)[0]
     if code:
@@ -49,12 +49,12 @@ async def may_write_markers(cluster: Cluster, topic: str) -> bool:
     marker = marker_class(
         producer_id=0, producer_epoch=0, transaction_result=False, topics=[nowhere], coordinator_epoch=0
     )
-    answer = await cluster.call(
+    response = await cluster.call(
         -1, WriteTxnMarkersRequest(markers=[marker]), WriteTxnMarkersResponse, (LOWEST, HIGHEST)
     )
     return all(
         partition.error_code != Code.CLUSTER_AUTHORIZATION_FAILED
-        for result in answer.markers
+        for result in response.markers
         for found in result.topics
         for partition in found.partitions
     )

@@ -41,10 +41,10 @@ async def open_transactions(cluster: Cluster, topic: str) -> list[str]:
     found: set[str] = set()
     for node in (await cluster.metadata([])).brokers:
         request = ListTransactionsRequest(state_filters=list(_UNFINISHED), producer_id_filters=[])
-        answer = await cluster.call(node, request, ListTransactionsResponse, _LIST_TRANSACTIONS)
-        if answer.error_code:
-            raise broker_error(answer.error_code, f"ListTransactions of broker {node}", cluster.side)
-        names = [state.transactional_id for state in answer.transaction_states]
+        response = await cluster.call(node, request, ListTransactionsResponse, _LIST_TRANSACTIONS)
+        if response.error_code:
+            raise broker_error(response.error_code, f"ListTransactions of broker {node}", cluster.side)
+        names = [state.transactional_id for state in response.transaction_states]
         for start in range(0, len(names), _TOGETHER):
             found |= await _with_topic(cluster, node, names[start : start + _TOGETHER], topic)
     return sorted(found)
@@ -53,13 +53,13 @@ async def open_transactions(cluster: Cluster, topic: str) -> list[str]:
 async def _with_topic(cluster: Cluster, node: int, names: Collection[str], topic: str) -> set[str]:
     """Return the transactional ids of a coordinator whose transactions include a topic."""
     request = DescribeTransactionsRequest(transactional_ids=list(names))
-    answer = await cluster.call(node, request, DescribeTransactionsResponse, _DESCRIBE_TRANSACTIONS)
-    for state in answer.transaction_states:
+    response = await cluster.call(node, request, DescribeTransactionsResponse, _DESCRIBE_TRANSACTIONS)
+    for state in response.transaction_states:
         if state.error_code in (Code.NOT_COORDINATOR, Code.COORDINATOR_LOAD_IN_PROGRESS):
             raise broker_error(state.error_code, f'DescribeTransactions of "{state.transactional_id}"', cluster.side)
     return {
         state.transactional_id
-        for state in answer.transaction_states
+        for state in response.transaction_states
         if not state.error_code  # It may have expired since it was listed.
         and state.transaction_state in _UNFINISHED
         and any(entry.topic == topic for entry in state.topics)

@@ -53,7 +53,7 @@ _DELETE_RECORDS_MS = 2_000
 _PRODUCER_ID_SECONDS = 15.0
 _SCAN_BYTES = 1024 * 1024
 
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 
 class LogEnd(NamedTuple):
@@ -172,7 +172,7 @@ def _ask_offsets(
 
 
 def read_offsets(
-    connection: Connection, answer: memoryview, partitions: Collection[TopicPartition]
+    connection: Connection, response: memoryview, partitions: Collection[TopicPartition]
 ) -> dict[TopicPartition, LogEnd]:
     """Decode the response to `ask_log_ends`.
 
@@ -181,7 +181,7 @@ def read_offsets(
     """
     version = choose_version(connection, list_offsets.API_KEY, list_offsets.LOWEST, list_offsets.HIGHEST)
     try:
-        found = list_offsets.decode(version, answer, len(partitions))
+        found = list_offsets.decode(version, response, len(partitions))
     except Exception as error:
         raise connection.violated(f"sent an undecodable ListOffsets response ({error})") from error
     ends = {(entry.topic, entry.partition): LogEnd(entry.offset, entry.error) for entry in found}
@@ -213,7 +213,7 @@ async def producer_states(
 
 
 def _states_of(
-    partitions: Mapping[TopicPartition, int], answer: Any
+    partitions: Mapping[TopicPartition, int], response: Any
 ) -> dict[TopicPartition, ProducerState | int | None]:
     """Return the states in a response to DescribeProducers. See `producer_states`.
 
@@ -221,7 +221,7 @@ def _states_of(
         ValueError: An epoch is out of range. It has 32 bits in the response, but only 16 in a batch.
     """
     states: dict[TopicPartition, ProducerState | int | None] = {}
-    for topic in answer.topics:
+    for topic in response.topics:
         for partition in topic.partitions:
             key = (topic.name, partition.partition_index)
             if key not in partitions:
@@ -276,14 +276,14 @@ async def _fetch_at(
     wanted = fetch.FetchPartition(at.topic, at.topic_id, at.partition, at.offset, size)
     body = fetch.encode(version, [wanted], max_wait_ms=0, min_bytes=0, max_bytes=size, isolation=fetch.READ_UNCOMMITTED)
     await connection.drain()
-    most = fetch.largest_answer(size)
+    most = fetch.largest_response(size)
     frame = await connection.send(fetch.API_KEY, version, [body], flexible=True, most=most)
     try:
-        answer = fetch.decode(version, frame, 1)
+        response = fetch.decode(version, frame, 1)
     except Exception as error:
         raise connection.violated(f"sent an undecodable Fetch response ({error})") from error
-    entry = next(iter(answer.partitions), None)
-    return answer.error or (entry.error if entry is not None else _UNKNOWN_SERVER_ERROR), entry
+    entry = next(iter(response.partitions), None)
+    return response.error or (entry.error if entry is not None else _UNKNOWN_SERVER_ERROR), entry
 
 
 async def _records_at(connection: Connection, version: int, at: LogOffset, size: int) -> fetch.FetchedPartition:
@@ -341,10 +341,10 @@ async def delete_records(
         for name, indexes in by_topic(before).items()
     ]
     request = DeleteRecordsRequest(topics=topics, timeout_ms=_DELETE_RECORDS_MS)
-    answer = await cluster.call(node, request, DeleteRecordsResponse, _DELETE_RECORDS)
+    response = await cluster.call(node, request, DeleteRecordsResponse, _DELETE_RECORDS)
     return {
         (topic.name, partition.partition_index): LogEnd(partition.low_watermark, partition.error_code)
-        for topic in answer.topics
+        for topic in response.topics
         for partition in topic.partitions
     }
 
@@ -363,10 +363,10 @@ async def init_producer_id(cluster: Cluster) -> int:
     )
 
     async def ask() -> int:
-        answer = await cluster.call(-1, request, InitProducerIdResponse, _INIT_PRODUCER_ID)
-        if answer.error_code:
-            raise broker_error(answer.error_code, "InitProducerId", cluster.side)
-        return int(answer.producer_id)
+        response = await cluster.call(-1, request, InitProducerIdResponse, _INIT_PRODUCER_ID)
+        if response.error_code:
+            raise broker_error(response.error_code, "InitProducerId", cluster.side)
+        return int(response.producer_id)
 
     return await when_loaded(ask, _PRODUCER_ID_SECONDS)
 
@@ -404,8 +404,8 @@ async def create_topics(
         for name, topic in topics.items()
     ]
     request = CreateTopicsRequest(topics=wanted, timeout_ms=_TOPIC_TIMEOUT_MS, validate_only=validate_only)
-    answer = await cluster.call(-1, request, CreateTopicsResponse, _CREATE_TOPICS)
-    results = {result.name: result for result in answer.topics if result.name in topics}
+    response = await cluster.call(-1, request, CreateTopicsResponse, _CREATE_TOPICS)
+    results = {result.name: result for result in response.topics if result.name in topics}
     as_many(cluster, "CreateTopics", list(results), len(topics))
     return {
         name: broker_error(result.error_code, f'Creating the topic "{name}"', cluster.side, result.error_message)
@@ -424,8 +424,8 @@ async def delete_topic(cluster: Cluster, topic_id: str) -> None:
     """
     topic = DeleteTopicsRequest.DeleteTopicState(name=None, topic_id=UUID(topic_id))
     request = DeleteTopicsRequest(topics=[topic], timeout_ms=_TOPIC_TIMEOUT_MS)
-    answer = await cluster.call(-1, request, DeleteTopicsResponse, _DELETE_TOPICS)
-    result = as_many(cluster, "DeleteTopics", answer.responses, 1)[0]
+    response = await cluster.call(-1, request, DeleteTopicsResponse, _DELETE_TOPICS)
+    result = as_many(cluster, "DeleteTopics", response.responses, 1)[0]
     if result.error_code:
         raise broker_error(
             result.error_code, f"Deleting the topic with id {topic_id}", cluster.side, result.error_message
@@ -433,16 +433,16 @@ async def delete_topic(cluster: Cluster, topic_id: str) -> None:
 
 
 def _complete(
-    side: Side, what: str, asked: Collection[TopicPartition], answers: dict[TopicPartition, Answer]
-) -> dict[TopicPartition, Answer]:
+    side: Side, what: str, asked: Collection[TopicPartition], responses: dict[TopicPartition, Response]
+) -> dict[TopicPartition, Response]:
     """Return the results after checking that there is one for each requested partition.
 
     Raises:
         ProtocolViolationError: A partition is missing.
     """
     for name, index in asked:
-        if (name, index) not in answers:
+        if (name, index) not in responses:
             raise ProtocolViolationError(
                 f"A broker of the {side} cluster did not include {name}-{index} in its {what} response.", side=side
             )
-    return answers
+    return responses

@@ -39,7 +39,7 @@ from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.protocol import fetch, produce
 
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 # A partition number that no topic can have.
 _NOWHERE = 2**31 - 1
@@ -123,10 +123,10 @@ async def cluster_operations(cluster: Cluster) -> frozenset[AclOperation] | None
         KafkaError: The request failed.
     """
     request = DescribeClusterRequest(include_cluster_authorized_operations=True)
-    answer = await cluster.call(-1, request, DescribeClusterResponse, _DESCRIBE_CLUSTER)
-    if answer.error_code:
-        raise broker_error(answer.error_code, "DescribeCluster", cluster.side)
-    allowed = {int(bit) for bit in answer.authorized_operations or ()}
+    response = await cluster.call(-1, request, DescribeClusterResponse, _DESCRIBE_CLUSTER)
+    if response.error_code:
+        raise broker_error(response.error_code, "DescribeCluster", cluster.side)
+    allowed = {int(bit) for bit in response.authorized_operations or ()}
     found = frozenset(operation for operation in AclOperation if int(operation) in allowed)
     return found or None
 
@@ -139,13 +139,13 @@ async def _read(cluster: Cluster, topics: list[str]) -> dict[str, int]:
             fetch.encode(version, wanted, max_wait_ms=0, min_bytes=0, max_bytes=1, isolation=fetch.READ_UNCOMMITTED)
         ]
 
-    def decode(version: int, body: memoryview) -> fetch.FetchAnswer:
+    def decode(version: int, body: memoryview) -> fetch.FetchResponse:
         return fetch.decode(version, body, len(wanted))
 
-    answer = await _send(cluster, fetch.API_KEY, fetch.LOWEST, encode, decode)
-    if answer.error:
-        raise broker_error(answer.error, "Fetch", cluster.side)
-    return {entry.topic: entry.error for entry in answer.partitions}
+    response = await _send(cluster, fetch.API_KEY, fetch.LOWEST, encode, decode)
+    if response.error:
+        raise broker_error(response.error, "Fetch", cluster.side)
+    return {entry.topic: entry.error for entry in response.partitions}
 
 
 async def _write(cluster: Cluster, topics: list[str]) -> dict[str, int]:
@@ -154,11 +154,11 @@ async def _write(cluster: Cluster, topics: list[str]) -> dict[str, int]:
     def encode(version: int) -> list[Any]:
         return list(produce.encode(version, wanted, timeout_ms=_TIMEOUT_MS))
 
-    def decode(version: int, body: memoryview) -> produce.ProduceAnswer:
+    def decode(version: int, body: memoryview) -> produce.ProduceResponse:
         return produce.decode(version, body, len(wanted))
 
-    answer = await _send(cluster, produce.API_KEY, produce.LOWEST, encode, decode)
-    return {entry.topic: entry.error for entry in answer.partitions}
+    response = await _send(cluster, produce.API_KEY, produce.LOWEST, encode, decode)
+    return {entry.topic: entry.error for entry in response.partitions}
 
 
 async def _send(
@@ -166,8 +166,8 @@ async def _send(
     api_key: int,
     lowest: int,
     encode: Callable[[int], list[Any]],
-    decode: Callable[[int, memoryview], Answer],
-) -> Answer:
+    decode: Callable[[int, memoryview], Response],
+) -> Response:
     """Send a request with the engine's own encoding over a new connection, and return the decoded response."""
     connection = await cluster.open_any()
     try:
@@ -190,8 +190,8 @@ async def _create(cluster: Cluster, topics: list[str]) -> dict[str, int]:
         for topic in topics
     ]
     request = CreateTopicsRequest(topics=wanted, timeout_ms=_TIMEOUT_MS, validate_only=True)
-    answer = await cluster.call(-1, request, CreateTopicsResponse, _CREATE_TOPICS)
-    return {result.name: result.error_code for result in answer.topics}
+    response = await cluster.call(-1, request, CreateTopicsResponse, _CREATE_TOPICS)
+    return {result.name: result.error_code for result in response.topics}
 
 
 async def _delete(cluster: Cluster, topics: list[str]) -> dict[str, int]:
@@ -201,24 +201,24 @@ async def _delete(cluster: Cluster, topics: list[str]) -> dict[str, int]:
         for topic in topics
     ]
     request = DeleteRecordsRequest(topics=wanted, timeout_ms=_TIMEOUT_MS)
-    answer = await cluster.call(-1, request, DeleteRecordsResponse, _DELETE_RECORDS)
-    return {topic.name: entry.error_code for topic in answer.topics for entry in topic.partitions}
+    response = await cluster.call(-1, request, DeleteRecordsResponse, _DELETE_RECORDS)
+    return {topic.name: entry.error_code for topic in response.topics for entry in topic.partitions}
 
 
 async def _alter(cluster: Cluster, topics: list[str]) -> dict[str, int]:
     kind = CreatePartitionsRequest.CreatePartitionsTopic
     wanted = [kind(name=topic, count=1, assignments=None) for topic in topics]
     request = CreatePartitionsRequest(topics=wanted, timeout_ms=_TIMEOUT_MS, validate_only=True)
-    answer = await cluster.call(-1, request, CreatePartitionsResponse, _CREATE_PARTITIONS)
-    return {result.name: result.error_code for result in answer.results}
+    response = await cluster.call(-1, request, CreatePartitionsResponse, _CREATE_PARTITIONS)
+    return {result.name: result.error_code for result in response.results}
 
 
 async def _alter_configs(cluster: Cluster, topics: list[str]) -> dict[str, int]:
     kind = IncrementalAlterConfigsRequest.AlterConfigsResource
     wanted = [kind(resource_type=_TOPIC, resource_name=topic, configs=[]) for topic in topics]
     request = IncrementalAlterConfigsRequest(resources=wanted, validate_only=True)
-    answer = await cluster.call(-1, request, IncrementalAlterConfigsResponse, _INCREMENTAL_ALTER_CONFIGS)
-    return {result.resource_name: result.error_code for result in answer.responses}
+    response = await cluster.call(-1, request, IncrementalAlterConfigsResponse, _INCREMENTAL_ALTER_CONFIGS)
+    return {result.resource_name: result.error_code for result in response.responses}
 
 
 async def _describe_configs(cluster: Cluster, topics: list[str]) -> dict[str, int]:
@@ -227,14 +227,14 @@ async def _describe_configs(cluster: Cluster, topics: list[str]) -> dict[str, in
         kind(resource_type=_TOPIC, resource_name=topic, configuration_keys=["cleanup.policy"]) for topic in topics
     ]
     request = DescribeConfigsRequest(resources=wanted, include_synonyms=False, include_documentation=False)
-    answer = await cluster.call(-1, request, DescribeConfigsResponse, _DESCRIBE_CONFIGS)
-    return {result.resource_name: result.error_code for result in answer.results}
+    response = await cluster.call(-1, request, DescribeConfigsResponse, _DESCRIBE_CONFIGS)
+    return {result.resource_name: result.error_code for result in response.results}
 
 
 async def _describe_groups(cluster: Cluster, groups: list[str]) -> dict[str, int]:
     request = DescribeGroupsRequest(groups=groups, include_authorized_operations=False)
-    answer = await cluster.call(-1, request, DescribeGroupsResponse, _DESCRIBE_GROUPS)
-    return {group.group_id: group.error_code for group in answer.groups}
+    response = await cluster.call(-1, request, DescribeGroupsResponse, _DESCRIBE_GROUPS)
+    return {group.group_id: group.error_code for group in response.groups}
 
 
 async def _read_groups(cluster: Cluster, groups: list[str]) -> dict[str, int]:
@@ -257,8 +257,8 @@ async def _write_transactions(cluster: Cluster, names: list[str]) -> dict[str, i
 
 async def _describe_transactions(cluster: Cluster, names: list[str]) -> dict[str, int]:
     request = DescribeTransactionsRequest(transactional_ids=names)
-    answer = await cluster.call(-1, request, DescribeTransactionsResponse, _DESCRIBE_TRANSACTIONS)
-    return {state.transactional_id: state.error_code for state in answer.transaction_states}
+    response = await cluster.call(-1, request, DescribeTransactionsResponse, _DESCRIBE_TRANSACTIONS)
+    return {state.transactional_id: state.error_code for state in response.transaction_states}
 
 
 _ATTEMPTS: Mapping[tuple[AclResourceType, AclOperation], Callable[[Cluster, list[str]], Awaitable[dict[str, int]]]] = {

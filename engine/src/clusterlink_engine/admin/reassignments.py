@@ -34,13 +34,13 @@ async def racks(cluster: Cluster) -> dict[int, str]:
     Raises:
         KafkaError: No broker responded.
     """
-    answer = await cluster.call(
+    response = await cluster.call(
         -1,
         DescribeClusterRequest(include_cluster_authorized_operations=False, endpoint_type=1),
         DescribeClusterResponse,
         _DESCRIBE_CLUSTER,
     )
-    return {broker.broker_id: broker.rack or "" for broker in answer.brokers}
+    return {broker.broker_id: broker.rack or "" for broker in response.brokers}
 
 
 async def after_moves(cluster: Cluster, topic: TopicInfo) -> TopicInfo:
@@ -56,10 +56,10 @@ async def after_moves(cluster: Cluster, topic: TopicInfo) -> TopicInfo:
     request = ListPartitionReassignmentsRequest(
         timeout_ms=_LIST_TIMEOUT_MS, topics=[topics(name=topic.name, partition_indexes=sorted(topic.partitions))]
     )
-    answer = await cluster.call(-1, request, ListPartitionReassignmentsResponse, _LIST_REASSIGNMENTS)
+    response = await cluster.call(-1, request, ListPartitionReassignmentsResponse, _LIST_REASSIGNMENTS)
     leaving = {
         partition.partition_index: partition.removing_replicas
-        for found in answer.topics or ()
+        for found in response.topics or ()
         if found.name == topic.name
         for partition in found.partitions
     }

@@ -48,8 +48,8 @@ async def refuses_size(cluster: Cluster, topic: TopicInfo, size: int) -> Mapping
                 Code.LEADER_NOT_AVAILABLE, f"Testing the size limit of {topic.name}-{index}", cluster.side
             )
         by_leader.setdefault(partition.leader, []).append(index)
-    answers = await asyncio.gather(*(_ask(cluster, node, topic, found, size) for node, found in by_leader.items()))
-    return {index: is_refused for answer in answers for index, is_refused in answer.items()}
+    responses = await asyncio.gather(*(_ask(cluster, node, topic, found, size) for node, found in by_leader.items()))
+    return {index: is_refused for response in responses for index, is_refused in response.items()}
 
 
 async def _ask(cluster: Cluster, node: int, topic: TopicInfo, indexes: list[int], size: int) -> dict[int, bool]:
@@ -61,11 +61,11 @@ async def _ask(cluster: Cluster, node: int, topic: TopicInfo, indexes: list[int]
         buffers = produce.encode(version, wanted, timeout_ms=_TIMEOUT_MS)
         body = await connection.send(produce.API_KEY, version, buffers, flexible=True)
         try:
-            answer = produce.decode(version, body, len(wanted))
+            response = produce.decode(version, body, len(wanted))
         except Exception as error:
             raise connection.violated(f"sent an undecodable Produce response ({error})") from error
     found: dict[int, bool] = {}
-    for entry in answer.partitions:
+    for entry in response.partitions:
         if entry.error not in (Code.MESSAGE_TOO_LARGE, Code.CORRUPT_MESSAGE):
             raise broker_error(entry.error, f"Testing the size limit of {topic.name}-{entry.partition}", cluster.side)
         found[entry.partition] = entry.error == Code.MESSAGE_TOO_LARGE

@@ -42,7 +42,7 @@ class TopicSettings(NamedTuple):
 
 
 class _Described(NamedTuple):
-    """Answer of a broker about one topic. It is an error if `error_code` is not 0."""
+    """Response of a broker about one topic. It is an error if `error_code` is not 0."""
 
     resource_name: str
     error_code: int
@@ -133,7 +133,7 @@ class TopicAdmin:
     ) -> dict[str, TopicSettings | BrokerRefusedError]:
         """Return the settings of each topic, or its error."""
         what = f"Reading the settings of {len(topics)} topics"
-        answer = await described(self._cluster, -1, TOPIC, topics, use=_settings_of, last=last)
+        response = await described(self._cluster, -1, TOPIC, topics, use=_settings_of, last=last)
         return {
             topic: broker_error(
                 result.error_code,
@@ -143,7 +143,7 @@ class TopicAdmin:
             )
             if result.error_code
             else result.settings
-            for topic, result in self._by_topic(what, answer, topics).items()
+            for topic, result in self._by_topic(what, response, topics).items()
         }
 
     def _by_topic(self, what: str, results: Sequence[Any], topics: Collection[str]) -> dict[str, Any]:
@@ -180,14 +180,14 @@ class TopicAdmin:
             for topic, values in changes.items()
         ]
         request = IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
-        answer = await self._cluster.call(-1, request, IncrementalAlterConfigsResponse, _INCREMENTAL_ALTER_CONFIGS)
+        response = await self._cluster.call(-1, request, IncrementalAlterConfigsResponse, _INCREMENTAL_ALTER_CONFIGS)
         return {
             topic: broker_error(
                 result.error_code, f'Changing settings of the topic "{topic}"', self._cluster.side, result.error_message
             )
             if result.error_code
             else None
-            for topic, result in self._by_topic("IncrementalAlterConfigs", answer.responses, changes).items()
+            for topic, result in self._by_topic("IncrementalAlterConfigs", response.responses, changes).items()
         }
 
     async def reset(self, topic: str, names: Collection[str]) -> None:
@@ -237,18 +237,18 @@ class TopicAdmin:
         """
         entry = CreatePartitionsRequest.CreatePartitionsTopic(name=topic, count=partition_count, assignments=None)
         request = CreatePartitionsRequest(topics=[entry], timeout_ms=_TIMEOUT_MS, validate_only=False)
-        answer = await self._cluster.call(-1, request, CreatePartitionsResponse, _CREATE_PARTITIONS)
-        result = as_many(self._cluster, "CreatePartitions", answer.results, 1)[0]
+        response = await self._cluster.call(-1, request, CreatePartitionsResponse, _CREATE_PARTITIONS)
+        result = as_many(self._cluster, "CreatePartitions", response.results, 1)[0]
         if result.error_code:
             what = f'Adding partitions to the topic "{topic}"'
             raise broker_error(result.error_code, what, self._cluster.side, result.error_message)
 
 
-def _settings_of(answer: Any) -> Sequence[_Described]:
+def _settings_of(response: Any) -> Sequence[_Described]:
     """Convert a response to DescribeConfigs. Topics with the same settings share one object, to save memory."""
     shared: dict[tuple[tuple[str, str, bool], ...], TopicSettings] = {}
     found = []
-    for result in answer.results:
+    for result in response.results:
         values = [entry for entry in result.configs if entry.value is not None]
         key = tuple((entry.name, entry.value, entry.config_source == _OWN) for entry in values)
         if key not in shared:

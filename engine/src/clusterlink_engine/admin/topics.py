@@ -39,7 +39,7 @@ _REPLICAS = 3
 
 # Maximum number of partitions to create in one request. The controller rejects more than 10,000, and the
 # settings of the topics count too.
-_MOST_PARTITIONS = 5_000
+_MAX_PARTITIONS = 5_000
 
 
 _Partitions = Collection[TopicPartition]
@@ -88,7 +88,7 @@ class Topics:
         results: dict[str, str | BrokerRefusedError] = {}
         some: dict[str, NewTopic] = {}
         for name, topic in topics.items():
-            if some and topic.partitions + sum(each.partitions for each in some.values()) > _MOST_PARTITIONS:
+            if some and topic.partitions + sum(each.partitions for each in some.values()) > _MAX_PARTITIONS:
                 results |= await logs.create_topics(self.cluster, some, validate_only=validate_only)
                 some = {}
             some[name] = topic

@@ -66,10 +66,10 @@ async def _claim(cluster: Cluster, transactional_id: str) -> TransactionalProduc
     request = InitProducerIdRequest(
         transactional_id=transactional_id, transaction_timeout_ms=_TIMEOUT_MS, producer_id=-1, producer_epoch=-1
     )
-    answer = await cluster.call(coordinator, request, InitProducerIdResponse, _INIT_PRODUCER_ID)
-    if answer.error_code:
-        raise broker_error(answer.error_code, f'InitProducerId of "{transactional_id}"', cluster.side)
-    return TransactionalProducer(transactional_id, int(answer.producer_id), int(answer.producer_epoch), coordinator)
+    response = await cluster.call(coordinator, request, InitProducerIdResponse, _INIT_PRODUCER_ID)
+    if response.error_code:
+        raise broker_error(response.error_code, f'InitProducerId of "{transactional_id}"', cluster.side)
+    return TransactionalProducer(transactional_id, int(response.producer_id), int(response.producer_epoch), coordinator)
 
 
 async def add_partitions(
@@ -92,10 +92,10 @@ async def add_partitions(
             topic_class(name=name, partitions=indexes) for name, indexes in by_topic(partitions).items()
         ],
     )
-    answer = await cluster.call(producer.coordinator, request, AddPartitionsToTxnResponse, _ADD_PARTITIONS)
+    response = await cluster.call(producer.coordinator, request, AddPartitionsToTxnResponse, _ADD_PARTITIONS)
     return {
         (topic.name, partition.partition_index): int(partition.partition_error_code)
-        for topic in answer.results_by_topic_v3_and_below
+        for topic in response.results_by_topic_v3_and_below
         for partition in topic.results_by_partition
     }
 
@@ -112,6 +112,6 @@ async def end_transaction(cluster: Cluster, producer: TransactionalProducer) -> 
         producer_epoch=producer.epoch,
         committed=False,
     )
-    answer = await cluster.call(producer.coordinator, request, EndTxnResponse, _END_TRANSACTION)
-    if answer.error_code:
-        raise broker_error(answer.error_code, f'EndTxn of "{producer.transactional_id}"', cluster.side)
+    response = await cluster.call(producer.coordinator, request, EndTxnResponse, _END_TRANSACTION)
+    if response.error_code:
+        raise broker_error(response.error_code, f'EndTxn of "{producer.transactional_id}"', cluster.side)

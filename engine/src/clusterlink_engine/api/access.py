@@ -70,7 +70,7 @@ PUBLIC_METHODS = frozenset(
 )
 
 _BEARER = "bearer "
-_MOST_RATES = 1024
+_MAX_RATES = 1024
 
 
 def hash_of(token: str) -> str:
@@ -177,15 +177,15 @@ def with_role(response: Any, caller: Caller) -> Any:
 class Slots:
     """Limits the number of concurrent calls, in total and for each caller."""
 
-    def __init__(self, most: int, most_of_one: int) -> None:
+    def __init__(self, most: int, max_of_one: int) -> None:
         """Set the limits.
 
         Args:
             most: Concurrent calls of all callers together.
-            most_of_one: Concurrent calls of one caller.
+            max_of_one: Concurrent calls of one caller.
         """
         self._most = most
-        self._most_of_one = most_of_one
+        self._max_of_one = max_of_one
         self._occupied: Counter[str] = Counter()
 
     @contextmanager
@@ -197,9 +197,9 @@ class Slots:
         """
         if self._occupied.total() >= self._most:
             raise TooManyCallsError(f"The engine already handles {self._most} calls; try again later.")
-        if self._occupied[caller] >= self._most_of_one:
+        if self._occupied[caller] >= self._max_of_one:
             raise TooManyCallsError(
-                f"The engine already handles {self._most_of_one} calls of this caller; try again later."
+                f"The engine already handles {self._max_of_one} calls of this caller; try again later."
             )
         self._occupied[caller] += 1
         try:
@@ -213,10 +213,10 @@ class Slots:
 class Unread:
     """Limits the size of responses that clients have not received yet, in total and for each caller."""
 
-    def __init__(self, most: int, most_of_one: int) -> None:
+    def __init__(self, most: int, max_of_one: int) -> None:
         """Set the limits in bytes. In addition, each caller can always have one response of any size."""
         self._most = most
-        self._most_of_one = most_of_one
+        self._max_of_one = max_of_one
         self._sizes: Counter[str] = Counter()
 
     @contextmanager
@@ -227,7 +227,7 @@ class Unread:
             TooManyCallsError: There is no room for the response.
         """
         own = self._sizes[caller]
-        if own and (own + size > self._most_of_one or self._sizes.total() + size > self._most):
+        if own and (own + size > self._max_of_one or self._sizes.total() + size > self._most):
             raise TooManyCallsError(
                 f"This caller has not received {own:,} bytes of earlier responses yet; receive them first."
             )
@@ -261,7 +261,7 @@ class Rates:
         left = min(left + (now - before) * self._per_second, self._per_second)
         allowed = left >= 1
         self._buckets[caller] = (left - 1 if allowed else left, now)
-        if len(self._buckets) > _MOST_RATES:
+        if len(self._buckets) > _MAX_RATES:
             # Drop the caller that was silent longest, because its bucket is the fullest.
             self._buckets.popitem(last=False)
         if not allowed:

@@ -33,11 +33,11 @@ _REQUEST_SECONDS = 5.0
 # this time they need a place: of known callers, and of clients without a token, which only ask for the
 # health. The numbers are those in total and of one caller or address.
 _PROMPT_SECONDS = 0.1
-_MOST_LATE, _MOST_LATE_OF_ONE = 64, 32
-_MOST_LATE_UNKNOWN, _MOST_LATE_UNKNOWN_OF_ONE = 32, 8
+_MAX_LATE, _MAX_LATE_OF_ONE = 64, 32
+_MAX_LATE_UNKNOWN, _MAX_LATE_UNKNOWN_OF_ONE = 32, 8
 
 # Concurrent long-lived calls (`Health/Watch` and reflection), in total and from one address.
-_MOST_WATCHERS, _MOST_WATCHERS_OF_ONE = 32, 4
+_MAX_WATCHERS, _MAX_WATCHERS_OF_ONE = 32, 4
 
 
 class Admission(aio.ServerInterceptor):  # type: ignore[type-arg] # the class is not generic at run time
@@ -53,9 +53,9 @@ class Admission(aio.ServerInterceptor):  # type: ignore[type-arg] # the class is
         """Configure the limits from the settings of the API. `add_event` takes the events of refused commands."""
         self._gate = Gate(api, time.monotonic, add_event)
         self._reflections = Rates(api.max_calls_per_second, time.monotonic)
-        self._watchers = Slots(_MOST_WATCHERS, _MOST_WATCHERS_OF_ONE)
-        self._late = Slots(_MOST_LATE, _MOST_LATE_OF_ONE)
-        self._late_unknown = Slots(_MOST_LATE_UNKNOWN, _MOST_LATE_UNKNOWN_OF_ONE)
+        self._watchers = Slots(_MAX_WATCHERS, _MAX_WATCHERS_OF_ONE)
+        self._late = Slots(_MAX_LATE, _MAX_LATE_OF_ONE)
+        self._late_unknown = Slots(_MAX_LATE_UNKNOWN, _MAX_LATE_UNKNOWN_OF_ONE)
 
     async def intercept_service(
         self, continuation: Callable[[Any], Awaitable[Any]], details: grpc.HandlerCallDetails
@@ -69,7 +69,7 @@ class Admission(aio.ServerInterceptor):  # type: ignore[type-arg] # the class is
             # Only reflection takes a stream of requests. Any other such method is rejected until it
             # is supported here.
             return self._reflection(handler) if method in PUBLIC_METHODS else None
-        answer, encode = handler.unary_stream or handler.unary_unary, handler.response_serializer
+        serve, encode = handler.unary_stream or handler.unary_unary, handler.response_serializer
 
         async def admitted(_: AsyncIterator[bytes], context: aio.ServicerContext[Any, Any]) -> None:
             request: Any = None
@@ -82,7 +82,7 @@ class Admission(aio.ServerInterceptor):  # type: ignore[type-arg] # the class is
                     request = _parsed(request, handler.request_deserializer)
                     if caller is not None:
                         self._gate.authorize(caller, method, request)
-                    response = await answer(request, context)
+                    response = await serve(request, context)
                     if handler.unary_stream:
                         return  # The method has sent its responses.
                     data = encode(with_role(response, caller) if caller is not None else response)

@@ -18,7 +18,7 @@ from clusterlink_engine.api.plain import short_name
 from clusterlink_engine.errors import ClusterlinkError, RequestError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.lifecycle.leader import Leader
-from clusterlink_engine.model.events import MOST_NAMES, Event, EventKind
+from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
 from clusterlink_engine.model.names import is_topic_name
 from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.printable import some_of
@@ -32,7 +32,7 @@ _CALLER_KEY = "clusterlink-caller-bin"
 
 # Names in an event that the caller has made up, or that a refused command has not changed. With thousands of them, a
 # few cheap calls would fill the memory for events, and push out the event of an earlier command before it is written.
-_MOST_REFUSED_NAMES = 10
+_MAX_REFUSED_NAMES = 10
 
 _MISSING = ("MIRROR_TOPIC_NOT_FOUND", "LINK_NOT_FOUND")
 
@@ -59,7 +59,7 @@ _DONE: Mapping[str, str] = {
     "ReverseMirrorTopic": "Started to reverse the direction.",
     "TruncateAndRestoreMirrorTopic": "Started to restore the former source as a mirror.",
     "VerifyMirrorTopics": "Started to compare mirror topics with their sources.",
-    "CancelVerification": "Cancelled a comparison of mirror topics with their sources.",
+    "CancelVerification": "Cancelled a verification of mirror topics.",
 }
 
 # Method for single mirror topics, by the action for many.
@@ -123,7 +123,7 @@ def refused(add: Add, method: str, request: Any, error: ClusterlinkError, *, in_
 
 def _add_refusal(add: Add, in_detail: bool, event: Event, _: str = "") -> None:
     if in_detail:
-        add(event.model_copy(update={"mirror_topics": event.mirror_topics[:_MOST_REFUSED_NAMES]}), "")
+        add(event.model_copy(update={"mirror_topics": event.mirror_topics[:_MAX_REFUSED_NAMES]}), "")
     else:
         text = "Refused a command, because the role of the caller does not allow it."
         add(event.model_copy(update={"method": "", "link": "", "mirror_topics": (), "message": text}), text)
@@ -189,14 +189,14 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         # Those that were changed come first, because an event has a limited number of names.
         results = sorted(response.results, key=lambda result: bool(result.reason))
         missing = [result.name for result in results if result.reason in _MISSING]
-        topics = [result.name for result in results if result.reason not in _MISSING] + missing[:_MOST_REFUSED_NAMES]
+        topics = [result.name for result in results if result.reason not in _MISSING] + missing[:_MAX_REFUSED_NAMES]
         text = " ".join([_DONE[_SINGLE[request.action]], *_details(request), *_refusals(response)])
         state = _state_of(response.results[0]) if len(results) == 1 else ""
     elif error is None:
         text = " ".join([_DONE.get(method, f"{method} succeeded."), *_details(request)])
         state = _state_of(response)
     elif isinstance(error, ClusterlinkError):
-        topics = topics[:_MOST_REFUSED_NAMES]
+        topics = topics[:_MAX_REFUSED_NAMES]
         text = f"{'Refused' if isinstance(error, RequestError) else 'Failed'}: {error}"
     else:
         text = "Failed with an unexpected error, or was interrupted; the engine's log has details."
@@ -205,7 +205,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         kind=EventKind.COMMAND,
         link=name if is_topic_name(name := found_link or link) else "",
         # Other names have no mirror topic, and could make the event too large to be stored.
-        mirror_topics=tuple(filter(is_topic_name, topics))[:MOST_NAMES],
+        mirror_topics=tuple(filter(is_topic_name, topics))[:MAX_NAMES],
         caller=current_caller(),
         method=method,
         state=state,

@@ -92,8 +92,8 @@ class Calls:
             self._running.add(task)
             task.add_done_callback(self._running.discard)
             is_change = is_command(f"/{v1.DESCRIPTOR.package}.{service}/{method}", request)
-            answer: Message = await (asyncio.shield(task) if is_change else task)
-            return answer
+            response: Message = await (asyncio.shield(task) if is_change else task)
+            return response
         except ClusterlinkError as error:
             return refusal_of(error)
         except Exception:
@@ -112,8 +112,8 @@ class Calls:
         if getattr(request, "wait_ms", 0):
             self._waiting.add(call)
         try:
-            answer: Message = await call
-            return answer
+            response: Message = await call
+            return response
         except asyncio.CancelledError:
             if not self._refuses or call not in self._waiting:
                 raise

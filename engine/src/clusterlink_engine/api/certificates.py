@@ -28,9 +28,9 @@ class Certificates:
         self._section = section
         self._certificate, self._key = tls.certificate_file, tls.key_file
         if isinstance(tls, ApiTls):
-            self._authorities_key, self._authorities = "client_ca_file", tls.client_ca_file
+            self._ca_setting, self._ca_file = "client_ca_file", tls.client_ca_file
         else:
-            self._authorities_key, self._authorities = "ca_file", tls.ca_file
+            self._ca_setting, self._ca_file = "ca_file", tls.ca_file
         self._stamp = self.stamp()
         self._pair, self._trusted, self._context = self._read()
 
@@ -41,7 +41,7 @@ class Certificates:
         """
         changed: Any = self._changed  # The type stubs do not allow the callback to return None.
         first = grpc.ssl_server_certificate_configuration([self._pair], self._trusted)
-        return grpc.dynamic_ssl_server_credentials(first, changed, self._authorities is not None)
+        return grpc.dynamic_ssl_server_credentials(first, changed, self._ca_file is not None)
 
     def server_context(self) -> ssl.SSLContext:
         """Return the context for the next connection to a server that does not use gRPC, from the current files.
@@ -57,13 +57,13 @@ class Certificates:
         Raises:
             SettingsError: A file is invalid.
         """
-        (key, certificate), authorities, _ = self._read()
-        return grpc.ssl_channel_credentials(authorities, key, certificate)
+        (key, certificate), ca_pem, _ = self._read()
+        return grpc.ssl_channel_credentials(ca_pem, key, certificate)
 
     def stamp(self) -> tuple[object, ...]:
         """Return a value that changes when one of the files changes."""
         found: list[object] = []
-        for file in (self._certificate, self._key, self._authorities):
+        for file in (self._certificate, self._key, self._ca_file):
             try:
                 status = file.stat() if file is not None else None
             except OSError:
@@ -92,7 +92,7 @@ class Certificates:
     def _read(self) -> tuple[tuple[bytes, bytes], bytes | None, ssl.SSLContext]:
         certificate = self._read_file("certificate_file", self._certificate)
         key = self._read_file("key_file", self._key)
-        authorities = None
+        ca_pem = None
         # gRPC accepts any content, and each connection would then fail without an error message.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         try:
@@ -102,15 +102,15 @@ class Certificates:
                 f"{self._section}.key_file: {self._key} does not fit {self._certificate}; both must be in PEM "
                 f"format, and the key must be unencrypted: {error}"
             ) from error
-        if self._authorities is not None:
-            authorities = self._read_file(self._authorities_key, self._authorities)
+        if self._ca_file is not None:
+            ca_pem = self._read_file(self._ca_setting, self._ca_file)
             try:
-                context.load_verify_locations(cadata=authorities.decode("ascii", errors="replace"))
+                context.load_verify_locations(cadata=ca_pem.decode("ascii", errors="replace"))
             except (ssl.SSLError, ValueError) as error:
-                text = f"{self._section}.{self._authorities_key}: {self._authorities} is not a valid PEM file: {error}"
+                text = f"{self._section}.{self._ca_setting}: {self._ca_file} is not a valid PEM file: {error}"
                 raise SettingsError(text) from error
             context.verify_mode = ssl.CERT_REQUIRED
-        return (key, certificate), authorities, context
+        return (key, certificate), ca_pem, context
 
     def _read_file(self, key: str, file: Path) -> bytes:
         try:

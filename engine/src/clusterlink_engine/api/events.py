@@ -6,11 +6,11 @@ from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_proto import v1
 
-_LIMIT, _MOST_EVENTS = 100, 1_000
-_MOST_WAIT_MS = 30_000
+_LIMIT, _MAX_EVENTS = 100, 1_000
+_MAX_WAIT_MS = 30_000
 
 # Further names of an event are only counted, so that responses stay small.
-_MOST_NAMES = 20
+_MAX_NAMES = 20
 
 
 async def list_events(leader: Leader, request: v1.ListEventsRequest) -> v1.ListEventsResponse:
@@ -20,10 +20,10 @@ async def list_events(leader: Leader, request: v1.ListEventsRequest) -> v1.ListE
         InvalidArgumentError: A value of the request is invalid.
         KafkaError: The events topic cannot be read.
     """
-    if not 0 <= request.limit <= _MOST_EVENTS:
-        raise InvalidArgumentError(f"limit is {request.limit}; use a number from 1 to {_MOST_EVENTS}.", field="limit")
-    if not 0 <= request.wait_ms <= _MOST_WAIT_MS:
-        raise InvalidArgumentError(f"wait_ms is {request.wait_ms}; use at most {_MOST_WAIT_MS}.", field="wait_ms")
+    if not 0 <= request.limit <= _MAX_EVENTS:
+        raise InvalidArgumentError(f"limit is {request.limit}; use a number from 1 to {_MAX_EVENTS}.", field="limit")
+    if not 0 <= request.wait_ms <= _MAX_WAIT_MS:
+        raise InvalidArgumentError(f"wait_ms is {request.wait_ms}; use at most {_MAX_WAIT_MS}.", field="wait_ms")
     if request.position and request.before:
         raise InvalidArgumentError("position and before are both set; remove one of them.", field="before")
     mirror = leader.state.mirrors.get(request.mirror_topic)
@@ -65,7 +65,7 @@ def _event(event: Event) -> v1.Event:
         state=event.state,
         message=event.message,
         records_lost=event.records_lost,
-        mirror_topics=names[:_MOST_NAMES] if len(names) > 1 else (),
+        mirror_topics=names[:_MAX_NAMES] if len(names) > 1 else (),
         mirror_topic_count=len(names),
     )
     message.time.FromDatetime(event.time)

@@ -18,7 +18,7 @@ _DETAILED_REFUSALS = 5
 
 # Maximum size of responses that clients have not received yet, in total and for one caller. A list of
 # 10,000 mirror topics has up to 10 MB.
-_MOST_UNREAD_BYTES, _MOST_UNREAD_BYTES_OF_ONE = 64 * 1024 * 1024, 32 * 1024 * 1024
+_MAX_UNREAD_BYTES, _MAX_UNREAD_BYTES_OF_ONE = 64 * 1024 * 1024, 32 * 1024 * 1024
 
 
 class Gate:
@@ -36,7 +36,7 @@ class Gate:
         self._access = Access(api)
         self._rates = Rates(api.max_calls_per_second, clock)
         self._slots = Slots(api.max_concurrent_calls, max(api.max_concurrent_calls // 2, 1))
-        self._unread = Unread(_MOST_UNREAD_BYTES, _MOST_UNREAD_BYTES_OF_ONE)
+        self._unread = Unread(_MAX_UNREAD_BYTES, _MAX_UNREAD_BYTES_OF_ONE)
         self._refusals = Rates(_DETAILED_REFUSALS, clock)
         self.is_open = self._access.is_open
 

@@ -39,35 +39,35 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
 
 
 def _link_methods(leader: Leader) -> dict[str, Method]:
-    links, answer = leader.links, partial(_link, leader)
+    links, describe = leader.links, partial(_link, leader)
 
     async def create(request: v1.CreateLinkRequest) -> v1.Link:
         spec = convert.link_spec(request.link)
         link = await links.create(
             spec, request.client_token, validate_only=request.validate_only, replaces=request.replaces
         )
-        return answer(link)
+        return describe(link)
 
     async def update(request: v1.UpdateLinkRequest) -> v1.Link:
         fields = list(request.update_mask.paths)
         spec = convert.changed_link_spec(request.link, fields)
-        return answer(await links.update(spec, fields, validate_only=request.validate_only))
+        return describe(await links.update(spec, fields, validate_only=request.validate_only))
 
     async def get(request: v1.GetLinkRequest) -> v1.Link:
-        return answer(links.get(request.name))
+        return describe(links.get(request.name))
 
     async def list_all(_: v1.ListLinksRequest) -> v1.ListLinksResponse:
-        return v1.ListLinksResponse(links=await _described(leader.turns, links.list(), answer))
+        return v1.ListLinksResponse(links=await _described(leader.turns, links.list(), describe))
 
     async def delete(request: v1.DeleteLinkRequest) -> v1.DeleteLinkResponse:
         await links.delete(request.name)
         return v1.DeleteLinkResponse()
 
     async def pause(request: v1.PauseLinkRequest) -> v1.Link:
-        return answer(await links.pause(request.name))
+        return describe(await links.pause(request.name))
 
     async def resume(request: v1.ResumeLinkRequest) -> v1.Link:
-        return answer(await links.resume(request.name))
+        return describe(await links.resume(request.name))
 
     async def check(request: v1.CheckLinkRequest) -> v1.CheckLinkResponse:
         seconds = convert.check_seconds(request.timeout_ms)
@@ -91,11 +91,11 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
 
 
 def _mirror_methods(leader: Leader) -> dict[str, Method]:
-    topics, answer = leader.mirror_topics, partial(_mirror_topic, leader)
+    topics, describe = leader.mirror_topics, partial(_mirror_topic, leader)
 
     async def create(request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         spec = convert_mirrors.mirror_spec(request.mirror_topic)
-        return answer(await topics.create(spec, request.client_token, validate_only=request.validate_only))
+        return describe(await topics.create(spec, request.client_token, validate_only=request.validate_only))
 
     async def update(request: v1.UpdateMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = request.mirror_topic
@@ -107,33 +107,33 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
             replication_factor=wanted.replication_factor,
             validate_only=request.validate_only,
         )
-        return answer(mirror)
+        return describe(mirror)
 
     async def get(request: v1.GetMirrorTopicRequest) -> v1.MirrorTopic:
         await leader.lags.look([leader.state.mirror(request.name, request.link)])
         async with leader.turns:  # It can have thousands of partitions.
-            return answer(leader.state.mirror(request.name, request.link), partitions=True)
+            return describe(leader.state.mirror(request.name, request.link), partitions=True)
 
     async def list_all(request: v1.ListMirrorTopicsRequest) -> v1.ListMirrorTopicsResponse:
         return v1.ListMirrorTopicsResponse(
-            mirror_topics=await _described(leader.turns, topics.list(request.link, request.names), answer)
+            mirror_topics=await _described(leader.turns, topics.list(request.link, request.names), describe)
         )
 
     async def rebuild(request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
-        return answer(await topics.rebuild(request.name, request.link))
+        return describe(await topics.rebuild(request.name, request.link))
 
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
-        return answer(await topics.clear_warnings(request.name, request.link))
+        return describe(await topics.clear_warnings(request.name, request.link))
 
     async def delete(request: v1.DeleteMirrorTopicRequest) -> v1.DeleteMirrorTopicResponse:
         await topics.delete(request.name, request.link, convert_mirrors.disposal(request.topic_disposal))
         return v1.DeleteMirrorTopicResponse()
 
     async def pause(request: v1.PauseMirrorTopicRequest) -> v1.MirrorTopic:
-        return answer(await topics.pause(request.name, request.link))
+        return describe(await topics.pause(request.name, request.link))
 
     async def resume(request: v1.ResumeMirrorTopicRequest) -> v1.MirrorTopic:
-        return answer(await topics.resume(request.name, request.link))
+        return describe(await topics.resume(request.name, request.link))
 
     return {
         "CreateMirrorTopic": create,
@@ -150,28 +150,28 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
 def _stop_methods(leader: Leader) -> dict[str, Method]:
     """Return the methods that stop, reverse or restore mirroring."""
-    stops, answer = leader.stop_commands, partial(_mirror_topic, leader)
+    stops, describe = leader.stop_commands, partial(_mirror_topic, leader)
 
     async def promote(request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
         mirror = await stops.promote(request.name, request.link, validate_only=request.validate_only)
-        return answer(mirror, partitions=True)
+        return describe(mirror, partitions=True)
 
     async def cancel_promote(request: v1.CancelPromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        return answer(await stops.cancel_promote(request.name, request.link))
+        return describe(await stops.cancel_promote(request.name, request.link))
 
     async def failover(request: v1.FailoverMirrorTopicRequest) -> v1.MirrorTopic:
         mirror = await stops.failover(request.name, request.link, validate_only=request.validate_only)
-        return answer(mirror, partitions=True)
+        return describe(mirror, partitions=True)
 
     async def reverse(request: v1.ReverseMirrorTopicRequest) -> v1.MirrorTopic:
         only = request.validate_only
         to = convert_mirrors.direction(request.direction)
         mirror = await stops.reverse(request.name, request.link, paused=request.paused, to=to, validate_only=only)
-        return answer(mirror, partitions=True)
+        return describe(mirror, partitions=True)
 
     async def change(request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
         outcomes = await leader.bulk_changes.run(convert_mirrors.change(request))
-        results = await _described(leader.turns, outcomes, partial(convert_mirrors.result, describe=answer))
+        results = await _described(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
         return v1.ChangeMirrorTopicsResponse(results=results)
 
     async def restore(
@@ -180,7 +180,7 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         mirror, truncations = await leader.restores.truncate_and_restore(
             request.name, request.link, request.start_offset, validate_only=request.validate_only
         )
-        return convert_mirrors.truncations(answer(mirror), truncations)
+        return convert_mirrors.truncations(describe(mirror), truncations)
 
     return {
         "PromoteMirrorTopic": promote,

@@ -7,7 +7,7 @@ from math import isnan
 from clusterlink_engine.aio import CallerTurns, Turns
 from clusterlink_engine.api import convert
 from clusterlink_engine.api.convert_mirrors import mirror_lag
-from clusterlink_engine.api.problems import MOST_PROBLEMS, find, states, worst_first
+from clusterlink_engine.api.problems import MAX_PROBLEMS, find, states, worst_first
 from clusterlink_engine.lifecycle.history import Point
 from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.lifecycle.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
@@ -17,8 +17,8 @@ from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
 
 # Limits of one response with consumer groups. The offsets take up to 5 MB.
-_MOST_GROUPS = 1000
-_MOST_OFFSETS = 20_000
+_MAX_GROUPS = 1000
+_MAX_OFFSETS = 20_000
 
 Describe = Callable[[MirrorTopic], v1.MirrorTopic]
 
@@ -66,7 +66,7 @@ class OverviewMethods:
             if finding is not None:
                 found.append(finding)
         problems = []
-        for finding in worst_first(found)[:MOST_PROBLEMS]:
+        for finding in worst_first(found)[:MAX_PROBLEMS]:
             await turns.share()
             problems.append(finding.describe())
         return v1.Status(
@@ -103,10 +103,10 @@ class OverviewMethods:
         response = v1.ListConsumerGroupsResponse(group_count=len(groups))
         ends: dict[str, Mapping[int, int]] = {}
         offsets = 0
-        for name in sorted(groups)[:_MOST_GROUPS]:
+        for name in sorted(groups)[:_MAX_GROUPS]:
             await turns.share()
             offsets += sum(len(record.written) for _, record in groups[name])
-            if offsets > _MOST_OFFSETS and response.groups:
+            if offsets > _MAX_OFFSETS and response.groups:
                 break
             group = response.groups.add(name=name)
             for topic, record in sorted(groups[name], key=lambda found: found[0]):

@@ -29,10 +29,10 @@ from clusterlink_engine.printable import counted, duration, some_of
 from clusterlink_engine.sync.task import AUTHORIZATION_ERROR, TaskError
 from clusterlink_proto import v1
 
-MOST_PROBLEMS = 100
+MAX_PROBLEMS = 100
 """Further problems are only counted."""
 
-# An idle source answers every half second, and a slow one within a few seconds.
+# An idle source responds every half second, and a slow one within a few seconds.
 _SILENT_MS = 10_000
 
 # A mirror that is further behind does not keep up, or waits for an open transaction.
@@ -57,7 +57,7 @@ _OPERATIONS = {
     Phase.DETACHING: "detach",
     Phase.DELETING: "deletion",
     Phase.CREATING: "creation",
-    Phase.TURNING: "reverse",
+    Phase.REVERSING: "reverse",
 }
 _STOPS = {
     Stop.PROMOTE: "promote",
@@ -197,8 +197,8 @@ def _of_link(link: LinkNow, now: int) -> Finding | None:
 
 
 def _silence(link: LinkNow, now: int) -> Heard | None:
-    """Return when the source last answered if its next answer is overdue, otherwise None."""
-    # A source that never answered has some time, because mirroring may have just started.
+    """Return when the source last responded if its next response is overdue, otherwise None."""
+    # A source that never responded has some time, because mirroring may have just started.
     asked = [topic for topic in link.topics if topic.entered.state in _COPIED and _age_ms(topic, now) > _SILENT_MS]
     heard = all_heard(topic.heard for topic in asked)
     return heard if heard is not None and now - heard.oldest > _SILENT_MS else None
@@ -218,7 +218,7 @@ def _silence_text(heard: Heard, now: int) -> str:
     how_long = f"for {duration((now - heard.oldest) / 1000)}" if heard.oldest else "since the engine started"
     if _is_partly_silent(heard, now):
         return f"Some partitions of the source have not been readable {how_long}."
-    return f"The source has not answered {how_long}."
+    return f"The source has not responded {how_long}."
 
 
 def _text(reason: str, *command: str) -> _Text:

@@ -48,8 +48,7 @@ _FILLED_BY_ENGINE = frozenset(
 )
 
 _HINTS: Mapping[str, str] = {
-    "ca_pem": " Include only the certificate authorities of the servers, or leave the field empty to trust those "
-    "of the engine's machine.",
+    "ca_pem": " Include only the CAs of the servers, or leave the field empty to trust those of the engine's machine.",
     "filters": " Use the pattern type PREFIXED, or the name *, to replace several filters by one.",
     "group_filters": " Use the pattern type PREFIXED, or the name *, to replace several filters by one.",
 }

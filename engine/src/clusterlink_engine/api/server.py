@@ -137,20 +137,20 @@ class Server:
     def _make(self, *, interceptors: Sequence[Admission] = (), options: Sequence[tuple[str, int]] = ()) -> aio.Server:
         server = aio.server(interceptors=interceptors, options=[("grpc.so_reuseport", 0), *options])
         for service in v1.DESCRIPTOR.services_by_name.values():
-            methods = {name: self._answer(service.name, name) for name in service.methods_by_name}
+            methods = {name: self._handler(service.name, name) for name in service.methods_by_name}
             server.add_generic_rpc_handlers((rpc.handlers(service, methods),))
         return server
 
-    def _answer(self, service: str, method: str) -> Callable[[Any, aio.ServicerContext[Any, Any]], Awaitable[Any]]:
+    def _handler(self, service: str, method: str) -> Callable[[Any, aio.ServicerContext[Any, Any]], Awaitable[Any]]:
         """Return the gRPC handler of a method."""
 
         async def call(request: Any, context: aio.ServicerContext[Any, Any]) -> Any:
             accept_caller(context.invocation_metadata() or ())
             was_forwarded = any(key == FORWARDED for key, _ in context.invocation_metadata() or ())
-            answer = await self.calls.execute(
+            response = await self.calls.execute(
                 service, method, request, timeout=context.time_remaining(), was_forwarded=was_forwarded
             )
             del request  # see `Refusal`
-            return await context.abort(*answer) if isinstance(answer, Refusal) else answer
+            return await context.abort(*response) if isinstance(response, Refusal) else response
 
         return call

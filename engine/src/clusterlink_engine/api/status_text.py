@@ -28,7 +28,7 @@ def promoting(error: KafkaError | None, heard_at: int, now: int, waits_for: str)
         return f"the remote cluster is unavailable: {error}"
     if heard_at and now - heard_at > SILENT_MS:
         since = datetime.fromtimestamp(heard_at / 1000, UTC)
-        return f"the source has not answered since {since:%H:%M:%S} UTC; a failover does not wait for it"
+        return f"the source has not responded since {since:%H:%M:%S} UTC; a failover does not wait for it"
     return waits_for or "checking that the mirror has all records of the source"
 
 

@@ -5,11 +5,11 @@ from itertools import islice
 from typing import Any
 
 from clusterlink_engine.errors import InvalidArgumentError
-from clusterlink_engine.lifecycle.verifications import MOST_DETAILS, Verification, Verifications, Wanted
+from clusterlink_engine.lifecycle.verifications import MAX_DETAILS, Verification, Verifications, Wanted
 from clusterlink_proto import v1
 
 _DAY_MS = 86_400_000
-_MOST_DAYS = 7
+_MAX_DAYS = 7
 
 
 def verification_methods(verifications: Verifications) -> Mapping[str, Callable[[Any], Awaitable[Any]]]:
@@ -17,11 +17,11 @@ def verification_methods(verifications: Verifications) -> Mapping[str, Callable[
 
     async def start(request: v1.VerifyMirrorTopicsRequest) -> v1.Verification:
         found = await verifications.start(_wanted(request), request.id, validate_only=request.validate_only)
-        answer = _message(found)
+        response = _message(found)
         if request.validate_only:
-            answer.ClearField("id")
-            answer.ClearField("state")
-        return answer
+            response.ClearField("id")
+            response.ClearField("state")
+        return response
 
     async def get(request: v1.GetVerificationRequest) -> v1.Verification:
         return _message(verifications.get(request.id))
@@ -37,9 +37,9 @@ def _wanted(request: v1.VerifyMirrorTopicsRequest) -> Wanted:
         raise InvalidArgumentError(
             f"sample_percent is {request.sample_percent:g}; use a number up to 100.", field="sample_percent"
         )
-    if not 0 <= request.timeout_ms <= _MOST_DAYS * _DAY_MS:
+    if not 0 <= request.timeout_ms <= _MAX_DAYS * _DAY_MS:
         raise InvalidArgumentError(
-            f"timeout_ms is {request.timeout_ms}; use at most {_MOST_DAYS * _DAY_MS} ({_MOST_DAYS} days).",
+            f"timeout_ms is {request.timeout_ms}; use at most {_MAX_DAYS * _DAY_MS} ({_MAX_DAYS} days).",
             field="timeout_ms",
         )
     return Wanted(
@@ -80,6 +80,6 @@ def _message(found: Verification) -> v1.Verification:
         not_compared_count=len(found.uncompared),
         not_compared=[
             v1.NotCompared(mirror_topic=name, reason=reason)
-            for name, reason in islice(found.uncompared.items(), MOST_DETAILS)
+            for name, reason in islice(found.uncompared.items(), MAX_DETAILS)
         ],
     )

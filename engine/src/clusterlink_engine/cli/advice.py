@@ -97,7 +97,7 @@ def ways_out(mirror: v1.MirrorTopic) -> str:
 
 
 def without_source(problem: v1.Problem) -> str:
-    """Return the command that shows what a failover would lose, or an empty text if the source of a link answers."""
+    """Return the command that shows what a failover would lose, or an empty text if the source of a link responds."""
     if problem.kind != "link" or problem.severity != v1.SEVERITY_SILENT or problem.state == PARTLY_SILENT:
         return ""
     return join(["clusterlink", "mirror", "failover", "--link", problem.link, "--all", "--dry-run"])

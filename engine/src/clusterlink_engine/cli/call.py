@@ -97,7 +97,7 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
             f"--engine or ${ENDPOINT_VARIABLE} is its address"
         )
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
-        return f"the engine at {address} did not answer in time; it may still finish what this command has started"
+        return f"the engine at {address} did not respond in time; it may still finish what this command has started"
     if code is grpc.StatusCode.UNIMPLEMENTED:
         return (
             f"the program at {address} does not know this command; it is not an engine, or its version is not "

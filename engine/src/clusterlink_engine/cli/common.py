@@ -103,11 +103,11 @@ def is_confirmed(options: argparse.Namespace, what: str) -> bool:
         raise UsageError("there is no terminal to ask for confirmation; add --yes to confirm")
     print("Continue? [y/N] ", end="", file=sys.stderr, flush=True)
     try:
-        answer = sys.stdin.readline()
+        response = sys.stdin.readline()
     except KeyboardInterrupt:
-        answer = ""
+        response = ""
         print(file=sys.stderr)
-    if answer.strip().lower() in ("y", "yes"):
+    if response.strip().lower() in ("y", "yes"):
         return True
     print_error("cancelled; nothing was changed.")
     return False

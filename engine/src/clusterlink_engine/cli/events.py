@@ -15,7 +15,7 @@ from clusterlink_engine.cli.parser import Parser
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import Stub
 
-_LIMIT, _MOST_OF_A_CALL = 50, 1_000
+_LIMIT, _MAX_OF_A_CALL = 50, 1_000
 _WAIT_MS = 20_000
 _RETRY_SECONDS = 1.0
 
@@ -69,10 +69,10 @@ def _newest(service: Stub, options: argparse.Namespace) -> tuple[list[v1.Event],
     events: list[v1.Event] = []
     position = before = ""
     while True:
-        count = min(options.limit - len(events), _MOST_OF_A_CALL)
-        answer = _ask(service, options, before=before, limit=count)
-        events = [*answer.events, *events]
-        position, before = position or answer.position, answer.earlier
+        count = min(options.limit - len(events), _MAX_OF_A_CALL)
+        response = _ask(service, options, before=before, limit=count)
+        events = [*response.events, *events]
+        position, before = position or response.position, response.earlier
         if not before or len(events) >= options.limit:
             return events, position
 
@@ -82,7 +82,7 @@ def _later(service: Stub, options: argparse.Namespace, position: str) -> Iterato
     complaint = ""
     while True:
         try:
-            answer = _ask(service, options, position=position, wait_ms=_WAIT_MS)
+            response = _ask(service, options, position=position, wait_ms=_WAIT_MS)
         except grpc.RpcError as error:
             failure: grpc.Call = error  # type: ignore[assignment] # Every error of a call is also a Call.
             if failure.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
@@ -91,14 +91,14 @@ def _later(service: Stub, options: argparse.Namespace, position: str) -> Iterato
                 print_error(f"{complaint}; trying again")
             time.sleep(_RETRY_SECONDS)
             continue
-        complaint, position = "", answer.position
-        yield answer.events
+        complaint, position = "", response.position
+        yield response.events
 
 
 def _ask(service: Stub, options: argparse.Namespace, **fields: object) -> v1.ListEventsResponse:
     request = v1.ListEventsRequest(link=options.link, mirror_topic=options.mirror_topic, **fields)  # type: ignore[arg-type]
-    answer: v1.ListEventsResponse = service.ListEvents(request, timeout=CALL_SECONDS)
-    return answer
+    response: v1.ListEventsResponse = service.ListEvents(request, timeout=CALL_SECONDS)
+    return response
 
 
 class _Printer:

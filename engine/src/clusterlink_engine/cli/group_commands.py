@@ -20,14 +20,14 @@ def add(group: Any) -> None:
 
 def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.ListConsumerGroupsRequest(link=options.name, mirror_topic=options.topic)
-    answer: v1.ListConsumerGroupsResponse = links(channel).ListConsumerGroups(request, timeout=CALL_SECONDS)
+    response: v1.ListConsumerGroupsResponse = links(channel).ListConsumerGroups(request, timeout=CALL_SECONDS)
     rows = [
         (group.name, offset.mirror_topic, str(offset.partition), str(offset.committed_offset), number(offset.lag))
-        for group in answer.groups
+        for group in response.groups
         for offset in group.offsets
     ]
-    show(options, answer, ("GROUP", "MIRROR TOPIC", "PARTITION", "OFFSET", "LAG"), rows)
-    others = answer.group_count - len(answer.groups)
+    show(options, response, ("GROUP", "MIRROR TOPIC", "PARTITION", "OFFSET", "LAG"), rows)
+    others = response.group_count - len(response.groups)
     if others and not is_for_scripts(options):
         print(f"{counted(others, 'more group')}; name a topic with --topic to see its groups.")
     return 0

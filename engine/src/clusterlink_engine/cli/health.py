@@ -24,8 +24,8 @@ def add(parser: Parser) -> None:
 
 def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     stub: Any = health_pb2_grpc.HealthStub(channel)
-    answer = stub.Check(health_pb2.HealthCheckRequest(), timeout=_SECONDS)
-    serving = answer.status == health_pb2.HealthCheckResponse.SERVING
+    response = stub.Check(health_pb2.HealthCheckRequest(), timeout=_SECONDS)
+    serving = response.status == health_pb2.HealthCheckResponse.SERVING
     status = "SERVING" if serving else "NOT_SERVING"
     if is_for_scripts(options):
         for_scripts(options, {"status": status})

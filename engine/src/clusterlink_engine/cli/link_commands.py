@@ -109,7 +109,7 @@ def _add_connection(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--password-file", type=Path, metavar="FILE", help="file that contains only the password")
     for part, text in (
-        ("ca", "trusted certificate authorities (PEM); default: those of the engine's machine"),
+        ("ca", "trusted CAs (PEM); default: those of the engine's machine"),
         ("certificate", "client certificate (PEM), for brokers that require one"),
         ("key", "private key of the client certificate (PEM)"),
     ):
@@ -143,7 +143,7 @@ def _add_configuration(parser: argparse.ArgumentParser) -> None:
 
 
 def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    answer: v1.ListLinksResponse = links(channel).ListLinks(v1.ListLinksRequest(), timeout=CALL_SECONDS)
+    response: v1.ListLinksResponse = links(channel).ListLinks(v1.ListLinksRequest(), timeout=CALL_SECONDS)
     rows = [
         (
             link.name,
@@ -154,10 +154,10 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
             time_of(link.state_since) if link.HasField("state_since") else "",
             _why(link),
         )
-        for link in answer.links
+        for link in response.links
     ]
     header = ("NAME", "STATE", "MODE", "REMOTE CLUSTER", "MIRROR TOPICS", "SINCE", "WHY")
-    return show(options, answer, header, rows)
+    return show(options, response, header, rows)
 
 
 def _describe(channel: grpc.Channel, options: argparse.Namespace) -> int:
@@ -176,16 +176,16 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
     """Check the existing link of that name, or a new link if the arguments describe one."""
     known = {"source_topics": options.topic, "timeout_ms": options.seconds * 1000}
     timeout = options.seconds + CALL_SECONDS
-    answer: v1.CheckLinkResponse
+    response: v1.CheckLinkResponse
     link = _new(options) if _says_more(options) else None
     if link is not None:
         if not link.remote_cluster.bootstrap_servers:
             raise UsageError(
                 "to check a new link, add --remote-bootstrap-server; to check an existing link, give only its name"
             )
-        answer = links(channel).CheckNewLink(v1.CheckNewLinkRequest(link=link, **known), timeout=timeout)
+        response = links(channel).CheckNewLink(v1.CheckNewLinkRequest(link=link, **known), timeout=timeout)
     else:
-        answer = links(channel).CheckLink(v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
+        response = links(channel).CheckLink(v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
     rows = [
         (
             row.check,
@@ -194,10 +194,10 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
             name_of(v1.CheckStatus, row.status),
             row.detail,
         )
-        for row in answer.checks
+        for row in response.checks
     ]
-    show(options, answer, ("CHECK", "CLUSTER", "NEEDED BY", "STATUS", "DETAIL"), rows)
-    missing = [row for row in answer.checks if row.status == v1.CHECK_STATUS_MISSING]
+    show(options, response, ("CHECK", "CLUSTER", "NEEDED BY", "STATUS", "DETAIL"), rows)
+    missing = [row for row in response.checks if row.status == v1.CHECK_STATUS_MISSING]
     if not is_for_scripts(options):
         # The table is longer than most terminals, so the rows that matter are repeated at its end.
         failed = [
@@ -207,7 +207,7 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
         ]
         if failed:
             print("", f"{counted(len(failed), 'check')} failed:", *map(printable, failed), sep="\n")
-        commands = list(dict.fromkeys(row.command for row in answer.checks if row.command))
+        commands = list(dict.fromkeys(row.command for row in response.checks if row.command))
         if commands:
             print("", "Run these commands to grant the missing permissions:", *commands, sep="\n")
     return 1 if missing else 0
@@ -244,10 +244,10 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _delete(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    answer: v1.DeleteLinkResponse = links(channel).DeleteLink(
+    response: v1.DeleteLinkResponse = links(channel).DeleteLink(
         v1.DeleteLinkRequest(name=options.name), timeout=CALL_SECONDS
     )
-    return show(options, answer, None, [(f"Link {options.name} deleted.",)])
+    return show(options, response, None, [(f"Link {options.name} deleted.",)])
 
 
 def _pause(channel: grpc.Channel, options: argparse.Namespace) -> int:
@@ -281,8 +281,8 @@ def _list_configuration(channel: grpc.Channel, options: argparse.Namespace) -> i
 
 
 def _get(channel: grpc.Channel, options: argparse.Namespace) -> v1.Link:
-    answer: v1.Link = links(channel).GetLink(v1.GetLinkRequest(name=options.name), timeout=CALL_SECONDS)
-    return answer
+    response: v1.Link = links(channel).GetLink(v1.GetLinkRequest(name=options.name), timeout=CALL_SECONDS)
+    return response
 
 
 def _properties(options: argparse.Namespace) -> dict[str, str]:

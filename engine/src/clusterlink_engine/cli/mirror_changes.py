@@ -32,7 +32,7 @@ _ABSENT_SECONDS = 60.0
 # Maximum number of names in a request. By default the engine accepts 512 KiB, and a name has up to 249 characters.
 _AT_ONCE = 2_000
 
-_MOST_REFUSALS = 10  # Maximum number of refusals in the preview. The summary has all of them.
+_MAX_REFUSALS = 10  # Maximum number of refusals in the preview. The summary has all of them.
 
 
 def add(mirror: Any) -> None:
@@ -127,15 +127,15 @@ def _carry_out(
 
     Mirror topics that were created after the preview are not changed.
     """
-    answer = _call(channel, options, what, list(before), validate_only=False)
-    results = {result.name: result for result in answer}
+    response = _call(channel, options, what, list(before), validate_only=False)
+    results = {result.name: result for result in response}
     if what is change_report.RESUME:
         return {name: change_report.judge_resumed(result) for name, result in results.items()}
     started = {name: mirror for name, mirror in before.items() if what.stop and not results[name].reason}
     results.update(
         {name: change_report.judge(what, before[name], results[name].mirror_topic, name) for name in started}
     )
-    # The engine may end before it is asked again, so the first answer counts until there is a later one.
+    # The engine may end before it is asked again, so the first response counts until there is a later one.
     return {**results, **_wait(channel, options, what, started)} if options.wait else results
 
 
@@ -192,7 +192,7 @@ def _may_begin(
         lines.append(advice.deletion_with_data(deleted, known))
     if refused:
         lines.append(
-            f"Not possible for {counted(len(refused), 'other mirror topic')}: {some_of(refused, _MOST_REFUSALS)}"
+            f"Not possible for {counted(len(refused), 'other mirror topic')}: {some_of(refused, _MAX_REFUSALS)}"
         )
     return is_confirmed(options, "\n".join(lines))
 
@@ -254,8 +254,8 @@ def _list(channel: grpc.Channel, options: argparse.Namespace, names: Sequence[st
 
 def _finish(options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult], *, is_preview: bool = False) -> int:
     """Print the results, and return the exit code."""
-    answer = v1.ChangeMirrorTopicsResponse(results=results)
-    show(options, answer, change_report.HEADER, change_report.rows(results, is_preview=is_preview))
+    response = v1.ChangeMirrorTopicsResponse(results=results)
+    show(options, response, change_report.HEADER, change_report.rows(results, is_preview=is_preview))
     sys.stdout.flush()  # The summary on standard error comes after it.
     if any(result.reason not in ("", UNFINISHED) for result in results):
         return EXIT_FAILURE

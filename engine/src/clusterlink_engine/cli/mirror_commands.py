@@ -68,8 +68,8 @@ def _add_link(parser: argparse.ArgumentParser) -> None:
 def get(channel: grpc.Channel, options: argparse.Namespace) -> v1.MirrorTopic:
     """Read the mirror topic that the arguments name, with its partitions."""
     request = v1.GetMirrorTopicRequest(name=options.name, link=options.link)
-    answer: v1.MirrorTopic = mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS)
-    return answer
+    response: v1.MirrorTopic = mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS)
+    return response
 
 
 def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
@@ -115,8 +115,8 @@ def direction(mirror: v1.MirrorTopic) -> str:
 
 def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.ListMirrorTopicsRequest(link=options.link)
-    answer: v1.ListMirrorTopicsResponse = mirrors(channel).ListMirrorTopics(request, timeout=CALL_SECONDS)
-    if not answer.mirror_topics and options.link:
+    response: v1.ListMirrorTopicsResponse = mirrors(channel).ListMirrorTopics(request, timeout=CALL_SECONDS)
+    if not response.mirror_topics and options.link:
         require_link(channel, options.link)
     rows = [
         (
@@ -129,9 +129,9 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
             short_lag(mirror.lag) if mirror.HasField("lag") else "",
             _why(mirror),
         )
-        for mirror in answer.mirror_topics
+        for mirror in response.mirror_topics
     ]
-    return show(options, answer, ("NAME", "LINK", "SOURCE TOPIC", "DIRECTION", "STATE", "SINCE", "LAG", "WHY"), rows)
+    return show(options, response, ("NAME", "LINK", "SOURCE TOPIC", "DIRECTION", "STATE", "SINCE", "LAG", "WHY"), rows)
 
 
 def _describe(channel: grpc.Channel, options: argparse.Namespace) -> int:

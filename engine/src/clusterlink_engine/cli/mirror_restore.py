@@ -48,10 +48,10 @@ def _truncate_and_restore(channel: grpc.Channel, options: argparse.Namespace) ->
         request = v1.TruncateAndRestoreMirrorTopicRequest(
             name=options.name, link=options.link, start_offset=options.start_offset, validate_only=validate_only
         )
-        answer: v1.TruncateAndRestoreMirrorTopicResponse = mirrors(channel).TruncateAndRestoreMirrorTopic(
+        response: v1.TruncateAndRestoreMirrorTopicResponse = mirrors(channel).TruncateAndRestoreMirrorTopic(
             request, timeout=CALL_SECONDS
         )
-        return answer
+        return response
 
     found = ask(validate_only=True)
     if options.dry_run:
@@ -72,10 +72,10 @@ def _truncate_and_restore(channel: grpc.Channel, options: argparse.Namespace) ->
     return EXIT_FAILURE if mirror.error else 0
 
 
-def _truncations(answer: v1.TruncateAndRestoreMirrorTopicResponse) -> list[tuple[str, str, str]]:
+def _truncations(response: v1.TruncateAndRestoreMirrorTopicResponse) -> list[tuple[str, str, str]]:
     return [
         (str(entry.partition), str(entry.offset_truncated_to), str(entry.messages_truncated))
-        for entry in answer.partitions
+        for entry in response.partitions
     ]
 
 

@@ -189,8 +189,8 @@ def add_global_options(parser: Parser, *, is_root: bool = False, is_shown: bool 
         metavar="FILE",
         text=f"file with the API token; default: the token in ${TOKEN_VARIABLE}",
     )
-    add("--tls", action="store_true", text="use TLS and trust the certificate authorities of this system")
-    add("--ca-file", type=Path, metavar="FILE", text="use TLS and trust the certificate authorities in this file (PEM)")
+    add("--tls", action="store_true", text="use TLS and trust the CAs of this system")
+    add("--ca-file", type=Path, metavar="FILE", text="use TLS and trust the CAs in this file (PEM)")
     add("--certificate-file", type=Path, metavar="FILE", text="client certificate (PEM)")
     add("--key-file", type=Path, metavar="FILE", text="private key of the client certificate (PEM)")
     parser.accepted.update(GLOBAL)

@@ -69,9 +69,9 @@ def run(options: argparse.Namespace) -> int:
 def _set_process_limits() -> None:
     """Disable core dumps, and raise the limit of open files to the maximum that the system allows."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # A core dump would contain the secrets of all links.
-    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(ValueError):  # macOS rejects its own hard limit, which is "unlimited".
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
 
 
 def _worker_command(options: argparse.Namespace) -> list[str]:

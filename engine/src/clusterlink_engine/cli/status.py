@@ -23,7 +23,7 @@ EXIT_HEALTHY, EXIT_ATTENTION, EXIT_UNKNOWN = 0, 1, 2
 _WATCH_SECONDS = 2.0
 
 # Further problems are only counted, so that everything fits on one screen.
-_MOST_PROBLEMS = 8
+_MAX_PROBLEMS = 8
 
 _CLEAR_SCREEN = "\x1b[H\x1b[2J"
 
@@ -112,7 +112,7 @@ def _problem_lines(status: v1.Status) -> Iterator[str]:
             yield f"Paused, so they get no new records: {paused}."
         return
     yield f"{counted(status.problem_count, 'problem')}, the worst first:"
-    for problem in status.problems[:_MOST_PROBLEMS]:
+    for problem in status.problems[:_MAX_PROBLEMS]:
         of_link = f" of link {problem.link}" if problem.kind in ("mirror topic", "task") else ""
         since = f", since {time_of(problem.since)}" if problem.HasField("since") else ""
         yield ""
@@ -122,9 +122,9 @@ def _problem_lines(status: v1.Status) -> Iterator[str]:
             yield f"  Try: {printable(problem.command)}"
         if command := without_source(problem):
             yield f"  If the source stays down: {printable(command)}"
-    if status.problem_count > _MOST_PROBLEMS:
+    if status.problem_count > _MAX_PROBLEMS:
         yield ""
-        yield f"{status.problem_count - _MOST_PROBLEMS} more; `clusterlink status -o json` lists up to 100."
+        yield f"{status.problem_count - _MAX_PROBLEMS} more; `clusterlink status -o json` lists up to 100."
 
 
 def _paused(links: Iterable[v1.LinkSummary]) -> str:

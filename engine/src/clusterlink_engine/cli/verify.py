@@ -35,7 +35,7 @@ def add(parser: Parser) -> None:
     parser.description = (
         "Compares the mirror topics of a link with their source topics, offset by offset. With --config, the command "
         "reads both clusters itself and does not need a running engine. Otherwise the engine compares them. Exit codes: "
-        "0 = equal, 1 = differences found, 2 = invalid settings or arguments, 3 = comparison not possible."
+        "0 = equal, 1 = differences found, 2 = invalid settings or arguments, 3 = verification not possible."
     )
     parser.add_argument("link", metavar="LINK", help="name of the link")
     parser.add_argument(
@@ -52,7 +52,7 @@ def add(parser: Parser) -> None:
     )
     parser.add_argument("--from", dest="first", type=int, default=0, metavar="OFFSET", help="first offset to compare")
     parser.add_argument(
-        "--to", dest="end", type=int, metavar="OFFSET", help="offset at which the comparison stops, exclusive"
+        "--to", dest="end", type=int, metavar="OFFSET", help="offset at which the verification stops, exclusive"
     )
     parser.add_argument(
         "--sample",

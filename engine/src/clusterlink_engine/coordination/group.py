@@ -37,7 +37,7 @@ LONGEST_SESSION_SECONDS = 60.0
 # Seconds between the end of a lease and the time at which the coordinator may remove the member.
 _MARGIN_SECONDS = 1.0
 
-# Answers to a heartbeat after which the process joins again.
+# Responses to a heartbeat after which the process joins again.
 _REJOIN = frozenset({Code.ILLEGAL_GENERATION, Code.UNKNOWN_MEMBER_ID, Code.REBALANCE_IN_PROGRESS})
 
 # A process that was suspended without noticing it, for example with its virtual machine, may learn only
@@ -223,7 +223,7 @@ class Membership:
                 raise broker_error(code, f'Heartbeat of the group "{self._group}"', self.cluster.side)
             backoff.reset()
             if code:
-                if code == Code.REBALANCE_IN_PROGRESS:  # Only members get this answer.
+                if code == Code.REBALANCE_IN_PROGRESS:  # Only members get this response.
                     self.lease.confirm(sent_at)
                 self._refused(code)
                 return

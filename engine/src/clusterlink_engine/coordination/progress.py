@@ -17,7 +17,7 @@ from clusterlink_engine.state.view import View
 log = logging.getLogger(__name__)
 
 # Maximum number of partitions in one write.
-_MOST_TOGETHER = 10_000
+_MAX_TOGETHER = 10_000
 
 
 class ProgressKeeper:
@@ -46,7 +46,7 @@ class ProgressKeeper:
         self._storing = False
         # Number of cursors that are stored together. It shrinks after a rejection, because one
         # partition that belongs to another process causes the whole write to be rejected.
-        self._most = _MOST_TOGETHER
+        self._most = _MAX_TOGETHER
 
     def memory_changed(self, cursor: Cursor) -> None:
         """Store the memory of a partition. The partition may be waiting for that."""
@@ -120,7 +120,7 @@ class ProgressKeeper:
                 await backoff.wait()
                 continue
             backoff.reset()
-            self._most = min(self._most * 2, _MOST_TOGETHER)
+            self._most = min(self._most * 2, _MAX_TOGETHER)
             self._lost -= lost
             for cursor, memory in memories.items():
                 if cursor.core.memory != memory:

@@ -27,9 +27,9 @@ log = logging.getLogger(__name__)
 
 # Time for which the broker keeps a request open. Each response puts the lease in doubt for two round trips.
 _WAIT_MS = 60_000
-_ANSWER_SECONDS = _WAIT_MS / 1000 + 30.0
+_RESPONSE_SECONDS = _WAIT_MS / 1000 + 30.0
 
-# Fixed time of the request after a write. It asks for more bytes than the broker can answer with, because the
+# Fixed time of the request after a write. It asks for more bytes than the broker can respond with, because the
 # partition is limited to one batch.
 _PAUSE_MS = 500
 _UNREACHABLE_BYTES = 16 * 1024 * 1024
@@ -98,21 +98,21 @@ class TakeoverWatch:
         )
         async with asyncio.timeout(_RENEWAL_SECONDS):
             await connection.drain()
-        answer = connection.send(
-            fetch.API_KEY, version, [body], flexible=True, most=fetch.largest_answer(1), timeout=_ANSWER_SECONDS
+        reply = connection.send(
+            fetch.API_KEY, version, [body], flexible=True, most=fetch.largest_response(1), timeout=_RESPONSE_SECONDS
         )
-        seen_at = connection.answer_began_at
+        seen_at = connection.response_began_at
 
         def has_news() -> bool:
             # The first part of a response counts only once, because the rest may never arrive.
             nonlocal seen_at
-            has_begun, seen_at = connection.answer_began_at != seen_at, connection.answer_began_at
-            return has_begun or answer.done() or connection.has_unread()
+            has_begun, seen_at = connection.response_began_at != seen_at, connection.response_began_at
+            return has_begun or reply.done() or connection.has_unread()
 
         self._lease.has_news = has_news
         self._lease.doubt()  # Something may have been written before the request was open.
         try:
-            view = await answer
+            view = await reply
         finally:
             self._lease.has_news = lambda: True  # Block writes until the next request is open.
         try:

@@ -322,7 +322,7 @@ class LocalWorker:
         return {cursor.key: (cursor.records_written, cursor.bytes_written) for cursor in self._all_cursors()}
 
     def heard_at(self) -> dict[str, int]:
-        """Return for each link when its source last answered, for the partition for which this is longest ago.
+        """Return for each link when its source last responded, for the partition for which this is longest ago.
 
         The times are in milliseconds since 1970. Links of whose partitions none is asked for are omitted.
         """

@@ -4,11 +4,11 @@ from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.model.states import MirrorError
 
 
-def batch_refused(name: str, first: int, end: int, answer: str) -> Refusal:
-    """Return the reason for a batch that the mirror's cluster does not accept. `answer` is the error of the broker."""
+def batch_refused(name: str, first: int, end: int, response: str) -> Refusal:
+    """Return the reason for a batch that the mirror's cluster does not accept. `response` is the error of the broker."""
     return Refusal(
         MirrorError.RECORDS_REFUSED,
-        f"{name}: the mirror's cluster refused the source's batch at {_offsets(first, end)}: {answer}.",
+        f"{name}: the mirror's cluster refused the source's batch at {_offsets(first, end)}: {response}.",
     )
 
 

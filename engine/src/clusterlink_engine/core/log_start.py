@@ -5,7 +5,7 @@ from clusterlink_engine.core.memory import Memory, StoreRequest
 from clusterlink_engine.model.states import MirrorWarning
 
 # Number of refused deletions after which a partition that is being sealed keeps its fillers.
-MOST_TRIMS_REFUSED = 3
+MAX_TRIMS_REFUSED = 3
 
 
 class LogStart:
@@ -146,7 +146,7 @@ class LogStart:
             self.at = max(self.at, log_start)
         elif is_sealing:
             self._refused += 1
-            if self._refused == MOST_TRIMS_REFUSED:
+            if self._refused == MAX_TRIMS_REFUSED:
                 return Step(warning=self.leave_fillers(name, log_end))
         return None
 

@@ -20,8 +20,8 @@ from collections.abc import Collection, Iterable, Mapping
 from clusterlink_engine.core.copy_plan import Gap, Tombstones
 
 # Maximum number of tombstones in a batch, and maximum size of their keys in bytes.
-_MOST_KEYS = 1000
-_MOST_BYTES = 64 * 1024
+_MAX_KEYS = 1000
+_MAX_BYTES = 64 * 1024
 
 _NEVER = -(2**63)
 
@@ -196,7 +196,7 @@ class LostTombstones:
         keys: list[bytes] = []
         position, size = gap.first, 0
         for offset in offsets:
-            if keys and (offset != position or len(keys) == _MOST_KEYS or size > _MOST_BYTES):
+            if keys and (offset != position or len(keys) == _MAX_KEYS or size > _MAX_BYTES):
                 pieces.append(Tombstones(position - len(keys), tuple(keys), gap.timestamp))
                 keys, size = [], 0
             if offset != position:

@@ -16,7 +16,7 @@ NO_EPOCH = -1
 
 # Maximum number of leader epochs that are remembered for a partition. A hostile source could invent
 # epochs, and must not be able to fill the stored state.
-MOST_EPOCHS = 100
+MAX_EPOCHS = 100
 
 Epochs = Sequence[tuple[int, int]]
 """Leader epochs of a source in order, each with its first fetched offset. NO_EPOCH marks the start of a hole."""
@@ -109,6 +109,6 @@ def with_epochs_of(
             found.append((batch.leader_epoch, first))
             newest = batch.leader_epoch
         fetched_until = max(fetched_until, batch.last_offset + 1)
-    while len(found) > 1 and (found[1][1] <= log_start or len(found) > MOST_EPOCHS):
+    while len(found) > 1 and (found[1][1] <= log_start or len(found) > MAX_EPOCHS):
         del found[0]
     return found if found != list(epochs) else None

@@ -264,16 +264,16 @@ class Partition:
 
     # Events from the source.
 
-    def fetched(self, answer: Fetched) -> Step | None:
+    def fetched(self, response: Fetched) -> Step | None:
         """Process the response to a fetch at `fetch_offset`.
 
         A batch that cannot be mirrored stops fetching. The partition fails when all records before
         this batch are on the mirror.
         """
-        before = self._source_seen(answer.log_start, answer.high_watermark, answer.last_stable)
-        failed = self._diverged(answer.diverging) if answer.diverging is not None else None
-        self.lost_tombstones.update_time(answer.now, is_empty=self.is_empty)
-        plan = self._plan(answer.batches, answer.aborted)
+        before = self._source_seen(response.log_start, response.high_watermark, response.last_stable)
+        failed = self._diverged(response.diverging) if response.diverging is not None else None
+        self.lost_tombstones.update_time(response.now, is_empty=self.is_empty)
+        plan = self._plan(response.batches, response.aborted)
         failed = failed or self._settle_refusal()
         if before is None and failed is None and not self.unstored:
             return Step(plan) if plan else None

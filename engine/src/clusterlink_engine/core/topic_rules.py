@@ -7,12 +7,12 @@ from clusterlink_engine.model.states import MirrorError
 
 # Maximum number of partitions of a mirror topic. Kafka has no limit. But each partition takes memory
 # of the engine and of the local brokers, so the remote cluster must not control their number alone.
-MOST_PARTITIONS = 10_000
+MAX_PARTITIONS = 10_000
 
 # Maximum number of partitions of a link up to which mirror topics are created and get more partitions
 # automatically. The remote cluster determines how many partitions its topics have, and a cluster with KRaft
 # supports some hundred thousand replicas.
-MOST_LINK_PARTITIONS = 50_000
+MAX_LINK_PARTITIONS = 50_000
 
 # Number of brokers that must report the same problem, if the cluster has this many.
 _WITNESSES = 2
@@ -44,7 +44,7 @@ class Grow:
 
 
 def claim_about_source(topic_id: str, partition_count: int, seen: TopicObservation) -> Refusal | Grow | None:
-    """Compare a source topic with its stored description. A mirror topic gets at most MOST_PARTITIONS.
+    """Compare a source topic with its stored description. A mirror topic gets at most MAX_PARTITIONS.
 
     Args:
         topic_id: Id of the source topic when the mirror topic was created.
@@ -72,7 +72,7 @@ def claim_about_source(topic_id: str, partition_count: int, seen: TopicObservati
             f'The source topic "{seen.name}" has only {seen.partition_count} partitions, but the mirror topic has '
             f"{partition_count}.",
         )
-    wanted = min(seen.partition_count, MOST_PARTITIONS)
+    wanted = min(seen.partition_count, MAX_PARTITIONS)
     return Grow(wanted) if wanted > partition_count else None
 
 

@@ -111,7 +111,7 @@ class _Demo:
             self._apply(engine)
         with console.step(f'{_RECORDS:,} records written to "{_TOPIC}" at the source, and mirrored immediately'):
             self._write_and_follow(api)
-        with console.step("Comparison of source and mirror, record by record"):
+        with console.step("Verification of the mirror, record by record"):
             self._compare()
         with console.step("Drift: an operator pauses the mirror without Terraform"):
             self._drift(api)

@@ -125,7 +125,7 @@ class EngineProcess:
                 end of its log.
         """
         deadline = time.monotonic() + _START_SECONDS
-        while not self._answers():
+        while not self._responds():
             if not self.running:
                 raise RuntimeError(f"the engine ended while starting; its log ends:\n{self.log_tail()}")
             if time.monotonic() > deadline:
@@ -167,7 +167,7 @@ class EngineProcess:
         """Return a client with a new channel."""
         return EngineApi(self.endpoint, token=self._token, tls=self._tls)
 
-    def _answers(self) -> bool:
+    def _responds(self) -> bool:
         with self.api() as api:
             try:
                 api.engine.GetEngine(v1.GetEngineRequest(), timeout=2)

@@ -73,6 +73,6 @@ def _version(command: Path) -> str | None:
         match = re.search(r'^JAVA_VERSION="([^"]+)"', release.read_text(errors="replace"), re.MULTILINE)
         if match:
             return match.group(1)
-    answer = subprocess.run([command, "-version"], capture_output=True, text=True, check=False)
-    match = re.search(r'version "([^"]+)"', answer.stderr)
+    response = subprocess.run([command, "-version"], capture_output=True, text=True, check=False)
+    match = re.search(r'version "([^"]+)"', response.stderr)
     return match.group(1) if match else None

@@ -86,7 +86,7 @@ class KafkaNode:
                 the end of its log.
         """
         deadline = time.monotonic() + deadline_seconds
-        while not (self._listens() and self._answers(brokers)):
+        while not (self._listens() and self._responds(brokers)):
             if not self.running:
                 raise RuntimeError(f"{self!r} ended while starting; its log ends:\n{self._log_tail()}")
             if time.monotonic() > deadline:
@@ -137,7 +137,7 @@ class KafkaNode:
             return True
         return False
 
-    def _answers(self, brokers: int) -> bool:
+    def _responds(self, brokers: int) -> bool:
         admin = AdminClient({"bootstrap.servers": self.address, "log_level": 0})
         with suppress(KafkaException):
             known = admin.list_topics(timeout=2).brokers

@@ -107,9 +107,9 @@ def _make(prepared: Prepared) -> None:
 def _format(prepared: Prepared, properties: Path, data: Path) -> None:
     arguments = ("format", "--cluster-id", random_id(), "--config", str(properties))
     command = _command(prepared.version, ["-XX:TieredStopAtLevel=1"], "kafka.tools.StorageTool", *arguments)
-    answer = subprocess.run(command, capture_output=True, text=True, check=False)
-    if answer.returncode != 0:
-        raise RuntimeError(f"Kafka {prepared.version} cannot format its storage:\n{answer.stdout}{answer.stderr}")
+    response = subprocess.run(command, capture_output=True, text=True, check=False)
+    if response.returncode != 0:
+        raise RuntimeError(f"Kafka {prepared.version} cannot format its storage:\n{response.stdout}{response.stderr}")
     (data / "meta.properties").unlink()
     part = Path(tempfile.mkdtemp(dir=prepared.formatted.parent))
     # Move the complete directory into place, so that other processes never see a partial one.

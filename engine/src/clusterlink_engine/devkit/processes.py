@@ -21,8 +21,8 @@ def birth(pid: int) -> str | None:
             return stat.read_text().rpartition(")")[2].split()[19]
         except (OSError, IndexError):
             return None
-    answer = subprocess.run(["ps", "-o", "lstart=", "-p", str(pid)], capture_output=True, text=True, check=False)  # noqa: S607 -- as found on the PATH
-    return answer.stdout.strip() or None
+    response = subprocess.run(["ps", "-o", "lstart=", "-p", str(pid)], capture_output=True, text=True, check=False)  # noqa: S607 -- as found on the PATH
+    return response.stdout.strip() or None
 
 
 def of_directory(directory: Path) -> list[int]:
@@ -61,8 +61,8 @@ def _commands() -> Iterator[tuple[int, str]]:
                     if command:
                         yield int(entry.name), command
         return
-    answer = subprocess.run(["ps", "-A", "-o", "pid=,command="], capture_output=True, text=True, check=False)  # noqa: S607 -- as found on the PATH
-    for line in answer.stdout.splitlines():
+    response = subprocess.run(["ps", "-A", "-o", "pid=,command="], capture_output=True, text=True, check=False)  # noqa: S607 -- as found on the PATH
+    for line in response.stdout.splitlines():
         pid, _, command = line.strip().partition(" ")
         if command.strip():
             yield int(pid), command.strip()

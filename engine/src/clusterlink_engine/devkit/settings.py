@@ -20,7 +20,7 @@ class Listener:
         certificate: Certificate of the brokers in PEM format, followed by the intermediate ones.
             Only with TLS.
         key: Private key of the certificate in PEM format.
-        client_ca: Certificate authority in PEM format. If it is set, clients must present a
+        client_ca: CA in PEM format. If it is set, clients must present a
             certificate signed by it.
         advertised: Advertised address, if it differs from the real one.
     """

@@ -73,13 +73,13 @@ class Terraform:
             RuntimeError: The provider is missing, or its installation failed.
         """
         command = [sys.executable, "-m", "clusterlink_provider", "install", "--dir", str(self._plugins)]
-        answer = subprocess.run(command, env=self._environment(), capture_output=True, text=True, check=False)
-        if answer.returncode != 0:
-            raise RuntimeError(f"cannot install the provider:\n{answer.stdout}{answer.stderr}".rstrip())
+        response = subprocess.run(command, env=self._environment(), capture_output=True, text=True, check=False)
+        if response.returncode != 0:
+            raise RuntimeError(f"cannot install the provider:\n{response.stdout}{response.stderr}".rstrip())
 
     def run(self, *arguments: str) -> Outcome:
         """Run a command without interactive input."""
-        answer = subprocess.run(
+        response = subprocess.run(
             [self.program, *arguments, "-no-color"],
             cwd=self.configuration,
             env=self._environment(),
@@ -89,7 +89,7 @@ class Terraform:
             text=True,
             check=False,
         )
-        return Outcome(answer.returncode, answer.stdout)
+        return Outcome(response.returncode, response.stdout)
 
     def _environment(self) -> dict[str, str]:
         foreign = ("TF_", "TERRAFORM_", "CLUSTERLINK_")

@@ -26,9 +26,9 @@ _COLLECT_SECONDS = 1.0
 _PAUSE_SECONDS = 0.1
 
 # Events to keep in memory while they cannot be written. The oldest ones are dropped.
-_MOST_WAITING = 2_000
+_MAX_WAITING = 2_000
 
-_MOST_TOGETHER = 100
+_MAX_TOGETHER = 100
 
 # Attempts that may fail for a temporary reason before this is a problem. The leader of the topic can move at any time.
 _FAILURES = 3
@@ -65,7 +65,7 @@ class Journal:
 
     def add(self, event: Event, together: str = "") -> None:
         """Add an event. `together` is described in `Occurrence`."""
-        if len(self._new) >= _MOST_WAITING:
+        if len(self._new) >= _MAX_WAITING:
             self._new.popleft()
             self._dropped += 1
         self._new.append(Occurrence(limited(event), together))
@@ -123,7 +123,7 @@ class Journal:
         self._is_urgent.clear()
         self._waiting.extend(combine(self._new))
         self._new.clear()
-        while len(self._waiting) > _MOST_WAITING:
+        while len(self._waiting) > _MAX_WAITING:
             self._waiting.popleft()
             self._first += 1
             self._dropped += 1
@@ -166,7 +166,7 @@ class Journal:
 
         Otherwise the broker would not recognize them if it already has them.
         """
-        count = min(len(self._waiting), 1 if self._alone else _MOST_TOGETHER)
+        count = min(len(self._waiting), 1 if self._alone else _MAX_TOGETHER)
         self._alone = max(self._alone - count, 0)
         events = tuple(self._waiting.popleft() for _ in range(count))
         self._first += count
@@ -197,7 +197,7 @@ class Journal:
             return
         if not self.problem:
             log.warning("events cannot be stored, so the last ones are kept in memory: %s", error)
-        self.problem = f"Events are not stored, and the last {_MOST_WAITING:,} are kept only in memory: {error}"
+        self.problem = f"Events are not stored, and the last {_MAX_WAITING:,} are kept only in memory: {error}"
         self._notify()
 
     def _notify(self) -> None:

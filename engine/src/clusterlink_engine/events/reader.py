@@ -12,7 +12,7 @@ from clusterlink_engine.events.topic import EventTopic
 from clusterlink_engine.model.events import Event
 
 # Events that one call looks at. If few match the filters, the caller continues with another call.
-_MOST_READ = 20_000
+_MAX_READ = 20_000
 
 # Events to read at a time.
 _READ_AT_ONCE = 1_000
@@ -55,7 +55,7 @@ async def newest(log: Log, matches: Matches, limit: int, end: int | None = None)
     end = log_end if end is None else max(min(end, log_end), start)
     found: list[tuple[int, Event]] = []
     at = end
-    while at > start and len(found) < limit and end - at < _MOST_READ:
+    while at > start and len(found) < limit and end - at < _MAX_READ:
         before = at
         at = max(start, at - max(limit, _READ_AT_ONCE))
         found = [entry for entry in await log.read(at, before) if matches(entry[1])] + found
@@ -70,7 +70,7 @@ async def later(log: Log, matches: Matches, limit: int, first: int) -> Page:
     start, log_end = await log.ends()
     first = at = max(first, start)
     found: list[Event] = []
-    while at < log_end and at - first < _MOST_READ:
+    while at < log_end and at - first < _MAX_READ:
         end = min(at + _READ_AT_ONCE, log_end)
         for number, event in await log.read(at, end):
             if matches(event):
@@ -102,7 +102,7 @@ class _Joint:
     Every new event wakes all callers that wait for one. Without this, each of them would open a connection.
 
     Attributes:
-        changed: `Journal.changed` when this was created. A request that began before a change must not answer a
+        changed: `Journal.changed` when this was created. A request that began before a change must not serve a
             caller that came after it.
     """
 
@@ -136,8 +136,8 @@ class Query(NamedTuple):
     Attributes:
         matches: Filter.
         limit: Maximum number of events.
-        after: `position` of an earlier answer, to get only later events.
-        before: `earlier` of an earlier answer, to get only earlier events.
+        after: `position` of an earlier response, to get only later events.
+        before: `earlier` of an earlier response, to get only earlier events.
         wait_seconds: Time to wait for an event if there is none.
     """
 
@@ -148,7 +148,7 @@ class Query(NamedTuple):
     wait_seconds: float = 0.0
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     """Events, with the positions after the last one and before the first one. `earlier` is empty at the start."""
 
     events: list[Event]
@@ -172,7 +172,7 @@ class EventReader:
         """Why events are not stored at the moment, as a sentence. Empty if they are."""
         return self._journal.problem
 
-    async def list(self, query: Query) -> Answer:
+    async def list(self, query: Query) -> Response:
         """Return the events that a query selects, and wait for one if there is none.
 
         Raises:
@@ -185,15 +185,15 @@ class EventReader:
             changed = self._journal.changed
             if self._joint.changed is not changed:
                 self._joint = _Joint(self._topic, changed)
-            answer = await self._look(query)
+            response = await self._look(query)
             seconds = deadline - loop.time()
-            if answer.events or query.before or seconds <= 0 or self._is_closing.is_set():
-                return answer
-            query = query._replace(after=answer.position)
+            if response.events or query.before or seconds <= 0 or self._is_closing.is_set():
+                return response
+            query = query._replace(after=response.position)
             await self._wait(changed, seconds)
 
     def close(self) -> None:
-        """Answer all calls that wait for an event, because the process stops."""
+        """Respond to all calls that wait for an event, because the process stops."""
         self._is_closing.set()
 
     async def _wait(self, changed: asyncio.Event, seconds: float) -> None:
@@ -204,7 +204,7 @@ class EventReader:
             for wait in waits:
                 wait.cancel()
 
-    async def _look(self, query: Query) -> Answer:
+    async def _look(self, query: Query) -> Response:
         log: Log
         if self._journal.is_refused:
             log, name = _Memory(self._journal), self._instance_id
@@ -212,13 +212,13 @@ class EventReader:
             log, name = self._joint, await self._topic.topic_id()
         after, before = _number(query.after, name), _number(query.before, name)
         if query.before and before is None:
-            return Answer([], query.after, "")
+            return Response([], query.after, "")
         if after is not None:
             page = await later(log, query.matches, query.limit, after)
         else:
             page = await newest(log, query.matches, query.limit, before)
         start, _ = await log.ends()
-        return Answer(page.events, f"{name}:{page.end}", f"{name}:{page.first}" if page.first > start else "")
+        return Response(page.events, f"{name}:{page.end}", f"{name}:{page.first}" if page.first > start else "")
 
 
 def _number(position: str, name: str) -> int | None:

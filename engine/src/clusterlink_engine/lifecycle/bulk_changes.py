@@ -17,7 +17,7 @@ from clusterlink_engine.state.store import StateStore
 log = logging.getLogger(__name__)
 
 # Time after which the results are returned, even if some are still missing. Clients wait a minute.
-_ANSWER_SECONDS = 30.0
+_RESPONSE_SECONDS = 30.0
 
 # Commands to start before other tasks of the event loop run. They work for some milliseconds before they wait.
 _AT_ONCE = 50
@@ -129,10 +129,10 @@ class BulkChanges:
                 if len(running) % _AT_ONCE == 0:
                     await asyncio.sleep(0)
         if running:
-            await asyncio.wait(running, timeout=_ANSWER_SECONDS)
+            await asyncio.wait(running, timeout=_RESPONSE_SECONDS)
         late.update(name for name in names if name not in errors)
         unfinished = UnfinishedError(
-            f"This takes longer than {_ANSWER_SECONDS:g} s. The engine continues; look at the state of the mirror topic."
+            f"This takes longer than {_RESPONSE_SECONDS:g} s. The engine continues; look at the state of the mirror topic."
         )
         return [Outcome(name, self._state.mirrors.get(name), errors.get(name, unfinished)) for name in names]
 

@@ -226,7 +226,7 @@ class Chronicle:
         """Report the state of a link if it has changed. Pauses are the result of a command, which has its own event."""
         error = runtime.error
         if entered.state is LinkState.ACTIVE and runtime.inbound.replication.watch.latest is None:
-            return  # The remote cluster has not answered this process yet.
+            return  # The remote cluster has not responded to this process yet.
         if entered.state is LinkState.ACTIVE:
             self._active_since[link.name] = entered.since
         if entered.state is LinkState.PAUSED:

@@ -9,7 +9,7 @@ from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.core.topic_rules import MOST_PARTITIONS
+from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.errors import (
     BrokerRefusedError,
     FailedPreconditionError,
@@ -236,10 +236,10 @@ async def source_of(source: ClusterHandle, topic: str) -> TopicInfo:
             field=SOURCE_FIELD,
             reason="SOURCE_TOPIC_NOT_FOUND",
         )
-    if len(found.partitions) > MOST_PARTITIONS:
+    if len(found.partitions) > MAX_PARTITIONS:
         raise LimitExceededError(
             f'The source topic "{topic}" has {len(found.partitions)} partitions, but the engine mirrors only topics with up to '
-            f"{MOST_PARTITIONS}.",
+            f"{MAX_PARTITIONS}.",
             field=SOURCE_FIELD,
             reason="TOO_MANY_PARTITIONS",
         )

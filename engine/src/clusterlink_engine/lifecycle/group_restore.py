@@ -101,7 +101,7 @@ class GroupRestore:
         """Commit what was saved of the groups of one coordinator; return the rejections after which a retry may succeed.
 
         Raises:
-            KafkaError: The coordinator does not answer.
+            KafkaError: The coordinator does not respond.
         """
         present, refusals = await fetch_offsets(cluster, node, saved, {mirror.name})
         errors = _retriable(refusals, "Reading the offsets of consumer groups", cluster)

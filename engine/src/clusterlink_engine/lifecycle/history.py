@@ -11,7 +11,7 @@ _POINTS = 3600 // STEP_SECONDS
 _POSITIONS = _POINTS + 1  # One is for the measurement that is not complete yet.
 
 # Maximum number of series. One takes 4.5 KB, so all of them take 45 MB.
-_MOST_SERIES = 10_000
+_MAX_SERIES = 10_000
 
 
 class Point(NamedTuple):
@@ -56,7 +56,7 @@ class History:
         """
         series = self._series.get(name)
         if series is None:
-            if len(self._series) >= _MOST_SERIES:
+            if len(self._series) >= _MAX_SERIES:
                 return
             series = self._series[name] = array("f", [nan]) * (_POSITIONS * len(point))
         self._present.add(name)

@@ -101,7 +101,7 @@ class Lags:
                     yield flow, own
 
     async def _try_to_read(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic], seconds: float) -> None:
-        # If a cluster does not answer, the state of the link shows why, and the lag shows its age.
+        # If a cluster does not respond, the state of the link shows why, and the lag shows its age.
         with suppress(KafkaError, TimeoutError):
             await asyncio.wait_for(self._read_ends(flow, mirrors), seconds)
 

@@ -58,7 +58,7 @@ class Leader:
         stop_commands: Promote, failover and reverse.
         bulk_changes: Commands for many mirror topics.
         restores: Truncate and restore.
-        verifications: Comparisons of mirror topics with their sources.
+        verifications: Verifications of mirror topics against their sources.
         lags: Lag of all mirror topics.
         state_tracker: Current states of links and mirror topics, with the times when they started.
         permissions: Checks of the permissions of links.

@@ -238,7 +238,7 @@ class Links:
         """Raise InvalidArgumentError if a value of the link is invalid."""
         check_link(spec, self._limits)
         if spec.remote.tls is not None:
-            # Viewers can validate changes all the time, and each check takes up to 100 ms of a processor.
+            # Viewers can validate changes all the time, and each check takes up to 100 ms of CPU time.
             async with self._turns:
                 await asyncio.to_thread(check_certificates, spec)
 
@@ -353,7 +353,7 @@ class Links:
     async def _try_credentials(self, link: Link) -> None:
         """Raise FailedPreconditionError if the remote cluster refuses the credentials that a link has already.
 
-        Existing connections outlive a password, so the link may seem to work. A cluster that does not answer is no
+        Existing connections outlive a password, so the link may seem to work. A cluster that does not respond is no
         error, because nothing changes.
         """
         try:

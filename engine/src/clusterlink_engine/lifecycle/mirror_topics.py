@@ -13,7 +13,7 @@ from clusterlink_engine.admin import reassignments
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.core.topic_rules import MOST_LINK_PARTITIONS
+from clusterlink_engine.core.topic_rules import MAX_LINK_PARTITIONS
 from clusterlink_engine.errors import (
     AlreadyExistsError,
     FailedPreconditionError,
@@ -264,11 +264,11 @@ class MirrorTopics:
             phase = _removal_phase(mirror, disposal)
             if validate_only:
                 return
-            if mirror.phase is Phase.STOPPED and mirror.held_off:
+            if mirror.phase is Phase.STOPPED and mirror.producer_block:
                 log.warning(
                     "the source of %s still blocks producers; restore these settings of the topic: %s",
                     name,
-                    mirror.held_off,
+                    mirror.producer_block,
                 )
             if mirror.phase is Phase.STOPPED and phase is Phase.DETACHING:
                 await self._state.transact(lambda: removal_changes(self._state, mirror))
@@ -394,10 +394,10 @@ class MirrorTopics:
     def _check_partitions(self, link: Link, added: int) -> None:
         """Raise LimitExceededError if automatic creation would give a link too many partitions."""
         present = sum(mirror.partition_count for mirror in self._state.mirrors_of(link.name))
-        if present + added > MOST_LINK_PARTITIONS:
+        if present + added > MAX_LINK_PARTITIONS:
             raise LimitExceededError(
                 f'The link "{link.name}" has {present:,} mirrored partitions, and this topic has {added:,} more. Links create '
-                f"mirror topics automatically only up to {MOST_LINK_PARTITIONS:,} partitions. Exclude topics with the "
+                f"mirror topics automatically only up to {MAX_LINK_PARTITIONS:,} partitions. Exclude topics with the "
                 "filters of the link, or create the mirror topic yourself.",
                 field=SOURCE_FIELD,
                 reason="TOO_MANY",
@@ -427,7 +427,7 @@ def _removal_phase(mirror: MirrorTopic, disposal: TopicDisposal) -> Phase:
             )
         return Phase.DETACHING if keep_topic else Phase.DELETING
     is_remote = mirror.direction is Direction.LOCAL_TO_REMOTE
-    if mirror.held_off and mirror.phase is not Phase.TURNING:
+    if mirror.producer_block and mirror.phase is not Phase.REVERSING:
         raise FailedPreconditionError(
             f'The mirror topic "{mirror.name}" is being reversed, and producers at its source are blocked; cancel the reversal '
             "first.",
@@ -435,7 +435,7 @@ def _removal_phase(mirror: MirrorTopic, disposal: TopicDisposal) -> Phase:
             reason="STOPPING",
         )
     # A mirror on the remote cluster can always be kept, because that cluster may be gone permanently.
-    if mirror.phase in (Phase.SEALING, Phase.RELEASING, Phase.TURNING) and not (keep_topic and is_remote):
+    if mirror.phase in (Phase.SEALING, Phase.RELEASING, Phase.REVERSING) and not (keep_topic and is_remote):
         raise FailedPreconditionError(
             f'The mirror topic "{mirror.name}" is being stopped or reversed; wait until that is complete.',
             field="name",

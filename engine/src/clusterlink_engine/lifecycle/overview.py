@@ -55,7 +55,7 @@ class TopicNow:
         entered: State, and the time at which it began.
         lag: Sum of its partitions.
         has_warnings: Whether it may differ from its source.
-        heard: Last answers of the source, or None if it is not asked for records.
+        heard: Last responses of the source, or None if it is not asked for records.
     """
 
     mirror: MirrorTopic
@@ -177,7 +177,7 @@ class Overview:
         return Snapshot(now, [link for link in links if link is not None])
 
     def _lag(self, mirror: MirrorTopic, now: int) -> tuple[TopicLag, Heard | None]:
-        """Return the lag of a mirror topic and the last answers of its source, and count the records that it has got."""
+        """Return the lag of a mirror topic and the last responses of its source, and count the records that it has got."""
         found = self._coordinator.copy_statuses(mirror, now)
         self._copied.update(mirror, found)
         heard = all_heard(status.heard for status in found.values())

@@ -49,7 +49,7 @@ _SYNC_SECONDS = 10.0
 _BLOCKING = "producers at the source are being blocked"
 
 # Maximum number of errors of one kind that a warning quotes.
-_MOST_QUOTED = 5
+_MAX_QUOTED = 5
 
 # A reverse blocks producers when the mirror lags by at most this number of offsets. While they write,
 # the mirror may never have all records.
@@ -107,12 +107,12 @@ class Promotion:
             mirror: Stored record of the mirror topic.
             before: Log ends of its source.
         """
-        turns = mirror.stop is not None and mirror.stop.turns
+        is_reverse = mirror.stop is not None and mirror.stop.is_reverse
         statuses, is_paused = self._coordinator.statuses(mirror.name), self._state.links[mirror.link].paused
         missing, count = (
             ("the link is paused", 0) if is_paused else missing_offsets(mirror.partition_count, statuses, before)
         )
-        if missing and not (turns and 0 < count <= _BLOCK_OFFSETS):
+        if missing and not (is_reverse and 0 < count <= _BLOCK_OFFSETS):
             return missing
         refusals, may_pass = await self._last_syncs(mirror)
         self._refusals[mirror.name] = refusals
@@ -120,15 +120,15 @@ class Promotion:
             self._timers.reset(mirror.name, "syncs")
         elif may_pass and not self._timers.has_expired(mirror.name, "syncs", _SYNC_SECONDS):
             return next(iter(refusals.values()))
-        if turns and not await self._reversal.block_producers(mirror):
+        if is_reverse and not await self._reversal.block_producers(mirror):
             return missing or _BLOCKING
         if missing:
             return missing
-        if turns and (unfinished := await self._reversal.open_transactions(mirror)):
+        if is_reverse and (unfinished := await self._reversal.open_transactions(mirror)):
             return unfinished
         # Records may have arrived during the syncs.
         after = await self._source_ends(mirror)
-        is_quiet = not turns or self._reversal.is_quiet(mirror, after)
+        is_quiet = not is_reverse or self._reversal.is_quiet(mirror, after)
         if after != before:
             return "producers are still writing to the source"
         return "" if is_quiet else _BLOCKING
@@ -153,7 +153,7 @@ class Promotion:
                     errors = [task_error(error)]
                 may_pass = may_pass or any(error.is_retriable for error in errors)
                 if errors:
-                    refusals[kind] = " ".join(error.message for error in errors[:_MOST_QUOTED])
+                    refusals[kind] = " ".join(error.message for error in errors[:_MAX_QUOTED])
         return refusals, may_pass
 
     async def _source_ends(self, mirror: MirrorTopic) -> dict[int, int]:
@@ -174,10 +174,10 @@ class Promotion:
         Raises:
             KafkaError: The cluster of the mirror does not respond.
         """
-        turns = mirror.stop is not None and mirror.stop.turns
+        is_reverse = mirror.stop is not None and mirror.stop.is_reverse
         # If the cluster refuses to remove the write guard, the guard also rejects late batches of the engine. So no seal is
         # necessary.
-        is_guarded = not turns and self._guard.is_stuck(mirror.name)
+        is_guarded = not is_reverse and self._guard.is_stuck(mirror.name)
         unsealed = [] if is_guarded else self._unsealed(mirror)
         if unsealed:
             is_owned = self._coordinator.statuses(mirror.name).keys() >= set(unsealed)
@@ -186,7 +186,7 @@ class Promotion:
                 if self._timers.has_expired(mirror.name, "ends", _SLOW_SEAL_SECONDS):
                     await self._store_ends(mirror)
                 return "the partitions are being sealed"
-            if turns:
+            if is_reverse:
                 return f"{len(unsealed)} partitions reject writes; a failover would not wait for them"
         await self._local_worker.flow(mirror).config_sync.settle()
         warnings = await self._restore_settings(mirror)
@@ -208,12 +208,12 @@ class Promotion:
             KafkaError: The direction cannot be reversed now, because a cluster does not respond.
         """
         await self._coordinator.wait_until_stopped(mirror.name)
-        turns = mirror.stop is not None and mirror.stop.turns
+        is_reverse = mirror.stop is not None and mirror.stop.is_reverse
         # After a reverse, producers must be able to write to this topic. So a reverse waits until the guard is removed.
-        obstacle = self._guard.lifting(mirror.name, give_up=not turns)
+        obstacle = self._guard.lifting(mirror.name, give_up=not is_reverse)
         if obstacle:
             return obstacle
-        if turns:
+        if is_reverse:
             await self._reversal.switch_direction(mirror)
             return ""
         await store_step(self._state, mirror, {"phase": Phase.STOPPED})

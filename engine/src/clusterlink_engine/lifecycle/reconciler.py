@@ -38,7 +38,7 @@ sentence is empty if the step is complete."""
 _SHORTEST_SECONDS, _LOOK_SECONDS, _ERROR_SECONDS = 0.03, 0.3, 5.0
 
 # Phases whose steps may wait for the other cluster, and can be cancelled at any point.
-_CANCELLABLE = (Phase.PROMOTING, Phase.TURNING)
+_CANCELLABLE = (Phase.PROMOTING, Phase.REVERSING)
 
 # Time after which a command can cancel such a step. Also the longest time that the step of a phase
 # waits for a side step.
@@ -82,7 +82,7 @@ class MirrorTopicReconciler:
             Phase.PROMOTING: promotion.catch_up,
             Phase.SEALING: promotion.seal,
             Phase.RELEASING: promotion.release,
-            Phase.TURNING: reversal.prepare_mirror,
+            Phase.REVERSING: reversal.prepare_mirror,
             Phase.DETACHING: removal.detach,
             Phase.DELETING: removal.delete,
         }
@@ -249,5 +249,5 @@ class MirrorTopicReconciler:
 
 def _blocks_needlessly(mirror: MirrorTopic) -> bool:
     """Return whether the producers of the source are blocked although the mirror topic will not be reversed."""
-    turns = mirror.phase is Phase.TURNING or (mirror.stop is not None and mirror.stop.turns)
-    return bool(mirror.held_off) and not turns
+    is_reverse = mirror.phase is Phase.REVERSING or (mirror.stop is not None and mirror.stop.is_reverse)
+    return bool(mirror.producer_block) and not is_reverse

@@ -79,8 +79,8 @@ class Reversal:
             return False
         source = self._local_worker.flow(mirror).source
         present = (await source.admin.settings([mirror.source_topic]))[mirror.source_topic]
-        if not mirror.held_off:
-            stored = await store_step(self._state, mirror, {"held_off": {name: present[name] for name in BLOCK}})
+        if not mirror.producer_block:
+            stored = await store_step(self._state, mirror, {"producer_block": {name: present[name] for name in BLOCK}})
             if stored is None or stored.phase is not Phase.PROMOTING:
                 return False  # The reversal was cancelled.
         if any(present[name] != value for name, value in BLOCK.items()):
@@ -139,15 +139,17 @@ class Reversal:
         """
         source, topic = self._local_worker.flow(mirror).source, mirror.source_topic
         await source.admin.reset(
-            topic, mirror.held_off
+            topic, mirror.producer_block
         )  # Settings that had their default have no explicit value again.
         present, own = await source.admin.settings_and_own(topic)
         # A broker that still shows an own value has not learned of the reset, and maybe not of the block.
-        changes = {name: value for name, value in mirror.held_off.items() if name in own or present[name] != value}
+        changes = {
+            name: value for name, value in mirror.producer_block.items() if name in own or present[name] != value
+        }
         await source.admin.alter(topic, changes)
         block = self._blocks.setdefault(mirror.name, ProducerBlock())
         block.since, block.not_before, block.ends = None, asyncio.get_running_loop().time() + _BREAK_SECONDS, {}
-        await self._state.change_mirror(mirror.name, {"held_off": {}})
+        await self._state.change_mirror(mirror.name, {"producer_block": {}})
         return ""
 
     async def switch_direction(self, mirror: MirrorTopic) -> None:
@@ -158,19 +160,19 @@ class Reversal:
         config = mirror.remote_config
         if mirror.direction is Direction.REMOTE_TO_LOCAL:
             config = own_config(
-                {**await source.admin.own_settings(mirror.source_topic), **mirror.held_off},
+                {**await source.admin.own_settings(mirror.source_topic), **mirror.producer_block},
                 include=link.topic_config_sync.include,
             )
         turned = mirror.turned(
-            phase=Phase.TURNING,
+            phase=Phase.REVERSING,
             paused=mirror.stop is Stop.REVERSE_AND_PAUSE,
             start_offsets=mirror.end_offsets,
             own_until=mirror.end_offsets,
             replication_factor=await source.topics.replication_factor(mirror.source_topic),
             remote_config=config,
-            held_off=mirror.held_off,
+            producer_block=mirror.producer_block,
             # Settings that the topic gets if a failover ends the reversal at this point.
-            desired=desired_settings({**present, **mirror.held_off}, include=(), overrides={}),
+            desired=desired_settings({**present, **mirror.producer_block}, include=(), overrides={}),
             # No record is copied again, so warnings about records remain valid. The others were about the other topic.
             warnings={kind: text for kind, text in self._state.warnings(mirror).items() if kind in ABOUT_RECORDS},
         )
@@ -204,7 +206,7 @@ class Reversal:
         if any((await self._refusals(flow.destination, mirror.name)).values()):
             return "the brokers are applying the settings of the new mirror"
         self._blocks.pop(mirror.name, None)
-        await store_step(self._state, mirror, {"phase": Phase.ACTIVE, "desired": desired, "held_off": {}})
+        await store_step(self._state, mirror, {"phase": Phase.ACTIVE, "desired": desired, "producer_block": {}})
         log.info("mirror topic %s is reversed, and mirrored %s", mirror.name, mirror.direction)
         return ""
 

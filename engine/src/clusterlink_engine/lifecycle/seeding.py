@@ -334,8 +334,8 @@ class Seeding:
             metadata = await self._cluster.metadata([self._name])
             partitions = metadata.topics[self._name].partitions.values()
             replicas = {replica for partition in partitions for replica in partition.replicas}
-            # Also check the broker that answers general requests (-1). If it still returned an old value, that would look like
-            # a change of another client.
+            # Also check the broker that responds to general requests (-1). If it still returned an old value, that would
+            # look like a change of another client.
             for node in (-1, *replicas & metadata.brokers.keys()):
                 for result in await described(self._cluster, node, TOPIC, [self._name], settings.keys()):
                     found = {entry.name: entry.value for entry in result.configs if entry.value is not None}

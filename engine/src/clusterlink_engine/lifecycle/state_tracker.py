@@ -112,7 +112,7 @@ class StateTracker:
         glance = self._coordinator.glance(mirror.name)
         is_stopping, turns = (
             mirror.phase in (Phase.PROMOTING, Phase.SEALING, Phase.RELEASING),
-            mirror.stop is not None and mirror.stop.turns,
+            mirror.stop is not None and mirror.stop.is_reverse,
         )
         if mirror.direction is Direction.LOCAL_TO_REMOTE and link is LinkState.UNAVAILABLE:
             link = LinkState.ACTIVE  # The source is the local cluster, and only the mirror cannot be reached.
@@ -124,7 +124,7 @@ class StateTracker:
                 is_stopped=mirror.phase is Phase.STOPPED,
                 is_stopping=is_stopping and not turns,
                 is_synchronizing=is_stopping and turns,
-                is_turning=mirror.phase is Phase.TURNING,
+                is_reversing=mirror.phase is Phase.REVERSING,
                 is_clearing=mirror.phase is Phase.CLEARING and mirror.restoring,
                 is_restoring=mirror.restoring,
                 has_failed=bool(self._view.failures(mirror)),

@@ -124,7 +124,7 @@ class StopCommands:
             return changed
 
     async def failover(self, name: str, link: str, *, validate_only: bool) -> MirrorTopic:
-        """Start to make a mirror topic a normal topic with the records that it has. The source need not answer.
+        """Start to make a mirror topic a normal topic with the records that it has. The source need not respond.
 
         This has no effect if the failover was started before. It replaces a promote, a reversal that
         is not complete, and a detach that waits for partitions without a leader.
@@ -136,9 +136,9 @@ class StopCommands:
         async with self._state.locked("mirror", name, validate_only=validate_only):
             stored = self._state.mirror(name, link)
             mirror = _before_detaching(stored) or stored
-            turns = mirror.stop is not None and mirror.stop.turns
+            is_reverse = mirror.stop is not None and mirror.stop.is_reverse
             is_sealed = mirror.phase is Phase.RELEASING
-            if (mirror.phase is Phase.SEALING or is_sealed) and not turns:
+            if (mirror.phase is Phase.SEALING or is_sealed) and not is_reverse:
                 return mirror
             _check_failover(mirror)
             await self._lags.look([mirror])
@@ -152,9 +152,9 @@ class StopCommands:
             }
             if mirror.phase is not Phase.SEALING and not is_sealed:
                 values["end_offsets"] = {}
-            if mirror.phase is Phase.TURNING:
+            if mirror.phase is Phase.REVERSING:
                 # The topic that blocks producers is the mirror itself, and gets its own settings anyway.
-                values["held_off"] = {}
+                values["producer_block"] = {}
             changed = await self._state.change_mirror(name, values)
             self._reconciler.wake(name)
             return changed
@@ -199,7 +199,7 @@ def _will_have(mirror: MirrorTopic, direction: Direction) -> bool:
     """
     if mirror.stop is None:
         return mirror.direction is direction
-    if not mirror.stop.turns or mirror.phase not in (Phase.PROMOTING, Phase.SEALING, Phase.RELEASING):
+    if not mirror.stop.is_reverse or mirror.phase not in (Phase.PROMOTING, Phase.SEALING, Phase.RELEASING):
         return False
     if mirror.direction is direction:
         raise _in_progress(mirror)

@@ -9,7 +9,7 @@ from clusterlink_engine.aio import Tasks
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.core.topic_rules import (
-    MOST_LINK_PARTITIONS,
+    MAX_LINK_PARTITIONS,
     Grow,
     Suspicion,
     TopicObservation,
@@ -190,10 +190,10 @@ class TopicWatcher:
                     f"{len(present.partitions)}, so the records of the others are not copied."
                 )
                 mirrored = sum(other.partition_count for other in state.mirrors_of(mirror.link))
-                if mirrored + partition_count - mirror.partition_count > MOST_LINK_PARTITIONS:
+                if mirrored + partition_count - mirror.partition_count > MAX_LINK_PARTITIONS:
                     text = (
                         f"{missing} The mirror topics of a link get new partitions automatically only up to "
-                        f"{MOST_LINK_PARTITIONS:,} partitions together. Add the partitions to the mirror topic yourself."
+                        f"{MAX_LINK_PARTITIONS:,} partitions together. Add the partitions to the mirror topic yourself."
                     )
                     await state.warn(mirror.name, MirrorWarning.PARTITIONS_MISSING, text)
                     return

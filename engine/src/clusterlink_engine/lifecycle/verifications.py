@@ -1,4 +1,4 @@
-"""Compare mirror topics with their source topics: one comparison at a time, in a process of its own."""
+"""Compare mirror topics with their source topics: one verification at a time, in a process of its own."""
 
 import asyncio
 import json
@@ -23,7 +23,7 @@ from clusterlink_engine.errors import (
     TooManyCallsError,
 )
 from clusterlink_engine.events.journal import Add
-from clusterlink_engine.model.events import MOST_NAMES, Event, EventKind
+from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
 from clusterlink_engine.model.resources import Phase
 from clusterlink_engine.printable import counted
@@ -34,29 +34,29 @@ from clusterlink_engine.verify.job import Job, obstacle
 
 log = logging.getLogger(__name__)
 
-# A comparison that no client asks for any more has no use.
+# A verification that no client asks for any more has no use.
 _ABANDONED_SECONDS = 60.0
 
 # Time for which the result remains available.
 _KEPT_SECONDS = 600.0
 
-# Maximum number of comparisons that wait or run, and of results that are kept.
-_MOST_ACTIVE, _MOST_KEPT = 100, 100
+# Maximum number of verifications that wait or run, and of results that are kept.
+_MAX_ACTIVE, _MAX_KEPT = 100, 100
 
-# Maximum number of differences and reasons that are shown of one comparison.
-MOST_DETAILS = 100
+# Maximum number of differences and reasons that are shown of one verification.
+MAX_DETAILS = 100
 
-# Mirror topics in a row that are unreadable before the comparison ends. Each one takes up to a minute.
-_MOST_UNREADABLE = 3
+# Mirror topics in a row that are unreadable before the verification ends. Each one takes up to a minute.
+_MAX_UNREADABLE = 3
 
 # Memory for the keys of compacted topics: about 40 MB for each of the two topics.
-_MOST_KEYS = 200_000
+_MAX_KEYS = 200_000
 
 _LINE_BYTES = 1024 * 1024
 
 
 class Result(StrEnum):
-    """State of a comparison. The names are those of the API."""
+    """State of a verification. The names are those of the API."""
 
     WAITING = "WAITING"
     RUNNING = "RUNNING"
@@ -67,7 +67,7 @@ class Result(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """Request for a comparison.
+    """Request for a verification.
 
     Attributes:
         link: Name of the link.
@@ -88,15 +88,15 @@ class Wanted:
 
 @dataclass(slots=True)
 class Verification:
-    """Comparison of some mirror topics of a link.
+    """Verification of some mirror topics of a link.
 
     Attributes:
-        id: Id of the comparison.
+        id: Id of the verification.
         wanted: Request.
         names: Names of the mirror topics to compare.
         offsets: Number of offsets in their logs, as far as it is known.
         result: State, and finally the result.
-        detail: Why the comparison ended early. Empty if it did not.
+        detail: Why the verification ended early. Empty if it did not.
         compared: Number of mirror topics that were compared.
         current: Mirror topic that is being compared.
         records: Number of compared records.
@@ -105,8 +105,8 @@ class Verification:
         differences: Mirror topics, and the first differences as `PartitionReport.as_json` has them.
         uncompared: Reasons by mirror topic that could not be compared.
         ends_at: Latest end on the clock of the event loop, or the actual one once it has ended.
-        timeout: Earlier end, unless a client asks for the comparison again.
-        task: Task that runs the comparison.
+        timeout: Earlier end, unless a client asks for the verification again.
+        task: Task that runs the verification.
     """
 
     id: str
@@ -128,33 +128,33 @@ class Verification:
 
     @property
     def is_active(self) -> bool:
-        """Whether the comparison has no result yet."""
+        """Whether the verification has no result yet."""
         return self.result in (Result.WAITING, Result.RUNNING)
 
 
 class Verifications:
-    """Comparisons that clients have requested. A new leader does not know those of an earlier one."""
+    """Verifications that clients have requested. A new leader does not know those of an earlier one."""
 
     def __init__(
         self, state: StateStore, coordinator: Coordinator, settings: Settings, add_event: Add, tasks: Tasks
     ) -> None:
-        """Configure the comparisons. `add_event` takes the event of each result."""
+        """Configure the verifications. `add_event` takes the event of each result."""
         self._state = state
         self._coordinator = coordinator
         self._settings = settings
         self._add_event = add_event
         self._tasks = tasks
-        self._turn = asyncio.Lock()  # It is fair: the comparison that has waited longest is the next one.
+        self._turn = asyncio.Lock()  # It is fair: the verification that has waited longest is the next one.
         self._all: dict[str, Verification] = {}
 
     async def start(self, wanted: Wanted, verification_id: str, *, validate_only: bool) -> Verification:
-        """Start a comparison, or return the one that the same call has started before.
+        """Start a verification, or return the one that the same call has started before.
 
         Raises:
             NotFoundError: The link or a mirror topic does not exist.
             FailedPreconditionError: There is nothing to compare, or a mirror topic cannot be compared.
-            AlreadyExistsError: Another comparison has this id.
-            TooManyCallsError: Too many comparisons are waiting.
+            AlreadyExistsError: Another verification has this id.
+            TooManyCallsError: Too many verifications are waiting.
         """
         names = self._names(wanted)
         offsets = await self._offsets(names)
@@ -162,7 +162,7 @@ class Verifications:
         if found is not None and not validate_only:
             if found.wanted != wanted:
                 raise AlreadyExistsError(
-                    f'Another comparison has the id "{verification_id}"; use a new id.', field="id"
+                    f'Another verification has the id "{verification_id}"; use a new id.', field="id"
                 )
             return self.get(verification_id)
         verification = Verification(verification_id or uuid4().hex, wanted, names, offsets)
@@ -170,11 +170,11 @@ class Verifications:
             self._make_room()
             self._all[verification.id] = verification
             verification.ends_at = asyncio.get_running_loop().time() + wanted.seconds
-            verification.task = self._tasks.start(f"comparison {verification.id}", self._run(verification))
+            verification.task = self._tasks.start(f"verification {verification.id}", self._run(verification))
         return verification
 
     def get(self, verification_id: str) -> Verification:
-        """Return a comparison, and keep it running.
+        """Return a verification, and keep it running.
 
         Raises:
             NotFoundError: This process does not know it.
@@ -182,7 +182,7 @@ class Verifications:
         found = self._all.get(verification_id)
         if found is None:
             raise NotFoundError(
-                "The engine does not know this comparison. Either another process leads now, or the comparison ended more "
+                "The engine does not know this verification. Either another process leads now, or the verification ended more "
                 f"than {_KEPT_SECONDS / 60:g} minutes ago. Start it again.",
                 reason="VERIFICATION_NOT_FOUND",
             )
@@ -190,14 +190,14 @@ class Verifications:
         return found
 
     async def cancel(self, verification_id: str) -> Verification:
-        """End a comparison. This has no effect if it has ended.
+        """End a verification. This has no effect if it has ended.
 
         Raises:
             NotFoundError: This process does not know it.
         """
         found = self.get(verification_id)
         if found.is_active and found.task is not None:
-            found.detail = found.detail or "The comparison was cancelled."
+            found.detail = found.detail or "The verification was cancelled."
             found.task.cancel()
             await asyncio.wait([found.task])
         return found
@@ -226,21 +226,21 @@ class Verifications:
         """Forget old results."""
         oldest = asyncio.get_running_loop().time() - _KEPT_SECONDS
         ended = [one for one in self._all.values() if not one.is_active]
-        if len(self._all) - len(ended) >= _MOST_ACTIVE:
-            raise TooManyCallsError(f"{_MOST_ACTIVE} comparisons are already waiting; try again later.")
+        if len(self._all) - len(ended) >= _MAX_ACTIVE:
+            raise TooManyCallsError(f"{_MAX_ACTIVE} verifications are already waiting; try again later.")
         for number, one in enumerate(ended, 1):
-            if one.ends_at < oldest or number <= len(ended) - _MOST_KEPT:
+            if one.ends_at < oldest or number <= len(ended) - _MAX_KEPT:
                 del self._all[one.id]
 
     @staticmethod
     def _keep(verification: Verification) -> None:
-        """Let a comparison run for another minute, up to its time limit."""
+        """Let a verification run for another minute, up to its time limit."""
         timeout = verification.timeout
         if timeout is not None and not timeout.expired():
             now = asyncio.get_running_loop().time()
             timeout.reschedule(min(now + _ABANDONED_SECONDS, verification.ends_at))
 
-    # One comparison.
+    # One verification.
 
     async def _run(self, verification: Verification) -> None:
         loop = asyncio.get_running_loop()
@@ -256,15 +256,15 @@ class Verifications:
             verification.detail = (
                 f"The time limit of {verification.wanted.seconds:g} s is over."
                 if loop.time() >= verification.ends_at
-                else "The comparison ended, because no client asked for it any more."
+                else "The verification ended, because no client asked for it any more."
             )
         except asyncio.CancelledError:
-            verification.detail = verification.detail or "The comparison was interrupted, because the engine stops."
+            verification.detail = verification.detail or "The verification was interrupted, because the engine stops."
             raise
         except ClusterlinkError as error:
             verification.detail = str(error)
         except Exception:
-            log.exception("unexpected error in a comparison")
+            log.exception("unexpected error in a verification")
             verification.detail = "Unexpected error in the engine; see its log for details."
         finally:
             verification.timeout = None
@@ -285,7 +285,7 @@ class Verifications:
                     unreadable = 0
                     continue
                 unreadable += 1
-                if unreadable == _MOST_UNREADABLE:
+                if unreadable == _MAX_UNREADABLE:
                     verification.detail = f"{unreadable} mirror topics in a row are unreadable."
                     return
 
@@ -306,7 +306,7 @@ class Verifications:
                 seed=secrets.randbelow(2**32),
                 strict=wanted.strict,
                 at_rest=wanted.at_rest,
-                most_keys=_MOST_KEYS,
+                max_keys=_MAX_KEYS,
             ),
             bytes_per_second=min(filter(None, limits), default=0),
         )
@@ -323,19 +323,19 @@ class Verifications:
             now is None or obstacle(now) or now.topic_id != mirror.topic_id
         ):
             # Other clients may have written to the topic since.
-            verification.uncompared[name] = "was promoted, reversed or deleted during the comparison"
+            verification.uncompared[name] = "was promoted, reversed or deleted during the verification"
             return True
         verification.compared += 1
         for report in reports:
             verification.lag += report["lag"]
             verification.count += report["count"]
-            room = MOST_DETAILS - len(verification.differences)
+            room = MAX_DETAILS - len(verification.differences)
             verification.differences += [(name, report["partition"], one) for one in report["differences"][:room]]
         return True
 
     def _report(self, verification: Verification) -> None:
         """Add the event of a result."""
-        names = tuple(dict.fromkeys(name for name, _, _ in verification.differences))[:MOST_NAMES]
+        names = tuple(dict.fromkeys(name for name, _, _ in verification.differences))[:MAX_NAMES]
         text = f"{counted(verification.compared, 'mirror topic')} compared with their sources: "
         text += f"{counted(verification.count, 'difference')}." if verification.count else "no difference."
         if verification.uncompared:

@@ -10,17 +10,17 @@ from enum import StrEnum
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from clusterlink_engine.model.lag import MOST_RECORDS
+from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.names import MAX_TOPIC_NAME
 from clusterlink_engine.printable import counted
 
 VERSION = 1
 """Version of the format. It increases when the meaning of a field changes, but not when a field is added."""
 
-MOST_NAMES = 1_000
+MAX_NAMES = 1_000
 """Maximum number of mirror topics in one event."""
 
-_MOST_CHARACTERS = 2_000
+_MAX_CHARACTERS = 2_000
 
 
 class EventKind(StrEnum):
@@ -45,7 +45,7 @@ class Event(BaseModel):
     kind: EventKind
     link: str = ""
     """Name of the link. Empty if the event does not concern a link."""
-    mirror_topics: tuple[str, ...] = Field(default=(), max_length=MOST_NAMES)
+    mirror_topics: tuple[str, ...] = Field(default=(), max_length=MAX_NAMES)
     """Names of the mirror topics. Empty if the event concerns the link or the engine."""
     caller: str = ""
     """Caller of a command."""
@@ -65,10 +65,10 @@ def limited(event: Event) -> Event:
     A refused request can contain names that are as long as the request, and a remote broker can report any offset.
     """
     changes: dict[str, object] = {}
-    if event.records_lost > MOST_RECORDS:
-        changes["records_lost"] = MOST_RECORDS
-    if len(event.message) > _MOST_CHARACTERS:
-        changes["message"] = event.message[: _MOST_CHARACTERS - 3] + "..."
+    if event.records_lost > MAX_RECORDS:
+        changes["records_lost"] = MAX_RECORDS
+    if len(event.message) > _MAX_CHARACTERS:
+        changes["message"] = event.message[: _MAX_CHARACTERS - 3] + "..."
     if any(len(name) > MAX_TOPIC_NAME for name in (event.link, *event.mirror_topics)):
         changes["link"] = event.link[:MAX_TOPIC_NAME]
         changes["mirror_topics"] = tuple(name[:MAX_TOPIC_NAME] for name in event.mirror_topics)
@@ -120,7 +120,7 @@ def combine(occurrences: Iterable[Occurrence]) -> list[Event]:
         event, topics = occurrence.event, set(occurrence.event.mirror_topics)
         key = (event.kind, event.link, event.caller, event.method, event.state, occurrence.together)
         index = open_groups.get(key, -1) if occurrence.together else -1
-        fits = index >= 0 and len(names[index] | topics) <= MOST_NAMES
+        fits = index >= 0 and len(names[index] | topics) <= MAX_NAMES
         if not fits or any(latest.get(name, -1) > index for name in topics):
             index = open_groups[key] = len(groups)
             groups.append([])

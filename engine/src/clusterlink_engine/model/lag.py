@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 SILENT_MS = 5_000
-"""The source counts as answering while its last answer is not older. An idle source answers every half second."""
+"""The source counts as answering while its last response is not older. An idle source responds every half second."""
 
-MOST_RECORDS = 2**48
+MAX_RECORDS = 2**48
 """Largest lag of a partition, a mirror topic or a link. A remote broker can report any log end, and the sum of
 many must fit into the 64 bits of an API field."""
 
@@ -33,7 +33,7 @@ class PartitionLag(NamedTuple):
     @property
     def records(self) -> int:
         """Number of offsets that the source has and the mirror does not."""
-        return min(max(self.source_end - self.mirror_end, 0), MOST_RECORDS)
+        return min(max(self.source_end - self.mirror_end, 0), MAX_RECORDS)
 
     def milliseconds(self, now: int) -> int:
         """Return the time since the mirror last had all records, as far as this is known."""
@@ -90,7 +90,7 @@ def total(lags: Iterable[PartitionLag | None], now: int) -> TopicLag:
         if not oldest or heard_at < oldest:
             oldest = heard_at
         since = min(since, behind_since or heard_at)
-    return TopicLag(min(records, MOST_RECORDS), partitions, unknown, oldest, max(now - since, 0) if oldest else -1)
+    return TopicLag(min(records, MAX_RECORDS), partitions, unknown, oldest, max(now - since, 0) if oldest else -1)
 
 
 def combined(lags: Iterable[TopicLag]) -> TopicLag:
@@ -104,11 +104,11 @@ def combined(lags: Iterable[TopicLag]) -> TopicLag:
         milliseconds = max(milliseconds, lag.milliseconds)
         if lag.heard_at and (not oldest or lag.heard_at < oldest):
             oldest = lag.heard_at
-    return TopicLag(min(records, MOST_RECORDS), partitions, unknown, oldest, milliseconds)
+    return TopicLag(min(records, MAX_RECORDS), partitions, unknown, oldest, milliseconds)
 
 
 class Heard(NamedTuple):
-    """Times at which the source last answered, for the partitions for which it is asked. 0 means never.
+    """Times at which the source last responded, for the partitions for which it is asked. 0 means never.
 
     A partition is not asked for while its mirror cannot take more records, which says nothing about the source.
 
@@ -122,6 +122,6 @@ class Heard(NamedTuple):
 
 
 def all_heard(several: Iterable[Heard | None]) -> Heard | None:
-    """Combine the answers for several groups of partitions. None means that no partition is asked for."""
+    """Combine the responses for several groups of partitions. None means that no partition is asked for."""
     known = [heard for heard in several if heard is not None]
     return Heard(min(heard.oldest for heard in known), max(heard.newest for heard in known)) if known else None

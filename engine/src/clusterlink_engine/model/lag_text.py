@@ -14,7 +14,7 @@ def missing_records(lag: TopicLag, now: int) -> str:
         now: Time to which the age of the numbers refers, in milliseconds since 1970.
     """
     if not lag.heard_at:
-        return "It is unknown how many records are missing, because the source has not answered."
+        return "It is unknown how many records are missing, because the source has not responded."
     age_ms = now - lag.heard_at
     age = f" ({duration(age_ms / 1000)} before)" if age_ms > SILENT_MS else ""
     found = "No records are missing"

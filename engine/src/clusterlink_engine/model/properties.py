@@ -21,8 +21,8 @@ class Property:
 
     name: str
     default: int
-    least: int
-    most: int
+    minimum: int
+    maximum: int
     meaning: str
     is_live: bool = False
 
@@ -31,7 +31,7 @@ class Property:
 MAX_BYTES_PER_SECOND = "cluster.link.io.max.bytes.per.second"
 
 _INT32 = 2**31 - 1
-_MOST_DIGITS = 19
+_MAX_DIGITS = 19
 
 PROPERTIES: Mapping[str, Property] = {
     entry.name: entry
@@ -142,11 +142,11 @@ def check_config(config: Mapping[str, str], field: str) -> None:
         if entry is None:
             raise InvalidArgumentError(f'The property "{name}" cannot be set here: {_correction(name)}', field=at)
         digits = text.removeprefix("-")
-        number = digits.isascii() and digits.isdecimal() and len(digits) <= _MOST_DIGITS
-        if not number or not entry.least <= int(text) <= entry.most:
+        number = digits.isascii() and digits.isdecimal() and len(digits) <= _MAX_DIGITS
+        if not number or not entry.minimum <= int(text) <= entry.maximum:
             raise InvalidArgumentError(
-                f'The property "{name}" ({entry.meaning}) is "{text}"; use a whole number from {entry.least} to '
-                f"{entry.most}.",
+                f'The property "{name}" ({entry.meaning}) is "{text}"; use a whole number from {entry.minimum} to '
+                f"{entry.maximum}.",
                 field=at,
             )
 

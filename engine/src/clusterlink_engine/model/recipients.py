@@ -26,7 +26,7 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str:
     if stored.security.uses_tls and not wanted.security.uses_tls:
         return f"without TLS ({wanted.security_protocol})"
     if stored.security.uses_tls and _trusted(stored) != _trusted(wanted):
-        return "to servers with certificates of other authorities or with other names"
+        return "to servers with certificates of other CAs or with other names"
     return ""
 
 

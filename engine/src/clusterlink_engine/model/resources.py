@@ -29,7 +29,7 @@ class Stored(BaseModel):
     Unknown fields are rejected, so a new field requires a new version of the record format.
     """
 
-    model_config = ConfigDict(extra="forbid", frozen=True, hide_input_in_errors=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, hide_input_in_errors=True, validate_by_name=True)
 
 
 class Named(Stored):
@@ -174,7 +174,7 @@ class Phase(StrEnum):
     already write to it."""
     STOPPED = "STOPPED"
     """The topic is a normal topic. The record remains as its history."""
-    TURNING = "TURNING"
+    REVERSING = "TURNING"
     """The direction was reversed. The new mirror gets the settings of a mirror topic, and nothing is written yet."""
     DETACHING = "DETACHING"
     """The engine no longer writes to the topic. The topic will be kept."""
@@ -210,7 +210,7 @@ class Stop(StrEnum):
     """Like REVERSE_AND_START, but the new mirror is paused."""
 
     @property
-    def turns(self) -> bool:
+    def is_reverse(self) -> bool:
         """Whether the operation reverses the direction."""
         return self in (Stop.REVERSE_AND_START, Stop.REVERSE_AND_PAUSE)
 
@@ -287,7 +287,7 @@ class MirrorTopic(Named):
     seeded_settings: dict[str, str] = Field(default_factory=dict)
     """Settings that the mirror topic gets after seeding. They are stored so that a failover can
     apply them without the source. Empty except in the phases SEEDING and SEALING."""
-    held_off: dict[str, str] = Field(default_factory=dict)
+    producer_block: dict[str, str] = Field(default_factory=dict, alias="held_off")  # words: stored name
     """Settings of the source that block its producers, with their original values. Stored before
     they are changed, and emptied after they are restored. Non-empty only around a reversal."""
     end_offsets: dict[int, int] = Field(default_factory=dict)
@@ -361,7 +361,7 @@ class MirrorTopic(Named):
             "seed_until": {},
             "desired": {},
             "seeded_settings": {},
-            "held_off": {},
+            "producer_block": {},
             "end_offsets": {},
             "source_at_failover": None,
             "warnings": {},

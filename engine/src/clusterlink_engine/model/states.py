@@ -180,7 +180,7 @@ class MirrorTopicFacts:
     """Whether it is being promoted or failed over."""
     is_synchronizing: bool = False
     """Whether its direction will be reversed."""
-    is_turning: bool = False
+    is_reversing: bool = False
     """Whether its direction was reversed, and mirroring has not started yet."""
     is_clearing: bool = False
     """Whether the topic that it replaces exists, or may exist."""
@@ -204,7 +204,7 @@ def mirror_topic_state(facts: MirrorTopicFacts) -> MirrorTopicState:
         MirrorTopicState.STOPPED: facts.is_stopped,
         MirrorTopicState.PENDING_STOPPED: facts.is_stopping,
         MirrorTopicState.PENDING_SYNCHRONIZE: facts.is_synchronizing,
-        MirrorTopicState.PENDING_MIRROR: facts.is_turning,
+        MirrorTopicState.PENDING_MIRROR: facts.is_reversing,
         MirrorTopicState.FAILED: facts.has_failed,
         MirrorTopicState.LINK_FAILED: facts.link is LinkState.FAILED,
         MirrorTopicState.PAUSED: facts.paused,

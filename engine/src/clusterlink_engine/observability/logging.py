@@ -13,7 +13,7 @@ _FORMAT = "%(asctime)s.%(msecs)03dZ %(levelname)-7s {worker}%(name)s: %(message)
 
 
 # Maximum number of warnings and errors per minute from the same line of code, and of other messages.
-_MOST_PER_MINUTE, _MOST_INFOS_PER_MINUTE = 100, 1000
+_MAX_PER_MINUTE, _MAX_INFOS_PER_MINUTE = 100, 1000
 
 # Logs which caller has changed something, so none of its messages is left out. Callers have a limit of their own.
 _AUDIT = "clusterlink_engine.api.gate"
@@ -31,7 +31,7 @@ class _FloodFilter(logging.Filter):
         """Return whether to write a record. The last one before a suppression mentions it."""
         if record.name == _AUDIT:
             return True
-        most = _MOST_PER_MINUTE if record.levelno >= logging.WARNING else _MOST_INFOS_PER_MINUTE
+        most = _MAX_PER_MINUTE if record.levelno >= logging.WARNING else _MAX_INFOS_PER_MINUTE
         minute = int(record.created // 60)
         if minute != self._minute:
             self._minute = minute

@@ -215,13 +215,13 @@ async def _partitions(
     behind = GaugeMetricFamily(
         "clusterlink_mirror_lag_seconds",
         "Seconds since the mirror last had all records of its source, as far as this process knows. Also grows while "
-        "the source does not answer.",
+        "the source does not respond.",
         labels=_PARTITION,
     )
     heard = GaugeMetricFamily(
         "clusterlink_link_last_heard_seconds",
-        "Seconds since the source last answered this process, for the partition for which this is longest ago. 0 while "
-        "the source answers regularly.",
+        "Seconds since the source last responded to this process, for the partition for which this is longest ago. 0 while "
+        "the source responds regularly.",
         labels=["link"],
     )
     end = GaugeMetricFamily(

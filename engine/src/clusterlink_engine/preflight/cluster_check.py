@@ -142,7 +142,7 @@ class ClusterCheck:
         return row.found(status, text, self._grantee.command(right, names))
 
     async def _cluster_right(self, right: Permission) -> tuple[bool, str]:
-        if right.feature in (Feature.MARKERS, Feature.GOING_BACK):
+        if right.feature in (Feature.MARKERS, Feature.FAILBACK):
             # CLUSTER_ACTION is sufficient too, so the attempt itself is more reliable than the list
             # of permitted operations.
             return await may_write_markers(self._connected, "clusterlink-check"), ""

@@ -8,7 +8,7 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 
 # Maximum number of topics to compare. The first one that both sides may describe decides.
-_MOST_TOPICS = 10
+_MAX_TOPICS = 10
 
 # Error codes that show whether a topic exists.
 _SEEN = (0, Code.UNKNOWN_TOPIC_OR_PARTITION)
@@ -35,7 +35,7 @@ async def is_local_cluster(local: Cluster, remote: Cluster, state_topic: str) ->
         return False
     if set(ours.brokers.values()) & set(theirs.brokers.values()):
         return True  # This machine uses both addresses, so they lead to the same broker.
-    for name in [state_topic, *(await remote.topic_names())[:_MOST_TOPICS]]:
+    for name in [state_topic, *(await remote.topic_names())[:_MAX_TOPICS]]:
         there = (await remote.topics([name])).get(name)
         here = (await local.topics([name])).get(name)
         if there is None or here is None or there.error not in _SEEN or here.error not in _SEEN:

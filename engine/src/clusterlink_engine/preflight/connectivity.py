@@ -10,8 +10,8 @@ from clusterlink_engine.wire.metadata import Metadata
 Address = tuple[str, int]
 
 # Maximum number of brokers to test, in total and at the same time.
-_MOST = 200
-_MOST_AT_ONCE = 16
+_MAX_BROKERS = 200
+_MAX_AT_ONCE = 16
 
 HOW_TO_ADVERTISE = (
     "check advertised.listeners of the brokers: their host names and ports must be reachable from the machine of the "
@@ -21,7 +21,7 @@ HOW_TO_ADVERTISE = (
 
 async def reach_all(cluster: Cluster, addresses: Collection[Address]) -> dict[Address, KafkaError | None]:
     """Connect and authenticate at all addresses, and return the error of each address, or None."""
-    free = asyncio.Semaphore(_MOST_AT_ONCE)
+    free = asyncio.Semaphore(_MAX_AT_ONCE)
 
     async def reach(address: Address) -> KafkaError | None:
         async with free:
@@ -37,7 +37,7 @@ async def reach_all(cluster: Cluster, addresses: Collection[Address]) -> dict[Ad
 
 def advertised(metadata: Metadata) -> dict[Address, int]:
     """Return the advertised addresses of the brokers with their ids, up to a maximum number."""
-    return {address: node for node, address in sorted(metadata.brokers.items())[:_MOST]}
+    return {address: node for node, address in sorted(metadata.brokers.items())[:_MAX_BROKERS]}
 
 
 def unreached(metadata: Metadata, results: dict[Address, KafkaError | None]) -> str:
@@ -58,7 +58,7 @@ async def require_a_broker(cluster: Cluster, metadata: Metadata, field: str) -> 
         FailedPreconditionError: None is reachable. The error refers to `field` of the request.
     """
     results: dict[Address, KafkaError | None] = {}
-    free = asyncio.Semaphore(_MOST_AT_ONCE)
+    free = asyncio.Semaphore(_MAX_AT_ONCE)
 
     async def reach(address: Address) -> bool:
         async with free:

@@ -24,7 +24,7 @@ class Feature(StrEnum):
     TRANSACTIONS = "the state, and gaps filled by transactions"
     OFFSETS = "consumer offset sync"
     ACLS = "ACL sync"
-    GOING_BACK = "reverse and restore"
+    FAILBACK = "reverse and restore"
 
     def is_used_by(self, link: Link) -> bool:
         """Return whether a link with this configuration uses the feature."""
@@ -32,7 +32,7 @@ class Feature(StrEnum):
             return link.consumer_offset_sync.enable
         if self is Feature.ACLS:
             return link.acl_sync.enable
-        if self is Feature.GOING_BACK:
+        if self is Feature.FAILBACK:
             return link.mode is LinkMode.BIDIRECTIONAL
         return True
 
@@ -154,11 +154,11 @@ RIGHTS: tuple[Permission, ...] = (
     ),
     *_on(Side.REMOTE, Scope.SYNCED_GROUPS, Feature.OFFSETS, (AclOperation.DESCRIBE, "")),
     *_on(Side.REMOTE, Scope.CLUSTER, Feature.ACLS, (AclOperation.DESCRIBE, "")),
-    *_on(Side.REMOTE, Scope.SOURCE_TOPICS, Feature.GOING_BACK, *_WRITING),
-    *_on(Side.REMOTE, Scope.CLUSTER, Feature.GOING_BACK, (AclOperation.ALTER, "gaps can only be filled by markers")),
-    *_on(Side.REMOTE, Scope.KEPT_GROUPS, Feature.GOING_BACK, (AclOperation.READ, "to preserve their offsets")),
-    *_on(Side.REMOTE, Scope.ALL_TRANSACTIONS, Feature.GOING_BACK, _OPEN_TRANSACTIONS, has_substitute=True),
-    *_on(Side.LOCAL, Scope.ALL_TRANSACTIONS, Feature.GOING_BACK, _OPEN_TRANSACTIONS, has_substitute=True),
+    *_on(Side.REMOTE, Scope.SOURCE_TOPICS, Feature.FAILBACK, *_WRITING),
+    *_on(Side.REMOTE, Scope.CLUSTER, Feature.FAILBACK, (AclOperation.ALTER, "gaps can only be filled by markers")),
+    *_on(Side.REMOTE, Scope.KEPT_GROUPS, Feature.FAILBACK, (AclOperation.READ, "to preserve their offsets")),
+    *_on(Side.REMOTE, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, _OPEN_TRANSACTIONS, has_substitute=True),
+    *_on(Side.LOCAL, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, _OPEN_TRANSACTIONS, has_substitute=True),
 )
 
 

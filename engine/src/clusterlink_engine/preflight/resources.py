@@ -15,7 +15,7 @@ from clusterlink_engine.preflight.report import ENGINE_PREFIX
 from clusterlink_engine.wire.cluster import Cluster
 
 # Maximum number of topics, and of groups, to check.
-MOST = 500
+MAX_RESOURCES = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,8 +28,8 @@ class ResourceNames:
     @classmethod
     def of(cls, names: Collection[str], nothing: str) -> "ResourceNames":
         """Return at most the maximum number of names. `nothing` is the note if there are none."""
-        note = f"only {MOST} of {len(names)} were checked" if len(names) > MOST else ""
-        return cls(tuple(sorted(names)[:MOST]), note if names else nothing)
+        note = f"only {MAX_RESOURCES} of {len(names)} were checked" if len(names) > MAX_RESOURCES else ""
+        return cls(tuple(sorted(names)[:MAX_RESOURCES]), note if names else nothing)
 
 
 Subjects = Mapping[tuple[Side, Scope], ResourceNames]
@@ -105,7 +105,7 @@ async def _look(link: Link, topics: Collection[str], remote: Cluster | None) -> 
             if link.consumer_offset_sync.enable:
                 filters = link.consumer_offset_sync.group_filters
                 found.groups.update(await asyncio.to_thread(select, filters, groups))
-            offsets, _ = await fetch_offsets(remote, node, sorted(groups)[:MOST])
+            offsets, _ = await fetch_offsets(remote, node, sorted(groups)[:MAX_RESOURCES])
             wanted = {*topics, *found.topics}
             found.kept |= {group for group, at in offsets.items() if any(topic in wanted for topic, _ in at)}
     except KafkaError as error:

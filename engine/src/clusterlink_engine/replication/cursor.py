@@ -49,7 +49,7 @@ _MAX_QUEUED_PIECES = 4096
 
 # Maximum number of waiting batches and gaps from one response. Each takes some hundred bytes of memory in
 # addition to the frame.
-_MOST_OF_AN_ANSWER = 32_768
+_MAX_OF_AN_RESPONSE = 32_768
 
 
 class Cursor:
@@ -226,26 +226,26 @@ class Cursor:
 
     @property
     def asks_source(self) -> bool:
-        """Whether the source is asked for records, or would be if it had a leader that answers.
+        """Whether the source is asked for records, or would be if it had a leader that responds.
 
         It is not asked while the mirror cannot take more records, which says nothing about the source. A source
-        that denies the partition does answer.
+        that denies the partition does respond.
         """
         would_ask = self.source is None or bool(self.fetch_error) or self.lag.is_followed
         return would_ask and not self.is_ending and not self.is_denied
 
     @property
     def source_heard_at(self) -> int:
-        """Time at which the source last answered, in milliseconds since 1970. 0 if it never did, or is not asked."""
+        """Time at which the source last responded, in milliseconds since 1970. 0 if it never did, or is not asked."""
         return self.lag.heard_at if self.asks_source else 0
 
     # The source's side.
 
-    async def process_response(self, answer: FetchedPartition, most: int, frame: Frame, turns: Turns) -> None:
+    async def process_response(self, response: FetchedPartition, most: int, frame: Frame, turns: Turns) -> None:
         """Process the response to a fetch at the core's fetch offset, in portions.
 
         Args:
-            answer: Response for this partition.
+            response: Response for this partition.
             most: Maximum bytes of its records to use.
             frame: Frame that contains the response.
             turns: Share of the event loop, which is checked between portions.
@@ -253,7 +253,7 @@ class Cursor:
         Raises:
             TornBatchError: The records are damaged. Earlier portions may have been processed.
         """
-        source, offset, portions = self.source, self.core.fetch_offset, Portions(answer, most)
+        source, offset, portions = self.source, self.core.fetch_offset, Portions(response, most)
         while portions.prepare():
             await turns.share()
             if self.source is not source or self.core.fetch_offset != offset:
@@ -272,9 +272,9 @@ class Cursor:
     def _may_continue(self, cut: Cut) -> bool:
         """Return whether to process the next portion of the response. Otherwise it is fetched again later."""
         is_next = bool(cut.batches) and self.core.fetch_offset == cut.batches[-1].header.last_offset + 1
-        return is_next and self.may_fetch(monotonic()) and len(self._queue) < _MOST_OF_AN_ANSWER
+        return is_next and self.may_fetch(monotonic()) and len(self._queue) < _MAX_OF_AN_RESPONSE
 
-    def cut(self, answer: FetchedPartition) -> Cut:
+    def cut(self, response: FetchedPartition) -> Cut:
         """Split fetched records into batches. Pass the result to `fetched` immediately.
 
         Tiny batches are merged. Merged batches are processed like all others.
@@ -282,32 +282,34 @@ class Cursor:
         Raises:
             TornBatchError: The records are damaged.
         """
-        aborting = {producer_id for producer_id, _ in answer.aborted}
+        aborting = {producer_id for producer_id, _ in response.aborted}
         merges = self._merging.may_merge(self.core.fetch_offset, monotonic())
-        return self._splitter(answer.records, aborting, merges=merges)
+        return self._splitter(response.records, aborting, merges=merges)
 
-    async def fetched(self, cut: Cut, frame: Frame, answer: FetchedPartition, turns: Turns) -> None:
+    async def fetched(self, cut: Cut, frame: Frame, response: FetchedPartition, turns: Turns) -> None:
         """Process batches from a fetch at the core's fetch offset. The next fetch starts after this returns."""
         self._fetch_backoff.reset()
         self.fetch_error = 0
         core = self.core
         part = frame.part(self._held, self.sink.held if self.sink is not None else None)
         now = time_ns() // 1_000_000
-        self.lag.seen(now, answer.high_watermark)
+        self.lag.seen(now, response.high_watermark)
         batches = cut.batches
         if len(batches) < cut.found:
             self._merging.merged(batches[-1].header.last_offset + 1)
         elif core.log_state is LogState.COPYING:  # If a merged batch was refused, its records were fetched again.
             self._merging.answered(monotonic())
-        headers = [without_owner(batch) for batch in batches] if answer.aborted else [batch.header for batch in batches]
+        headers = (
+            [without_owner(batch) for batch in batches] if response.aborted else [batch.header for batch in batches]
+        )
         step = core.fetched(
             Fetched(
                 headers,
-                list(answer.aborted),
-                answer.log_start_offset,
-                answer.high_watermark,
-                answer.last_stable_offset,
-                answer.diverging,
+                list(response.aborted),
+                response.log_start_offset,
+                response.high_watermark,
+                response.last_stable_offset,
+                response.diverging,
                 now,
             )
         )
@@ -369,26 +371,26 @@ class Cursor:
         self.activity += 1
         return ProducePartition(self.topic, self.topic_id, self.index, batch.view)
 
-    def acknowledged(self, answer: Acknowledgement) -> None:
+    def acknowledged(self, response: Acknowledgement) -> None:
         """Process the response to the oldest batch in flight."""
         sent = self._in_flight.popleft()
         if sent.part is not None and sent.part.release():
             self._notify_source()  # Memory is free again.
-        code = answer.error
+        code = response.error
         if not code:
             self.records_written += sent.batch.header.records
             self.bytes_written += len(sent.batch.view)
             if self.refusal.code:
                 self.refusal.clear()
-            self._carry_out(self.core.acknowledged(None, answer.base_offset, ""))
+            self._carry_out(self.core.acknowledged(None, response.base_offset, ""))
             self.probe.written()
             self.continue_sealing()
         else:
             if self.core.log_state is LogState.COPYING:  # Otherwise an earlier batch caused the refusal.
                 self.refusal.note(code, monotonic())
-            detail = f"{name_of(code)}, {printable(answer.message)}" if answer.message else name_of(code)
+            detail = f"{name_of(code)}, {printable(response.message)}" if response.message else name_of(code)
             log.info("%s-%d: the broker refused a batch: %s", self.topic, self.index, detail)
-            self._carry_out(self.core.acknowledged(self._classify(code), answer.base_offset, detail))
+            self._carry_out(self.core.acknowledged(self._classify(code), response.base_offset, detail))
             self._moved(code)
         self.offer()
         self._probe_if_it_can()

@@ -45,11 +45,11 @@ _UNREADABLE = -1
 _AGAIN_SECONDS = 60.0
 
 # Maximum number of digests in memory. Each takes about 90 bytes in a set, so a search needs less than 64 MiB.
-MOST_DIGESTS = 500_000
+MAX_DIGESTS = 500_000
 
 # Maximum memory of the keys whose tombstones have to be written, or may have to be. Each key takes some
 # memory in addition to its bytes.
-_MOST_KEY_BYTES = 8 * 1024 * 1024
+_MAX_KEY_BYTES = 8 * 1024 * 1024
 _BESIDE_A_KEY = 150
 
 # Delete horizon of a record batch. It replaces the base timestamp (KIP-534).
@@ -88,7 +88,7 @@ class _Expected:
         self._first = first
         self._retention = retention
         self._soon = _now() + soon
-        self._room = _MOST_KEY_BYTES
+        self._room = _MAX_KEY_BYTES
         self._offsets: dict[bytes, int] = {}
 
     def add(self, batch: Batch, offset: int, key: bytes, *, is_tombstone: bool) -> None:
@@ -118,7 +118,7 @@ class DeletedKeys:
     """Search for deleted keys in the partitions of one link, in one direction."""
 
     def __init__(
-        self, source: Cluster, mirror: Cluster, throttle: Throttle, turn: asyncio.Lock, most_digests: int = MOST_DIGESTS
+        self, source: Cluster, mirror: Cluster, throttle: Throttle, turn: asyncio.Lock, max_digests: int = MAX_DIGESTS
     ) -> None:
         """Create the search without starting it.
 
@@ -127,13 +127,13 @@ class DeletedKeys:
             mirror: Cluster of the mirror topics.
             throttle: Throttle of the link.
             turn: Lock that allows only one search of the process to read logs.
-            most_digests: Maximum number of keys that are compared in one pass.
+            max_digests: Maximum number of keys that are compared in one pass.
         """
         self._source = source
         self._mirror = mirror
         self._throttle = throttle
         self._turn = turn
-        self._most = most_digests
+        self._most = max_digests
 
     async def search(self, cursor: Cursor, warn: Callable[[str], None]) -> None:
         """Search until no hole of a partition waits any more, or this process stops copying the partition.
@@ -259,7 +259,7 @@ class DeletedKeys:
         await self._until(cursor, lambda: cursor.core.log_state is LogState.COPYING, patience=_PATIENCE_SECONDS)
         if cursor.source is None or cursor.prober is None:
             raise ClusterUnavailableError(f"{cursor.core.name} currently has no leader.", side=self._source.side)
-        # The cursor can lose both while the source answers.
+        # The cursor can lose both while the source responds.
         node, local_node, key = cursor.source.node, cursor.prober.node, (cursor.source_topic, cursor.index)
         start = (await partitions.log_starts(self._source, node, [key]))[key]
         end = (await partitions.last_stable_offsets(self._source, node, [key]))[key]
@@ -317,7 +317,7 @@ class _Missing:
     def __init__(self, digests: KeySet) -> None:
         self.keys: list[bytes] = []
         self._digests = digests
-        self._room = _MOST_KEY_BYTES
+        self._room = _MAX_KEY_BYTES
 
     def collect(self, batches: Iterable[Batch]) -> None:
         """Collect the keys from batches of the mirror."""

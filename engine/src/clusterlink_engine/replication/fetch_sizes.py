@@ -24,19 +24,19 @@ from clusterlink_engine.model.properties import value_of
 
 # Maximum bytes of records in a response. With its other fields, the response still fits into a frame
 # buffer of 48 MiB. A partition can hold two of them with the default `replication.buffer_bytes`.
-MOST_BYTES = 48 * 1024 * 1024 - 64 * 1024
+MAX_BYTES = 48 * 1024 * 1024 - 64 * 1024
 
 # Minimum size per partition, for any number of partitions. A broker returns at most one batch that is
 # larger than the requested size, and truncates the last batch if it does not fit.
-_LEAST_BYTES = 1024 * 1024
+_MIN_BYTES = 1024 * 1024
 
-# A timeout cuts the response size to a quarter, but not below `_LEAST_SLOW_BYTES`. The size doubles after each full
+# A timeout cuts the response size to a quarter, but not below `_MIN_SLOW_BYTES`. The size doubles after each full
 # response that arrives within a quarter of the timeout.
 _SLOW_DIVISOR = 4
-_LEAST_SLOW_BYTES = 64 * 1024
+_MIN_SLOW_BYTES = 64 * 1024
 
 # Minimum read-ahead of a partition. Two small responses may contain too few batches to keep five in flight.
-_LEAST_READ_AHEAD_BYTES = 16 * 1024 * 1024
+_MIN_READ_AHEAD_BYTES = 16 * 1024 * 1024
 
 # Shorter delays do not count as a long round trip, because a busy machine can cause them.
 _SHORTEST_DELAY_SECONDS = 0.01
@@ -60,7 +60,7 @@ class FetchLimits:
     """Sizes and wait time of the fetches of a link.
 
     `partition_bytes` and `response_bytes` are the initial sizes per partition and per response. If larger
-    fetches help, they grow up to `most_partition_bytes` and `most_response_bytes`. A broker delays its
+    fetches help, they grow up to `max_partition_bytes` and `max_response_bytes`. A broker delays its
     response until it has `min_bytes`, for at most `max_wait_ms`.
     """
 
@@ -68,8 +68,8 @@ class FetchLimits:
     response_bytes: int
     min_bytes: int
     max_wait_ms: int
-    most_partition_bytes: int = 0
-    most_response_bytes: int = 0
+    max_partition_bytes: int = 0
+    max_response_bytes: int = 0
 
     @staticmethod
     def of(config: Mapping[str, str]) -> "FetchLimits":
@@ -80,8 +80,8 @@ class FetchLimits:
             response_bytes=value_of(config, response),
             min_bytes=value_of(config, "replica.fetch.min.bytes"),
             max_wait_ms=value_of(config, "replica.fetch.wait.max.ms"),
-            most_partition_bytes=0 if partition in config else MOST_BYTES,
-            most_response_bytes=0 if response in config else MOST_BYTES,
+            max_partition_bytes=0 if partition in config else MAX_BYTES,
+            max_response_bytes=0 if response in config else MAX_BYTES,
         )
 
 
@@ -95,7 +95,7 @@ class FetchSizes:
         self._factor = 1
         self._delays: deque[float] = deque(maxlen=_DELAYS)
         self._behind = 0
-        self._most_partition_bytes = limits.partition_bytes
+        self._max_partition_bytes = limits.partition_bytes
         self._response_bytes = limits.response_bytes
         self._slow_bytes: int | None = None  # Reduced size of a response after a timeout.
 
@@ -107,8 +107,8 @@ class FetchSizes:
     @property
     def partition_bytes(self) -> int:
         """Maximum bytes of one partition in a response."""
-        most = self._most_partition_bytes
-        return max(min(most, _LEAST_BYTES), min(most, self.response_bytes // max(self._behind, 1)))
+        most = self._max_partition_bytes
+        return max(min(most, _MIN_BYTES), min(most, self.response_bytes // max(self._behind, 1)))
 
     @property
     def read_ahead_bytes(self) -> int:
@@ -117,7 +117,7 @@ class FetchSizes:
         One response is written while the next one is fetched. Reading further ahead would push unwritten
         batches out of the processor's cache.
         """
-        return max(2 * self.response_bytes, _LEAST_READ_AHEAD_BYTES)
+        return max(2 * self.response_bytes, _MIN_READ_AHEAD_BYTES)
 
     def share(self, behind: int) -> None:
         """Set the number of partitions with a backlog, which share the next response."""
@@ -135,7 +135,7 @@ class FetchSizes:
         is_full = sum(sizes) >= _FULL * asked or max(sizes, default=0) >= _FULL * self.partition_bytes
         is_needless = bool(sizes) and not is_full and sum(sizes) < _NEEDLESS * min(asked, self.partition_bytes)
         if self._slow_bytes is not None and is_full and delay + transfer <= self._timeout / _SLOW_DIVISOR:
-            self._slow_bytes = 2 * self._slow_bytes if self._slow_bytes < MOST_BYTES else None
+            self._slow_bytes = 2 * self._slow_bytes if self._slow_bytes < MAX_BYTES else None
         self._delays.append(delay)
         round_trip = min(self._delays)
         is_far = round_trip >= _SHORTEST_DELAY_SECONDS
@@ -147,21 +147,21 @@ class FetchSizes:
 
     def timed_out(self) -> None:
         """Reduce the size of responses, because the last one may have been too large for the network."""
-        self._slow_bytes = max(self.response_bytes // _SLOW_DIVISOR, _LEAST_SLOW_BYTES)
+        self._slow_bytes = max(self.response_bytes // _SLOW_DIVISOR, _MIN_SLOW_BYTES)
 
     def _is_at_its_most(self) -> bool:
         limits = self._limits
         return (
-            self._most_partition_bytes >= limits.most_partition_bytes
-            and self._response_bytes >= limits.most_response_bytes
+            self._max_partition_bytes >= limits.max_partition_bytes
+            and self._response_bytes >= limits.max_response_bytes
         )
 
     def _multiply(self, factor: int) -> None:
         limits = self._limits
         self._factor = factor
-        self._most_partition_bytes = max(
-            limits.partition_bytes, min(limits.partition_bytes * factor, limits.most_partition_bytes)
+        self._max_partition_bytes = max(
+            limits.partition_bytes, min(limits.partition_bytes * factor, limits.max_partition_bytes)
         )
         self._response_bytes = max(
-            limits.response_bytes, min(limits.response_bytes * factor, limits.most_response_bytes)
+            limits.response_bytes, min(limits.response_bytes * factor, limits.max_response_bytes)
         )

@@ -34,12 +34,12 @@ _REQUEST_MARKERS = 1000
 _PARTITION_MARKERS = 500
 
 # Maximum size of a response, which has a topic name and an error code for each marker.
-_MOST_ANSWER_BYTES = 1024 * 1024
+_MAX_RESPONSE_BYTES = 1024 * 1024
 
 # Linger time, as a multiple of the duration of the last marker request. The batch before the next gap takes
 # about as long, because it waits for the same replicas.
 _LINGER_FACTOR = 2.0
-_MOST_LINGER_SECONDS = 0.05
+_MAX_LINGER_SECONDS = 0.05
 
 _TRANSACTION_PARTITIONS = 200
 
@@ -126,7 +126,7 @@ class MarkerWriter(BrokerWriter):
         self._stop_lingering()
         self._expected = {filling.cursor for filling in fillings if filling.cursor.will_fill_soon}
         if self._expected:
-            seconds = min(_LINGER_FACTOR * (monotonic() - self._sent_at), _MOST_LINGER_SECONDS)
+            seconds = min(_LINGER_FACTOR * (monotonic() - self._sent_at), _MAX_LINGER_SECONDS)
             self._linger_timer = asyncio.get_running_loop().call_later(seconds, self._stop_lingering)
 
     def _stop_lingering(self) -> None:
@@ -157,7 +157,7 @@ class MarkerWriter(BrokerWriter):
         self._sent_at = monotonic()
         body = wire.encode(_markers(fillings))
         marked = connection.send(
-            wire.API_KEY, version, [body], flexible=True, most=_MOST_ANSWER_BYTES, timeout=self._timeout
+            wire.API_KEY, version, [body], flexible=True, most=_MAX_RESPONSE_BYTES, timeout=self._timeout
         )
         keys = [filling.cursor.key for filling in fillings]
         ends = logs.ask_log_ends(connection, keys, timeout=self._timeout)

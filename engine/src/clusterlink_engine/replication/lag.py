@@ -3,23 +3,23 @@
 from collections import deque
 
 # Maximum number of remembered log ends of the source. If there are more, neighbouring ones are merged.
-_MOST = 64
+_MAX_SEEN = 64
 
 
 class Contact:
-    """Contact with a source broker: the time of its last answer to a fetch, in milliseconds since 1970.
+    """Contact with a source broker: the time of its last response to a fetch, in milliseconds since 1970.
 
-    An answer names only partitions that changed. It confirms the log ends of all other partitions
+    A response names only partitions that changed. It confirms the log ends of all other partitions
     that the fetch asked for, so one time is enough for all of them.
     """
 
     def __init__(self) -> None:
-        self.answers = 0
+        self.responses = 0
         self.heard_at = 0
 
     def answered(self, now_ms: int) -> None:
-        """Register an answer."""
-        self.answers += 1
+        """Register a response."""
+        self.responses += 1
         self.heard_at = now_ms
 
 
@@ -36,15 +36,15 @@ class Lag:
         # Pairs of time and log end. Both are ascending.
         self._seen: deque[tuple[int, int]] = deque()
         self._heard_at = 0
-        # Broker from which the partition is fetched, and its number of answers before the first fetch.
+        # Broker from which the partition is fetched, and its number of responses before the first fetch.
         self._contact: Contact | None = None
-        self._answers_before = 0
+        self._responses_before = 0
 
     @property
     def heard_at(self) -> int:
         """Time at which the source last reported or confirmed its log end. 0 if it never did."""
         contact = self._contact
-        if contact is not None and contact.answers > self._answers_before:
+        if contact is not None and contact.responses > self._responses_before:
             return max(self._heard_at, contact.heard_at)
         return self._heard_at
 
@@ -54,13 +54,13 @@ class Lag:
         return self._contact is not None
 
     def follow(self, contact: Contact) -> None:
-        """Count answers of a broker from now on, because its next fetch asks for the partition."""
+        """Count responses of a broker from now on, because its next fetch asks for the partition."""
         if self._contact is not contact:
             self._heard_at = self.heard_at
-            self._contact, self._answers_before = contact, contact.answers
+            self._contact, self._responses_before = contact, contact.responses
 
     def unfollow(self, contact: Contact | None = None) -> None:
-        """Stop counting answers of a broker, or of any broker, because fetches no longer ask for the partition."""
+        """Stop counting responses of a broker, or of any broker, because fetches no longer ask for the partition."""
         if contact is None or self._contact is contact:
             self._heard_at, self._contact = self.heard_at, None
 
@@ -72,7 +72,7 @@ class Lag:
         if self._seen and self._seen[-1][1] == end:
             return
         self._seen.append((now_ms, end))
-        if len(self._seen) > _MOST:
+        if len(self._seen) > _MAX_SEEN:
             seen = list(self._seen)
             pairs = zip(seen[::2], seen[1::2], strict=False)
             self._seen = deque([(first, last) for (first, _), (_, last) in pairs])

@@ -43,7 +43,7 @@ class Budget:
     """Limit for the fetched frames of the process.
 
     The frames can exceed the limit, because each fetch starts while there is free memory. Responses for which
-    there is far too little are dropped, and fetched again (`source._MOST_EXCESS`).
+    there is far too little are dropped, and fetched again (`source._MAX_EXCESS`).
 
     Attributes:
         limit: Maximum size of the frames in bytes.

@@ -91,14 +91,14 @@ class MetadataWatch:
                 self.latest = await self.cluster.metadata(self._topics)
             except KafkaError as error:
                 if self.error is None or type(error) is not type(self.error):
-                    log.warning("the %s cluster does not answer: %s", self.cluster.side, error)
+                    log.warning("the %s cluster does not respond: %s", self.cluster.side, error)
                 self.error = error.again()
                 if isinstance(error, WrongClusterError):
                     self._on_wrong_cluster()
                 await backoff.wait()
                 continue
             if self.error is not None:
-                log.info("the %s cluster answers again", self.cluster.side)
+                log.info("the %s cluster responds again", self.cluster.side)
             self.error = None
             backoff.reset()
             self._listener(self.latest)

@@ -22,7 +22,7 @@ from clusterlink_engine.wire.protocol.types import TopicPartition
 log = logging.getLogger(__name__)
 
 # The interval between two checks of all logs is at least this long per log. So the checks take about one
-# percent of a processor core for any number of logs.
+# percent of a CPU core for any number of logs.
 _WATCH_SECONDS_EACH = 2e-3
 
 # Seconds before the next attempt after a broker refused to move a log start, for example because of a

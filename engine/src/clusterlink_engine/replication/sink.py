@@ -23,11 +23,11 @@ log = logging.getLogger(__name__)
 _REQUEST_BYTES = 4 * 1024 * 1024
 
 # Maximum size of a response, which can contain an error message for each refused record.
-_MOST_ANSWER_BYTES = 8 * 1024 * 1024
+_MAX_RESPONSE_BYTES = 8 * 1024 * 1024
 
 # Maximum number of ready partitions on the first connection. Beyond it, small batches use their home connections.
 # The broker appends the batches of a request one by one, so several connections are faster then.
-_MOST_SHARING = 32
+_MAX_SHARING = 32
 
 
 class Sink:
@@ -124,7 +124,7 @@ class _ProduceLoop(BrokerWriter):
     @property
     def may_be_shared(self) -> bool:
         """Whether one more batch would be sent at once, in a small request."""
-        return len(self._ready) < _MOST_SHARING and self.is_idle
+        return len(self._ready) < _MAX_SHARING and self.is_idle
 
     def _may_send(self, connection: Connection) -> bool:
         return connection.pending < WINDOW
@@ -150,7 +150,7 @@ class _ProduceLoop(BrokerWriter):
         # The broker responds after the timeout at the latest. The response needs some time to arrive.
         timeout = self._timeout + 5
         future = connection.send(
-            produce.API_KEY, version, body, flexible=True, most=_MOST_ANSWER_BYTES, timeout=timeout
+            produce.API_KEY, version, body, flexible=True, most=_MAX_RESPONSE_BYTES, timeout=timeout
         )
         future.add_done_callback(partial(self._answered, connection, version, sent))
         for cursor, _ in sent:
@@ -164,10 +164,10 @@ class _ProduceLoop(BrokerWriter):
             return
         try:
             throttle_ms, partitions = produce.decode(version, future.result(), len(sent))
-            answers = {(answer.topic, answer.partition): answer for answer in partitions}
+            responses = {(response.topic, response.partition): response for response in partitions}
             by_id = version >= 13
             matched = [
-                (cursor, generation, answers.get((cursor.topic_id if by_id else cursor.topic, cursor.index)))
+                (cursor, generation, responses.get((cursor.topic_id if by_id else cursor.topic, cursor.index)))
                 for cursor, generation in sent
             ]
         except Exception as error:
@@ -175,7 +175,7 @@ class _ProduceLoop(BrokerWriter):
             self._lose(sent)
             return
         self._pause(pause(throttle_ms))
-        unanswered = [(cursor, generation) for cursor, generation, answer in matched if answer is None]
+        unanswered = [(cursor, generation) for cursor, generation, response in matched if response is None]
         if unanswered:
             log.warning(
                 "%s",
@@ -183,7 +183,7 @@ class _ProduceLoop(BrokerWriter):
             )
         else:
             self._backoff.reset()
-        for cursor, generation, answer in matched:
-            if answer is not None and cursor.generation == generation:
-                cursor.acknowledged(answer)
+        for cursor, generation, response in matched:
+            if response is not None and cursor.generation == generation:
+                cursor.acknowledged(response)
         self._lose(unanswered)

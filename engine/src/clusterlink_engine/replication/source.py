@@ -30,8 +30,8 @@ from clusterlink_engine.wire.records.portions import extra_bytes
 log = logging.getLogger(__name__)
 
 # Memory by which all responses together may exceed the budget. Each broker can be asked while there is free
-# memory, and then answer with one batch of up to 128 MiB.
-_MOST_EXCESS = fetch.largest_answer(0)
+# memory, and then respond with one batch of up to 128 MiB.
+_MAX_EXCESS = fetch.largest_response(0)
 
 # Partitions that are missing in a request have to be added soon. A long poll for the other partitions
 # would delay them, so the broker may wait only this long. This applies while a partition is omitted
@@ -43,7 +43,7 @@ _COMING_SECONDS = 1.0
 # A response is decoded in a thread if it may contain more partitions than this. The second value is the
 # minimum size of a partition in a response.
 _DECODED_AT_ONCE = 5000
-_LEAST_PARTITION_BYTES = 35
+_MIN_PARTITION_BYTES = 35
 
 # Seconds between two checks whether there is memory for omitted partitions, plus seconds for each of
 # these partitions. A partition that reports free memory itself is checked at once.
@@ -53,7 +53,7 @@ _LOOK_AGAIN_SECONDS_EACH = 20e-6
 # After a response with fewer bytes, the next request waits for this time. If single records arrive
 # often, one request then fetches several of them. This saves work, because each request costs time in
 # three processes. A record that arrives after a longer pause is not delayed.
-_SMALL_ANSWER_BYTES = 64 * 1024
+_SMALL_RESPONSE_BYTES = 64 * 1024
 _GATHER_SECONDS = 0.003
 
 
@@ -236,32 +236,32 @@ class Source:
             forgotten=request.forgotten,
         )
         asked_at = monotonic()
-        most = fetch.largest_answer(max_bytes)
+        most = fetch.largest_response(max_bytes)
         view = await connection.send(fetch.API_KEY, self._version, [body], flexible=True, most=most)
-        answer = await self._decoded(connection, view, max_bytes)
+        response = await self._decoded(connection, view, max_bytes)
         came_at = monotonic()
         answered_at = time_ns() // 1_000_000
-        sizes = [len(entry.records) for entry in answer.partitions if entry.records]
+        sizes = [len(entry.records) for entry in response.partitions if entry.records]
         self._throttle.consume(sum(sizes))
         self._sizes.answered(
-            sizes, max_bytes, connection.answer_began_at - asked_at, came_at - connection.answer_began_at
+            sizes, max_bytes, connection.response_began_at - asked_at, came_at - connection.response_began_at
         )
-        extra = extra_bytes(answer.partitions)
-        if self._budget.used + len(view) + extra > self._budget.limit + _MOST_EXCESS:
-            if not answer.error:
-                session.answered(answer.session_id)
+        extra = extra_bytes(response.partitions)
+        if self._budget.used + len(view) + extra > self._budget.limit + _MAX_EXCESS:
+            if not response.error:
+                session.answered(response.session_id)
             self._begin_session()  # The records are fetched again when there is memory for them.
-            return _Pause(answer.throttle_ms, came_at)
+            return _Pause(response.throttle_ms, came_at)
         frame = Frame(self._budget, view)
         frame.count(extra)
         try:
-            if answer.error:
-                if not session.failed(answer.error):
-                    raise connection.violated(f"refused a Fetch request for all partitions: {name_of(answer.error)}")
+            if response.error:
+                if not session.failed(response.error):
+                    raise connection.violated(f"refused a Fetch request for all partitions: {name_of(response.error)}")
                 has_moved = False
             else:
-                session.answered(answer.session_id)
-                has_moved = await self._process_response(answer, frame)
+                session.answered(response.session_id)
+                has_moved = await self._process_response(response, frame)
                 # Afterwards, because a partition with an error has not been heard.
                 self._contact.answered(answered_at)
         finally:
@@ -270,8 +270,10 @@ class Source:
         if has_moved:
             self._haste.reset()
         elif monotonic() - asked_at < max_wait_ms / 1000:
-            return _Pause(answer.throttle_ms, monotonic() + self._haste.next())
-        return _Pause(answer.throttle_ms, came_at + (_GATHER_SECONDS if 0 < sum(sizes) < _SMALL_ANSWER_BYTES else 0.0))
+            return _Pause(response.throttle_ms, monotonic() + self._haste.next())
+        return _Pause(
+            response.throttle_ms, came_at + (_GATHER_SECONDS if 0 < sum(sizes) < _SMALL_RESPONSE_BYTES else 0.0)
+        )
 
     async def _pause(self, pause: _Pause) -> None:
         if pause.throttle_ms:
@@ -279,20 +281,20 @@ class Source:
         if pause.until > monotonic():
             await asyncio.sleep(pause.until - monotonic())
 
-    async def _decoded(self, connection: Connection, view: memoryview, max_bytes: int) -> fetch.FetchAnswer:
+    async def _decoded(self, connection: Connection, view: memoryview, max_bytes: int) -> fetch.FetchResponse:
         """Decode a response. Use a thread if it may contain very many partitions."""
         decode = partial(fetch.decode, self._version, view, self._session.sent, max_bytes)
-        is_long = self._session.sent > _DECODED_AT_ONCE and len(view) > _DECODED_AT_ONCE * _LEAST_PARTITION_BYTES
+        is_long = self._session.sent > _DECODED_AT_ONCE and len(view) > _DECODED_AT_ONCE * _MIN_PARTITION_BYTES
         try:
             return await asyncio.to_thread(decode) if is_long else decode()
         except Exception as error:
             raise connection.violated(f"sent an undecodable Fetch response ({error})") from error
 
-    async def _process_response(self, answer: fetch.FetchAnswer, frame: Frame) -> bool:
+    async def _process_response(self, response: fetch.FetchResponse, frame: Frame) -> bool:
         """Pass the fetched records to the cursors. Return whether at least one cursor advanced."""
         out_of_range: list[Cursor] = []
         has_moved = False
-        for entry in answer.partitions:
+        for entry in response.partitions:
             await self._cluster.turns.share()
             asked = self._session.asked((entry.topic, entry.partition))
             if asked is None:

@@ -17,7 +17,7 @@ class Blocker(StrEnum):
     NO_SOURCE_LEADER = "NO_SOURCE_LEADER"
     """The source has no leader for the partition."""
     FETCH_REFUSED = "FETCH_REFUSED"
-    """The source rejects fetches, or does not answer them."""
+    """The source rejects fetches, or does not respond to them."""
     NO_MIRROR_LEADER = "NO_MIRROR_LEADER"
     """The cluster with the mirror has no available leader for the partition."""
     STATE_NOT_WRITABLE = "STATE_NOT_WRITABLE"
@@ -43,7 +43,7 @@ class PartitionStatus(NamedTuple):
         is_seeding: Whether the mirror starts with fillers, or will get such fillers. It can still be sealed.
             The process then deletes the fillers first, without the source, and sets `is_sealed` afterwards.
         has_source: Whether the source has a leader, or this is still unknown.
-        has_sink: Whether the mirror has a leader that answers, or this is still unknown.
+        has_sink: Whether the mirror has a leader that responds, or this is still unknown.
         fetch_error: Kafka's error code of the last fetch, or 0 if it succeeded.
         write_error: Kafka's error code of the last refused batch, or 0 after a batch was appended.
         offsets_filled: Number of offsets that this process has filled with markers or empty transactions.
@@ -58,7 +58,7 @@ class PartitionStatus(NamedTuple):
             behind.
         waits_for_state: Whether writes wait because required data cannot be stored in the state topic.
         silent_since: Time at which the source was last heard, in milliseconds since 1970. 0 while it
-            answers regularly, so that the status of an idle partition does not change all the time.
+            responds regularly, so that the status of an idle partition does not change all the time.
             -1 if it was never heard.
         records_written: Number of records that this process has written to the mirror.
         asks_source: Whether the source is asked for records. See `Cursor.asks_source`.
@@ -131,7 +131,7 @@ class CopyStatus(NamedTuple):
         lag: Lag of the partitions.
         known_partitions: Number of partitions whose lag is known.
         records_written: Number of records that the process has written to the partitions that it has.
-        heard: Last answers of the source, or None if it is asked for none of the partitions.
+        heard: Last responses of the source, or None if it is asked for none of the partitions.
     """
 
     lag: TopicLag

@@ -69,9 +69,9 @@ class Local:
     settings: Replication
 
 
-def open_remote(remote: RemoteCluster, config: dict[str, str], most_seconds: float = inf) -> Cluster:
-    """Return the remote cluster of a link, not contacted yet. Requests to it take at most `most_seconds`."""
-    timeout = min(value_of(config, "request.timeout.ms") / 1000, most_seconds)
+def open_remote(remote: RemoteCluster, config: dict[str, str], max_seconds: float = inf) -> Cluster:
+    """Return the remote cluster of a link, not contacted yet. Requests to it take at most `max_seconds`."""
+    timeout = min(value_of(config, "request.timeout.ms") / 1000, max_seconds)
     return Cluster(
         Side.REMOTE, remote.bootstrap_servers, remote.security, cluster_id=remote.cluster_id, timeout=timeout
     )

@@ -22,7 +22,7 @@ class Tls(Section):
     """TLS certificates as PEM texts. Connections use TLS 1.2 or newer."""
 
     ca_pem: str = ""
-    """Certificates of the trusted certificate authorities. Default: those that the engine's machine trusts."""
+    """Certificates of the trusted CAs. Default: those that the engine's machine trusts."""
 
     certificate_pem: str = ""
     """Client certificate of the engine, for brokers that require one (mTLS), followed by the
@@ -33,7 +33,7 @@ class Tls(Section):
 
     accept_any_server_name: bool = False
     """Whether to accept a broker's certificate that was issued for a different host name. Default
-    false, because otherwise the owner of any certificate of a trusted authority could impersonate a
+    false, because otherwise the owner of any certificate of a trusted CA could impersonate a
     broker."""
 
     @field_validator("ca_pem", "certificate_pem", "key_pem")
@@ -79,7 +79,7 @@ class TlsFiles(Tls):
 
     ca_file: Path | None = None
     """File that replaces `ca_pem`, or a directory. In a directory, all files count that end with
-    `.crt` or `.pem`, so an authority can be replaced without an interruption."""
+    `.crt` or `.pem`, so a CA can be replaced without an interruption."""
 
     certificate_file: Path | None = None
     """File that replaces `certificate_pem`."""
@@ -136,8 +136,8 @@ class Security(Section):
     """Credentials. Required for SASL_PLAINTEXT and SASL_SSL, and not allowed for other protocols."""
 
     tls: Tls | None = None
-    """TLS certificates, for SSL and SASL_SSL only. By default the engine trusts the certificate
-    authorities of its machine and presents no client certificate."""
+    """TLS certificates, for SSL and SASL_SSL only. By default the engine trusts the CAs of its machine
+    and presents no client certificate."""
 
     @property
     def uses_tls(self) -> bool:

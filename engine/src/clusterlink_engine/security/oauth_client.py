@@ -17,8 +17,8 @@ from clusterlink_engine.security import pem
 from clusterlink_engine.security.sasl import OAuth
 
 _SECONDS = 10.0  # Time limit for the whole request.
-_MOST_BYTES = 256 * 1024
-_MOST_LETTERS = 200
+_MAX_BYTES = 256 * 1024
+_MAX_LETTERS = 200
 
 
 class TokenError(Exception):
@@ -33,7 +33,7 @@ class TokenError(Exception):
         self.is_passing = is_passing
 
 
-class _AnswerError(Exception):
+class _ResponseError(Exception):
     """The response is unusable."""
 
 
@@ -74,7 +74,7 @@ def ask(oauth: OAuth) -> Granted:
     try:
         with _deadline(connection):
             connection.request("POST", path, urlencode(fields), headers)
-            status, body = _answer(connection)
+            status, body = _response(connection)
     except ssl.SSLCertVerificationError as error:
         raise TokenError(f"the certificate of {where} is not trusted: {error.verify_message.rstrip('.')}") from error
     except TimeoutError as error:
@@ -82,7 +82,7 @@ def ask(oauth: OAuth) -> Granted:
     except OSError as error:
         reason = error.strerror or type(error).__name__
         raise TokenError(f"cannot connect to {where}: {reason}", is_passing=True) from error
-    except _AnswerError as error:
+    except _ResponseError as error:
         raise TokenError(f"{where} sent an invalid response: {error}") from error
     except http.client.HTTPException as error:
         raise TokenError(f"{where} did not send a valid HTTP response ({type(error).__name__})") from error
@@ -120,7 +120,7 @@ def _connection(oauth: OAuth) -> _Http | _Https:
     host = url.hostname or ""
     if url.scheme == "http":
         return _Http(host, url.port, timeout=_SECONDS)
-    context = pem.client_context(oauth.authorities(), accept_any_server_name=False)
+    context = pem.client_context(oauth.trusted_cas(), accept_any_server_name=False)
     return _Https(host, url.port, timeout=_SECONDS, context=context)
 
 
@@ -157,16 +157,16 @@ def _deadline(connection: _Http | _Https) -> Iterator[None]:
         raise TimeoutError
 
 
-def _answer(connection: http.client.HTTPConnection) -> tuple[int, bytes]:
+def _response(connection: http.client.HTTPConnection) -> tuple[int, bytes]:
     """Read the status and the body, up to a maximum size."""
     response = connection.getresponse()
     body = b""
-    while len(body) <= _MOST_BYTES:
+    while len(body) <= _MAX_BYTES:
         piece = response.read1(64 * 1024)
         if not piece:
             return response.status, body
         body += piece
-    raise _AnswerError(f"it is longer than {_MOST_BYTES} bytes")
+    raise _ResponseError(f"it is longer than {_MAX_BYTES} bytes")
 
 
 def _granted(where: str, status: int, body: bytes, secrets: Sequence[str]) -> Granted:
@@ -174,19 +174,19 @@ def _granted(where: str, status: int, body: bytes, secrets: Sequence[str]) -> Gr
         found = json.loads(body)
     except (ValueError, RecursionError):
         found = None
-    answer: dict[str, Any] = found if isinstance(found, dict) else {}
+    response: dict[str, Any] = found if isinstance(found, dict) else {}
     if 300 <= status < 400:
         raise TokenError(f"{where} returned a redirect (status {status}), which is not followed; set the final URL")
     if status != 200:
-        words = [str(answer[name]) for name in ("error", "error_description") if isinstance(answer.get(name), str)]
+        words = [str(response[name]) for name in ("error", "error_description") if isinstance(response.get(name), str)]
         reason = without_secrets(": ".join(words), *secrets)
-        reason = "".join(letter for letter in reason if letter.isprintable())[:_MOST_LETTERS]
+        reason = "".join(letter for letter in reason if letter.isprintable())[:_MAX_LETTERS]
         text = f"{where} rejected the request (status {status}{'; ' + reason if reason else ''})"
         raise TokenError(text, is_passing=status >= 500 or status == http.HTTPStatus.TOO_MANY_REQUESTS)
-    token, seconds = answer.get("access_token"), answer.get("expires_in")
+    token, seconds = response.get("access_token"), response.get("expires_in")
     if not isinstance(token, str) or not token:
         raise TokenError(f"{where} returned no access_token")
-    if str(answer.get("token_type", "bearer")).lower() != "bearer":
+    if str(response.get("token_type", "bearer")).lower() != "bearer":
         raise TokenError(f"{where} returned a token that is not of type Bearer")
     try:
         expires_in = float(seconds) if seconds is not None else None  # Some endpoints send the number as a string.

@@ -28,7 +28,7 @@ _DECRYPT = "openssl pkey -in key.pem -out decrypted.pem"
 
 @dataclass(frozen=True, slots=True)
 class Pems:
-    """PEM texts for a TLS client: trusted authorities, client certificate and its private key. Each may be empty."""
+    """PEM texts for a TLS client: trusted CAs, client certificate and its private key. Each may be empty."""
 
     ca: str = ""
     certificate: str = ""
@@ -75,7 +75,7 @@ def _blocks(data: bytes) -> Iterator[tuple[bytes, bytes]]:
 def client_context(pems: Pems, *, accept_any_server_name: bool) -> ssl.SSLContext:
     """Create the TLS context of a client, with TLS 1.2 or newer. The server's certificate is always verified.
 
-    This can take 100 ms, mostly to load the authorities of the machine. It does not hold Python's
+    This can take 100 ms, mostly to load the CAs of the machine. It does not hold Python's
     global interpreter lock, so call it in a thread if the event loop has other work.
 
     Raises:
@@ -92,7 +92,7 @@ def client_context(pems: Pems, *, accept_any_server_name: bool) -> ssl.SSLContex
         else:
             context.load_default_certs()
     except (ssl.SSLError, ValueError) as error:
-        raise ValueError(f"cannot read the certificates of the authorities: {_reason(error)}") from error
+        raise ValueError(f"cannot read the certificates of the CAs: {_reason(error)}") from error
     if pems.certificate:
         try:
             with _as_file(pems.certificate + pems.key) as path:

@@ -46,7 +46,7 @@ class OAuth(Section):
     """SASL extensions that brokers receive with the token (RFC 7628), such as `logicalCluster`. Default: none."""
 
     ca_pem: str = ""
-    """Certificates (PEM) of the authorities that are trusted for the token endpoint. Default: those
+    """Certificates (PEM) of the CAs that are trusted for the token endpoint. Default: those
     that the engine's machine trusts."""
 
     @field_validator("token_endpoint_url")
@@ -118,8 +118,8 @@ class OAuth(Section):
         """
         return self.client_secret
 
-    def authorities(self) -> pem.Pems:
-        """Return the trusted authorities. If they are in a file, the file is read now.
+    def trusted_cas(self) -> pem.Pems:
+        """Return the trusted CAs. If they are in a file, the file is read now.
 
         Raises:
             ValueError: The file is unreadable or not in PEM format.
@@ -156,7 +156,7 @@ class OAuthFiles(OAuth):
         if self.ca_file is not None and self.ca_pem:
             raise ValueError("set ca_pem or ca_file, not both")
         self.secret()
-        self.authorities()
+        self.trusted_cas()
 
     def secret(self) -> str:
         """Return the client secret."""
@@ -166,10 +166,10 @@ class OAuthFiles(OAuth):
             else secret_in("client_secret_file", self.client_secret_file)
         )
 
-    def authorities(self) -> pem.Pems:
-        """Return the trusted authorities."""
+    def trusted_cas(self) -> pem.Pems:
+        """Return the trusted CAs."""
         if self.ca_file is None:
-            return super().authorities()
+            return super().trusted_cas()
         try:
             return pem.Pems(ca=pem.blocks(self.ca_file.read_bytes(), pem.CERTIFICATE))
         except OSError as error:

@@ -240,8 +240,8 @@ def _make(sasl: Sasl) -> TokenSource:
 
 
 def _granted(oauth: OAuth) -> Token:
-    answer = oauth_client.ask(oauth)
-    return _token(answer.token, answer.expires_in)
+    response = oauth_client.ask(oauth)
+    return _token(response.token, response.expires_in)
 
 
 def _signed(sasl: Sasl) -> Token:

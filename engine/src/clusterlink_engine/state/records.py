@@ -169,7 +169,7 @@ def _use(kind: type[Stored], content: Any) -> str:
     """Return the fields with which the secrets of a record are authenticated.
 
     The password of a link is sent to its bootstrap servers, with its protocol and mechanism, if its
-    trusted authorities signed their certificates. So if one of these fields was changed, the
+    trusted CAs signed their certificates. So if one of these fields was changed, the
     password cannot be decrypted.
     """
     parts = {field.path.partition(".")[0] for field in SECRET_FIELDS.get(kind, ())}

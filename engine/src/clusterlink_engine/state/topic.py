@@ -21,7 +21,7 @@ from clusterlink_engine.state.records import CLAIM_KEY, Claim, decode
 from clusterlink_engine.state.topic_reader import TopicReader, Values, taken_over
 from clusterlink_engine.state.topic_writer import TopicWriter
 
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 Records = dict[str, Stored]
 
 
@@ -159,7 +159,7 @@ class StateTopic:
         self._reader.close()
 
     @staticmethod
-    async def _run(executor: ThreadPoolExecutor, function: Callable[..., Answer], *arguments: Any) -> Answer:
+    async def _run(executor: ThreadPoolExecutor, function: Callable[..., Response], *arguments: Any) -> Response:
         return await asyncio.get_running_loop().run_in_executor(executor, function, *arguments)
 
     def _decode(self, values: Values) -> Records:

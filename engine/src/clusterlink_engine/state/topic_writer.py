@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 # and a write need not wait.
 _UNKNOWN_MS = 3_000
 _ATTEMPTS = 5
-_MOST_BYTES = 32 * 1024 * 1024  # Maximum size of a record before its compression.
+_MAX_BYTES = 32 * 1024 * 1024  # Maximum size of a record before its compression.
 _UNKNOWN_RESULT_SECONDS = 0.5  # Pause before a transaction with an unknown result is repeated.
 
 
@@ -222,7 +222,7 @@ class TopicWriter:
                 "queue.buffering.max.messages": 0,  # All records must be in one transaction.
                 # All ACLs of a link are in one record. Brokers only limit its compressed size, usually to 1 MiB.
                 "compression.type": "gzip",
-                "message.max.bytes": _MOST_BYTES,
+                "message.max.bytes": _MAX_BYTES,
             },
             logger=library_log,
             error_cb=_ignore,

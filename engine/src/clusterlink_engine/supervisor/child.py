@@ -50,11 +50,11 @@ class Supervised:
 
         threading.Thread(target=watch, name="supervisor", daemon=True).start()
 
-    async def run(self, answers: Mapping[str, Callable[[], Awaitable[Any]]], place: str) -> None:
-        """Execute the commands of the supervisor and answer its questions until it has ended.
+    async def run(self, handlers: Mapping[str, Callable[[], Awaitable[Any]]], place: str) -> None:
+        """Execute the commands of the supervisor and respond to its questions until it has ended.
 
         Args:
-            answers: Functions that answer questions, by question.
+            handlers: Functions that respond to questions, by question.
             place: Address at which the supervisor can call the API of this worker.
         """
         reader, self._writer = await asyncio.open_unix_connection(sock=self._socket, limit=LINE_BYTES)
@@ -65,7 +65,7 @@ class Supervised:
                 if message.get("listen"):
                     self.may_listen.set()
                 if "ask" in message:
-                    self._send({"to": message["number"], "answer": await answers[message["ask"]]()})
+                    self._send({"to": message["number"], "response": await handlers[message["ask"]]()})
         except ConnectionError:
             pass
         finally:

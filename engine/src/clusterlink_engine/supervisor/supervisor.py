@@ -28,7 +28,7 @@ from clusterlink_engine.web.site import Site
 
 log = logging.getLogger(__name__)
 
-_ANSWER_SECONDS = 4.0
+_RESPONSE_SECONDS = 4.0
 
 # The restart delay is reset after a worker has run for this time.
 _STEADY_SECONDS = 60.0
@@ -104,7 +104,7 @@ class _Worker:
                     on_started()
                 waiting = self._waiting.get(message.get("to", 0))
                 if waiting is not None and not waiting.done():
-                    waiting.set_result(message["answer"])
+                    waiting.set_result(message["response"])
         except ConnectionError:
             pass  # The worker was killed.
         finally:
@@ -113,7 +113,7 @@ class _Worker:
                 waiting.cancel()
 
     async def ask(self, what: str) -> Any:
-        """Return the worker's answer to a question, or None if it is not running or does not respond."""
+        """Return the worker's response to a question, or None if it is not running or does not respond."""
         if not self.has_started:
             return None
         self._asked += 1
@@ -121,7 +121,7 @@ class _Worker:
         self._waiting[number] = waiting
         self._send({"ask": what, "number": number})
         try:
-            await asyncio.wait([waiting], timeout=_ANSWER_SECONDS)
+            await asyncio.wait([waiting], timeout=_RESPONSE_SECONDS)
             return waiting.result() if waiting.done() and not waiting.cancelled() else None
         finally:
             del self._waiting[number]

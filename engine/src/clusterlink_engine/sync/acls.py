@@ -32,7 +32,7 @@ from clusterlink_engine.wire.error_codes import Code, broker_error
 
 # Maximum number of ACLs that a link creates. They are one record of the state, and the remote cluster
 # determines their number.
-_MOST_ACLS = 10_000
+_MAX_ACLS = 10_000
 
 # Delay before a refused ACL is tried again. Each attempt writes the record of the link twice, which can be a megabyte.
 _REFUSED_SECONDS = 30.0
@@ -81,7 +81,7 @@ def plan(
     left = {acl for acl in create if is_left_alone(acl, stopped, is_new=True)}
     left |= {acl for acl in delete if is_left_alone(acl, stopped, is_new=False)}
     create -= left
-    surplus = _ordered(create - set(created))[max(_MOST_ACLS - len(created), 0) :]
+    surplus = _ordered(create - set(created))[max(_MAX_ACLS - len(created), 0) :]
     create.difference_update(surplus)
     return Plan(_ordered(create), _ordered(delete - left), _ordered(left), bool(selected), len(surplus))
 
@@ -212,7 +212,7 @@ class AclSync(SyncTask):
         notes = []
         if todo.surplus:
             text = (
-                f"{todo.surplus:,} selected ACLs are not copied, because a link copies at most {_MOST_ACLS:,}. Select "
+                f"{todo.surplus:,} selected ACLs are not copied, because a link copies at most {_MAX_ACLS:,}. Select "
                 "fewer with the filters."
             )
             notes.append(TaskError(TOO_MANY, text, is_retriable=False))

@@ -34,12 +34,12 @@ from clusterlink_engine.wire.error_codes import Code, broker_error
 
 # Maximum number of mirror topics that are created at the same time. They take the same steps together, so
 # they share the requests to the clusters. While a busy broker creates the logs of a thousand topics, it may
-# not answer heartbeats for longer than a session, and then the engine process would stop.
+# not respond to heartbeats for longer than a session, and then the engine process would stop.
 _CREATES_AT_ONCE = 100
 
 # Maximum number of mirror topics for a link that still creates new ones automatically. The remote
 # cluster determines the number of topics.
-_MOST_TOPICS = 10_000
+_MAX_TOPICS = 10_000
 
 _DESCRIBED_AT_ONCE = 500
 _LOOK_AGAIN_SECONDS = 60.0
@@ -47,7 +47,7 @@ _LOOK_AGAIN_SECONDS = 60.0
 
 _TOO_MANY_TOPICS = TaskError(
     TOO_MANY,
-    f"More topics match the filters, but a link with {_MOST_TOPICS:,} mirror topics creates no more automatically. "
+    f"More topics match the filters, but a link with {_MAX_TOPICS:,} mirror topics creates no more automatically. "
     "Exclude "
     "topics, or create these mirror topics yourself.",
     is_retriable=False,
@@ -104,7 +104,7 @@ class AutoCreateMirror(SyncTask):
         if not selected and not errors:
             text = f"No topic of the {self._remote.side} cluster matches the filters."
             return [TaskError(NOTHING_SELECTED, text, is_retriable=False)]
-        room = max(_MOST_TOPICS - len(known), 0)
+        room = max(_MAX_TOPICS - len(known), 0)
         found = await self._without_mirrors(new, room + 1, errors)
         copies = await asyncio.to_thread(_copies_of_ours, found, link.topic_prefix, [*selected, *known])
         errors.extend(_left_alone(name, link.topic_prefix) for name in copies)

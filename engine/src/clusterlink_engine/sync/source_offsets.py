@@ -17,12 +17,12 @@ from clusterlink_engine.wire.error_codes import broker_error
 
 # Limits for one link: groups with offsets on mirrored topics, and the memory of these offsets.
 # Otherwise a hostile cluster could report millions, and the engine would commit and remember them.
-_MOST_GROUPS = 20_000
-_MOST_BYTES = 64 * 1024 * 1024
+_MAX_GROUPS = 20_000
+_MAX_BYTES = 64 * 1024 * 1024
 _EACH_BYTES = 250
 
 # Maximum number of rejected groups of the source that are remembered until the end of a run.
-_MOST_ERRORS = 1000
+_MAX_ERRORS = 1000
 
 
 async def read_source(
@@ -44,7 +44,7 @@ async def read_source(
     names = {mirror.source_topic: mirror.name for mirror in mirrors}
     committed: dict[str, Offsets] = {}
     unseen, has_groups = named(sync.group_filters), False
-    room = _MOST_BYTES
+    room = _MAX_BYTES
     for node in sorted((await source.metadata([])).brokers):
         try:
             listed = await list_groups(source, node)
@@ -52,17 +52,17 @@ async def read_source(
             unseen.difference_update(groups)
             has_groups |= bool(groups)
             for some in chunks(groups):
-                if room < 0 or len(committed) >= _MOST_GROUPS:
+                if room < 0 or len(committed) >= _MAX_GROUPS:
                     break
                 found, refusals = await fetch_offsets(source, node, some, names, with_undecided=True)
                 undecided = await asyncio.to_thread(without_undecided, found)
                 new = [*reading_errors(source, refusals), *map(_undecided, undecided)]
-                errors.extend(new[: max(_MOST_ERRORS - len(errors), 0)])
+                errors.extend(new[: max(_MAX_ERRORS - len(errors), 0)])
                 committed.update((group, offsets) for group, offsets in found.items() if offsets)
                 room -= await asyncio.to_thread(_memory_of, found)
         except KafkaError as error:
             errors.append(task_error(error))
-        if room < 0 or len(committed) >= _MOST_GROUPS:
+        if room < 0 or len(committed) >= _MAX_GROUPS:
             errors.append(_too_many(source, len(committed)))
             break
     # The list omits groups that the engine may not describe, but the coordinator reports them

@@ -16,7 +16,7 @@ from clusterlink_engine.printable import printable
 log = logging.getLogger(__name__)
 
 # Further errors of a run are only counted.
-_MOST_ERRORS = 20
+_MAX_ERRORS = 20
 
 AUTHORIZATION_ERROR = "AUTHORIZATION_ERROR"
 """A permission is missing. `clusterlink link check` prints the command that gives it."""
@@ -151,9 +151,9 @@ class SyncTask(ABC):
 
     def _report(self, errors: list[TaskError]) -> None:
         errors = [replace(error, message=printable(error.message)) for error in dict.fromkeys(errors)]
-        more = len(errors) - _MOST_ERRORS
+        more = len(errors) - _MAX_ERRORS
         if more > 0:
-            errors = [*errors[:_MOST_ERRORS], TaskError(SUPPRESSED_ERRORS, f"{more} further errors are not shown.")]
+            errors = [*errors[:_MAX_ERRORS], TaskError(SUPPRESSED_ERRORS, f"{more} further errors are not shown.")]
         for error in errors:
             if error not in self.errors:
                 level = logging.INFO if error.is_note else logging.WARNING

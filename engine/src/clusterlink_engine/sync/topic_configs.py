@@ -232,7 +232,7 @@ class TopicConfigSync(MirrorSyncTask):
         for mirror in mirrors:
             if mirror.source_topic in sources and mirror.name in copies:
                 async with self._writing:
-                    # Read the record again. A source that did not respond can answer after a failover, and the settings that
+                    # Read the record again. A source that did not respond can respond after a failover, and the settings that
                     # block the producers of a source are stored before they are applied there.
                     now = self._access.following(mirror.name)
                     try:
@@ -268,7 +268,7 @@ class TopicConfigSync(MirrorSyncTask):
         source = {
             **source,
             **{name: mirror.desired[name] for name in blocked & mirror.desired.keys()},
-            **mirror.held_off,
+            **mirror.producer_block,
         }
         # If the engine could not change a value, the old value does not come from another client.
         own = mirror.desired | {

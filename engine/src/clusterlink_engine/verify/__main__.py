@@ -19,7 +19,7 @@ from queue import SimpleQueue
 from clusterlink_engine.verify.job import Job, run
 from clusterlink_engine.verify.reading import UnreadableError
 
-# Mirroring has priority if there is not enough processor time for both.
+# Mirroring has priority if there is not enough CPU time for both.
 _NICENESS = 10
 
 _PROGRESS_SECONDS = 0.5
@@ -51,7 +51,7 @@ def _write(message: dict[str, object]) -> None:
 def _read(lines: "SimpleQueue[bytes]") -> None:
     for line in sys.stdin.buffer:
         lines.put(line)
-    os._exit(0)  # A comparison may still run, but nothing needs its result.
+    os._exit(0)  # A verification may still run, but nothing needs its result.
 
 
 def main() -> None:

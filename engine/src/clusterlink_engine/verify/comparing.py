@@ -1,4 +1,4 @@
-"""Comparison of one partition with its source.
+"""Verification of one partition against its source.
 
 For a topic that is not compacted, the mirror must have the same record at every offset at which a
 `read_committed` consumer of the source sees one, and no other records, in both isolation levels.
@@ -30,18 +30,18 @@ _SLOTS = 2**32
 
 
 class Options(NamedTuple):
-    """Options of a comparison.
+    """Options of a verification.
 
     Attributes:
         first: First offset to compare.
-        end: Offset at which the comparison stops, exclusive. None for the end of the log.
+        end: Offset at which the verification stops, exclusive. None for the end of the log.
         sample: Percentage of the offsets to compare, in random ranges. 100 for all.
         seed: Seed of the random ranges.
         strict: Whether to compare a compacted topic like a normal one.
         at_rest: Whether log start and log end of both topics must be equal.
         key_passes: Number of passes in which the last records of keys are compared. There are more
             passes if a topic has too many keys for that.
-        most_keys: Maximum number of keys of each topic in memory. A key needs about 200 bytes.
+        max_keys: Maximum number of keys of each topic in memory. A key needs about 200 bytes.
         keep: Maximum number of reported differences for each partition. All of them are counted.
     """
 
@@ -52,7 +52,7 @@ class Options(NamedTuple):
     strict: bool = False
     at_rest: bool = False
     key_passes: int = 1
-    most_keys: int = 1_000_000
+    max_keys: int = 1_000_000
     keep: int = 20
 
 
@@ -126,7 +126,7 @@ def compare(
         own_until: Offset below which the mirror has its own records, because it was the source when
             they were written. `read_uncommitted` consumers also see aborted records there.
         compacted: Whether the mirror topic is compacted.
-        options: Options of the comparison.
+        options: Options of the verification.
         progress: Called periodically.
 
     Raises:
@@ -134,7 +134,7 @@ def compare(
     """
     theirs, ours = source.bounds(partition, COMMITTED), mirror.bounds(partition, UNCOMMITTED)
     report = PartitionReport(partition, theirs, ours)
-    work = _Comparison(source, mirror, report, options, progress)
+    work = _Verification(source, mirror, report, options, progress)
     work.compare_bounds(first_offset)
     start = max(theirs.start, ours.start, options.first)
     end = min(theirs.end, ours.end, options.end if options.end is not None else theirs.end)
@@ -149,7 +149,7 @@ def compare(
     return report
 
 
-class _Comparison:
+class _Verification:
     def __init__(
         self, source: Topic, mirror: Topic, report: PartitionReport, options: Options, progress: Progress
     ) -> None:
@@ -197,7 +197,7 @@ class _Comparison:
                 self._source.records(partition, COMMITTED, start, self._report.source.end), slots
             )
             ours, slots = self._last_records(self._mirror.records(partition, isolation, start, end), slots)
-            is_small = 4 * max(len(theirs), len(ours)) <= self._options.most_keys
+            is_small = 4 * max(len(theirs), len(ours)) <= self._options.max_keys
             self._compare_last_records(isolation, end, _within(theirs, slots), ours)
             low, width = slots.stop, len(slots) * (2 if is_small else 1)
 
@@ -223,13 +223,13 @@ class _Comparison:
             if _slot(digest) in slots:
                 content = repr((value, headers, timestamp)).encode() if value is not None else None
                 last[digest] = (offset, _hash(content, 16) if content is not None else None)
-                while len(last) > self._options.most_keys and len(slots) > 1:
+                while len(last) > self._options.max_keys and len(slots) > 1:
                     slots = slots[: len(slots) // 2]
                     last = _within(last, slots)
         return last, slots
 
     def forgive_what_is_gone(self) -> None:
-        """Ignore differences at offsets that one side has deleted during the comparison."""
+        """Ignore differences at offsets that one side has deleted during the verification."""
         partition = self._report.partition
         start = max(self._source.bounds(partition, COMMITTED).start, self._mirror.bounds(partition, UNCOMMITTED).start)
         moved = start > max(self._report.source.start, self._report.mirror.start)
@@ -238,7 +238,7 @@ class _Comparison:
         self._report.differences = left[: self._options.keep]
 
     def _differs(self, kind: str, offset: int, isolation: str, source: str, mirror: str) -> None:
-        if len(self._found) < _MOST_KEPT:
+        if len(self._found) < _MAX_KEPT:
             self._found.append(Difference(kind, offset, isolation, source, mirror))
         else:
             self._report.count += 1
@@ -246,7 +246,7 @@ class _Comparison:
 
 # Maximum number of differences to remember until the end, so that those at deleted offsets can be
 # ignored.
-_MOST_KEPT = 100_000
+_MAX_KEPT = 100_000
 
 
 _LastRecords = dict[bytes, tuple[int, bytes | None]]

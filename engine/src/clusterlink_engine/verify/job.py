@@ -1,4 +1,4 @@
-"""Comparison of one mirror topic with its source topic, as the command line and the engine run it."""
+"""Verification of one mirror topic against its source topic, as the command line and the engine run it."""
 
 from collections.abc import Iterator
 

@@ -32,7 +32,7 @@ _JSON = "application/json"
 # Larger requests take a place while they arrive, so that those which are never completed do not fill the
 # memory. The numbers are those in total and of one caller.
 _SMALL_BYTES = 64 * 1024
-_MOST_LARGE, _MOST_LARGE_OF_ONE = 64, 32
+_MAX_LARGE, _MAX_LARGE_OF_ONE = 64, 32
 
 _STATUSES = {
     StatusCode.INVALID_ARGUMENT: HTTPStatus.BAD_REQUEST,
@@ -65,22 +65,22 @@ class OnLoop(Protocol):
 class JsonApi:
     """ASGI application that executes one method of the API for each request."""
 
-    def __init__(self, gate: Gate, execute: Execute, on_loop: OnLoop, most_bytes: int) -> None:
+    def __init__(self, gate: Gate, execute: Execute, on_loop: OnLoop, max_bytes: int) -> None:
         """Configure the application.
 
         Args:
             gate: Admits callers.
             execute: Executes a method.
             on_loop: Runs a coroutine on the event loop of the engine.
-            most_bytes: Largest request in bytes.
+            max_bytes: Largest request in bytes.
         """
         self._gate = gate
         self._execute = execute
         self._on_loop = on_loop
-        self._most_bytes = most_bytes
+        self._max_bytes = max_bytes
         # Python runs one thread at a time, so conversions take time from the event loop of the engine.
         self._turns = CallerTurns(current_caller)
-        self._large = Slots(_MOST_LARGE, _MOST_LARGE_OF_ONE)
+        self._large = Slots(_MAX_LARGE, _MAX_LARGE_OF_ONE)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle a request. The caller is identified before the request is read.
@@ -98,10 +98,10 @@ class JsonApi:
                 async with self._turns:
                     message = from_plain(_parsed(body), GetMessageClass(method.input_type))
                     check_sizes(message)
-                answer = await self._on_loop(self._admitted(caller, service, method.name, message))
+                reply = await self._on_loop(self._admitted(caller, service, method.name, message))
                 async with self._turns:
-                    response = _response(answer)
-                del answer  # It can be as large as the response.
+                    response = _response(reply)
+                del reply  # It can be as large as the response.
                 with self._gate.unread(caller, len(response.body)):
                     await _respond(response, send)
         except ClusterlinkError as error:
@@ -110,8 +110,8 @@ class JsonApi:
     async def _admitted(self, caller: Caller, service: Any, method: str, message: Message) -> Message | Refusal:
         """Authorize and execute a call on the event loop of the engine, which also gets the event of a refusal."""
         self._gate.authorize(caller, f"/{service.full_name}/{method}", message)
-        answer = await self._execute(service.name, method, message)
-        return answer if isinstance(answer, Refusal) else with_role(answer, caller)
+        response = await self._execute(service.name, method, message)
+        return response if isinstance(response, Refusal) else with_role(response, caller)
 
     async def _body(self, request: Request, caller: Caller) -> bytes:
         body = bytearray()
@@ -120,9 +120,9 @@ class JsonApi:
                 if len(body) <= _SMALL_BYTES < len(body) + len(part):
                     place.enter_context(self._large.occupy(caller.name))
                 body += part
-                if len(body) > self._most_bytes:
+                if len(body) > self._max_bytes:
                     raise InvalidArgumentError(
-                        f"The request is larger than {self._most_bytes:,} bytes (api.max_message_bytes).",
+                        f"The request is larger than {self._max_bytes:,} bytes (api.max_message_bytes).",
                         reason="TOO_LARGE",
                     )
         return bytes(body)
@@ -167,8 +167,8 @@ def error_response(refusal: Refusal) -> Response:
     return Response(json.dumps(plain_error(refusal)), status, headers, _JSON)
 
 
-def _response(answer: Message | Refusal) -> Response:
-    return error_response(answer) if isinstance(answer, Refusal) else Response(to_json(answer), media_type=_JSON)
+def _response(response: Message | Refusal) -> Response:
+    return error_response(response) if isinstance(response, Refusal) else Response(to_json(response), media_type=_JSON)
 
 
 async def _respond(response: Response, send: Send) -> None:

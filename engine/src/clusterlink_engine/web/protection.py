@@ -28,8 +28,8 @@ _HEADERS = {
 _OWN_HOST = re.compile(r"(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?", re.IGNORECASE)
 
 # Requests of one client per second, with or without a token. Those above it wait, because to refuse
-# them at once would cost as much as to answer them.
-_MOST_PER_SECOND, _WAIT_SECONDS = 500, 1.0
+# them at once would cost as much as to respond to them.
+_MAX_PER_SECOND, _WAIT_SECONDS = 500, 1.0
 
 
 class Protection:
@@ -39,13 +39,13 @@ class Protection:
         """Configure the protection.
 
         Args:
-            app: Application that answers the requests.
+            app: Application that responds to the requests.
             only_own_names: Whether to refuse requests by other names than those of this machine.
                 This prevents DNS rebinding: a website can resolve its own name to 127.0.0.1, and could
                 then read everything in an operator's browser.
         """
         self._app = app
-        self._rates = Rates(_MOST_PER_SECOND, time.monotonic)
+        self._rates = Rates(_MAX_PER_SECOND, time.monotonic)
         self._only_own_names = only_own_names
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

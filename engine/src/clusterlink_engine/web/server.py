@@ -32,14 +32,14 @@ log = logging.getLogger(__name__)
 _FREE_SECONDS = 2.0
 
 # Maximum number of connections. A new one then closes another one.
-_MOST_CONNECTIONS = 256
+_MAX_CONNECTIONS = 256
 
 # A client with more connections than this loses one of them first, even during a request.
 _SHARE = 32
 
-# Accepting connections takes processor time from the mirroring, so there is a limit for all clients
+# Accepting connections takes CPU time from the mirroring, so there is a limit for all clients
 # together.
-_MOST_NEW_PER_SECOND = 500
+_MAX_NEW_PER_SECOND = 500
 
 _HANDSHAKE_SECONDS = 5.0
 _REQUEST_SECONDS = 10.0  # For a client to send a request, after its first byte.
@@ -155,7 +155,7 @@ class _Connections:
         self._state = ServerState()
         self._open: dict[_Connection, asyncio.Task[None]] = {}
         self._pausing: asyncio.TimerHandle | None = None
-        self._rate = Rates(_MOST_NEW_PER_SECOND, time.monotonic)
+        self._rate = Rates(_MAX_NEW_PER_SECOND, time.monotonic)
 
     def listen(self, listener: socket.socket) -> None:
         """Accept connections from now on."""
@@ -187,7 +187,7 @@ class _Connections:
 
     def _open_connection(self, client: socket.socket, place: tuple[Any, ...]) -> None:
         host = network_of(place[0])
-        if len(self._open) >= _MOST_CONNECTIONS and not self._make_room(host):
+        if len(self._open) >= _MAX_CONNECTIONS and not self._make_room(host):
             client.close()
             return
         client.setblocking(False)
@@ -294,7 +294,7 @@ class _Connection(H11Protocol):
         self._note_request()
 
     def send_400_response(self, msg: str) -> None:
-        """Answer that the client does not speak HTTP. During a response that is impossible, so only disconnect."""
+        """Response that the client does not speak HTTP. During a response that is impossible, so only disconnect."""
         try:
             super().send_400_response(msg)
         except h11.LocalProtocolError:

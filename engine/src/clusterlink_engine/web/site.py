@@ -32,7 +32,7 @@ from clusterlink_engine.web.shared import Shared, SharedResponse
 log = logging.getLogger(__name__)
 
 _CONSOLE = Path(__file__).parent / "console"
-_ANSWER_SECONDS = 5.0
+_RESPONSE_SECONDS = 5.0
 
 # An engine whose event loop has not run for this time will not run again. It must be restarted.
 _STUCK_SECONDS = 60.0
@@ -113,7 +113,7 @@ class Site:
         return SharedResponse(request, await _in_time(self._metrics.get()), CONTENT_TYPE)
 
     async def _get_health(self, _: Request) -> Response:
-        """Answer at once, also while the engine is busy. This thread goes on if the event loop of the engine is stuck."""
+        """Response at once, also while the engine is busy. This thread goes on if the event loop of the engine is stuck."""
         now = time.monotonic()
         asked_at = self._asked_at  # The other thread can change it at any time.
         if not asked_at:
@@ -134,10 +134,10 @@ class Site:
 
 async def _in_time(coroutine: Coroutine[Any, Any, Result]) -> Result:
     try:
-        async with asyncio.timeout(_ANSWER_SECONDS):
+        async with asyncio.timeout(_RESPONSE_SECONDS):
             return await coroutine
     except TimeoutError as error:
-        text = f"the engine did not respond within {_ANSWER_SECONDS:g} s"
+        text = f"the engine did not respond within {_RESPONSE_SECONDS:g} s"
         raise HTTPException(HTTPStatus.SERVICE_UNAVAILABLE, text) from error
 
 

@@ -39,15 +39,15 @@ _AUTHENTICATE = (0, 2)
 # re-authenticate at the same time.
 _EARLIEST, _LATEST = 0.7, 0.8
 # A broker rejects a second authentication within one second.
-_LEAST_SECONDS = 1.05
+_MIN_SECONDS = 1.05
 # Range of SCRAM iterations that Kafka brokers accept (`ScramMechanism` of kafka-clients). With
 # fewer iterations, a hostile broker could guess the password from the proof. With more, it could
 # block the event loop.
-_LEAST_ITERATIONS, _MOST_ITERATIONS = 4096, 16384
+_MIN_ITERATIONS, _MAX_ITERATIONS = 4096, 16384
 # Pause after hashing a password, as a multiple of the time that the hashing took.
 _PAUSE_SHARE = 3.0
 # Maximum number of messages in an exchange. No mechanism needs more than three.
-_MOST_ROUNDS = 5
+_MAX_ROUNDS = 5
 
 
 class _Mechanism(Protocol):
@@ -101,22 +101,22 @@ class Authenticator:
             raise self._refused(connection, why)
         version = choose_version(connection, SaslAuthenticateRequest.API_KEY, *_AUTHENTICATE)
         invalid = f"the broker's response is not valid for {self._mechanism}"
-        for number in range(_MOST_ROUNDS):
+        for number in range(_MAX_ROUNDS):
             asked = connection.now()
             request = SaslAuthenticateRequest(auth_bytes=mechanism.auth_bytes())
-            answer = await rpc.exchange(connection, request, SaslAuthenticateResponse, version)
-            if answer.error_code:
+            response = await rpc.exchange(connection, request, SaslAuthenticateResponse, version)
+            if response.error_code:
                 if token is not None and self._tokens is not None:
                     self._tokens.was_refused(token)
                 shown = token.value if token is not None else self._password
-                why = without_secrets(answer.error_message or "the broker gave no reason", shown)
+                why = without_secrets(response.error_message or "the broker gave no reason", shown)
                 raise self._refused(connection, _why_no_token(mechanism, token, why))
             try:
                 if number == 0 and self._mechanism.startswith("SCRAM"):
-                    self._check_iterations(connection, bytes(answer.auth_bytes))
-                    await self._hash(mechanism, bytes(answer.auth_bytes))
+                    self._check_iterations(connection, bytes(response.auth_bytes))
+                    await self._hash(mechanism, bytes(response.auth_bytes))
                 else:
-                    mechanism.receive(bytes(answer.auth_bytes))
+                    mechanism.receive(bytes(response.auth_bytes))
             except KafkaError:
                 raise
             except Exception as error:  # The libraries raise anything, for example RecursionError for nested JSON.
@@ -128,8 +128,8 @@ class Authenticator:
         if self._tokens is not None:
             self._tokens.was_accepted()
         # Measured from before the request, because the session of the broker starts later.
-        seconds = (answer.session_lifetime_ms or 0) / 1000 if version >= 1 else 0.0
-        renew_at = asked + max(_LEAST_SECONDS, seconds * random.uniform(_EARLIEST, _LATEST)) if seconds > 0 else None
+        seconds = (response.session_lifetime_ms or 0) / 1000 if version >= 1 else 0.0
+        renew_at = asked + max(_MIN_SECONDS, seconds * random.uniform(_EARLIEST, _LATEST)) if seconds > 0 else None
         connection.authenticated(self.authenticate, renew_at)
 
     def _check_iterations(self, connection: Connection, server_first: bytes) -> None:
@@ -141,17 +141,17 @@ class Authenticator:
         """
         attributes = dict(part.split("=", 1) for part in server_first.decode().split(","))
         iterations = int(attributes["i"])
-        if not _LEAST_ITERATIONS <= iterations <= _MOST_ITERATIONS:
+        if not _MIN_ITERATIONS <= iterations <= _MAX_ITERATIONS:
             raise AuthenticationFailedError(
                 f"{connection.address} of the {self._side} cluster requests {iterations} iterations of "
-                f"{self._mechanism}, but Kafka allows only {_LEAST_ITERATIONS} to {_MOST_ITERATIONS}. No proof of "
+                f"{self._mechanism}, but Kafka allows only {_MIN_ITERATIONS} to {_MAX_ITERATIONS}. No proof of "
                 "the password was sent. Check that this is your broker. If it is, set the user's password again "
                 "with iterations=4096.",
                 side=self._side,
             )
 
     async def _hash(self, mechanism: _Mechanism, server_first: bytes) -> None:
-        """Hash the password for a SCRAM challenge in a thread, with a limited share of one processor.
+        """Hash the password for a SCRAM challenge in a thread, with a limited share of one CPU.
 
         Hashing takes up to 10 ms. A hostile cluster can cause it often, by reporting many brokers,
         or with sessions of one second.

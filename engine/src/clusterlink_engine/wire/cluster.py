@@ -29,7 +29,7 @@ from clusterlink_engine.security.connection import Security, Tls
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.arrivals import Share
 from clusterlink_engine.wire.auth import Authenticator
-from clusterlink_engine.wire.connection import CLIENT_ID, MOST_ANSWER_BYTES, Connection, choose_version
+from clusterlink_engine.wire.connection import CLIENT_ID, MAX_RESPONSE_BYTES, Connection, choose_version
 from clusterlink_engine.wire.connection_limits import ConnectionLimits
 from clusterlink_engine.wire.dialing import Dialer
 from clusterlink_engine.wire.error_codes import broker_error
@@ -47,14 +47,14 @@ _METADATA_LOWEST, _METADATA_HIGHEST = 10, 12  # Topic ids exist since version 10
 _MISROUTED_VERSION, _REBOOTSTRAP_REQUIRED = 5, 129
 
 # Maximum number of advertised addresses to try in addition to the bootstrap servers.
-_MOST_ADDRESSES = 16
+_MAX_ADDRESSES = 16
 
 # Seconds before the next address is tried in parallel. Over a long distance, a connection with TLS and
 # SCRAM takes about as long.
 _HEAD_START_SECONDS = 1.0
 
 # Maximum size of a metadata response without topics, for the maximum number of brokers.
-_MOST_BYTES_WITHOUT_TOPICS = 1024 * 1024
+_MAX_BYTES_WITHOUT_TOPICS = 1024 * 1024
 
 Result = TypeVar("Result")
 
@@ -184,7 +184,7 @@ class Cluster:
         versions: tuple[int, int],
         *,
         timeout: float | None = None,
-        use: Callable[[Any], Any] = lambda answer: answer,
+        use: Callable[[Any], Any] = lambda reply: reply,
         last: LastResult[Any] | None = None,
     ) -> Any:
         """Send a request to a broker over its control connection. The node id -1 means any broker.
@@ -234,7 +234,7 @@ class Cluster:
             KafkaError: No address is reachable.
         """
         advertised = [address for address in self._brokers.values() if address not in self._bootstrap]
-        addresses = [*dict.fromkeys(self._bootstrap), *random.sample(advertised, min(len(advertised), _MOST_ADDRESSES))]
+        addresses = [*dict.fromkeys(self._bootstrap), *random.sample(advertised, min(len(advertised), _MAX_ADDRESSES))]
         random.shuffle(addresses)
         wrong: list[WrongClusterError] = []
 
@@ -289,7 +289,7 @@ class Cluster:
         )
         version = choose_version(connection, request.API_KEY, _METADATA_LOWEST, _METADATA_HIGHEST)
         await connection.drain()
-        most = MOST_ANSWER_BYTES if topics is None or topics else _MOST_BYTES_WITHOUT_TOPICS
+        most = MAX_RESPONSE_BYTES if topics is None or topics else _MAX_BYTES_WITHOUT_TOPICS
         return version, await rpc.ask(connection, request, version, most=most)
 
     async def _read_metadata(
@@ -406,8 +406,8 @@ class Cluster:
         texts = (CLIENT_ID, __version__, self.cluster_id)
         body = [*map(compact_string, texts), node.to_bytes(4, "big", signed=True), b"\0"]
         await connection.drain()
-        answer = await connection.send(ApiVersionsRequest.API_KEY, _MISROUTED_VERSION, body, flexible=True)
-        if int.from_bytes(answer[:2], "big") == _REBOOTSTRAP_REQUIRED:
+        response = await connection.send(ApiVersionsRequest.API_KEY, _MISROUTED_VERSION, body, flexible=True)
+        if int.from_bytes(response[:2], "big") == _REBOOTSTRAP_REQUIRED:
             raise ClusterUnavailableError(
                 f"{connection.address} is no longer broker {node} of the {self.side} cluster {self.cluster_id}. If "
                 "this persists, check the DNS records and advertised.listeners of its brokers.",
@@ -416,10 +416,10 @@ class Cluster:
 
     async def _api_versions(self, connection: Connection) -> dict[int, tuple[int, int]]:
         request = ApiVersionsRequest(client_software_name=CLIENT_ID, client_software_version=__version__)
-        answer = await rpc.call(connection, request, ApiVersionsResponse, 3)
-        if answer.error_code:
-            raise broker_error(answer.error_code, f"ApiVersions of {connection.address}", self.side)
-        return {entry.api_key: (entry.min_version, entry.max_version) for entry in answer.api_keys}
+        response = await rpc.call(connection, request, ApiVersionsResponse, 3)
+        if response.error_code:
+            raise broker_error(response.error_code, f"ApiVersions of {connection.address}", self.side)
+        return {entry.api_key: (entry.min_version, entry.max_version) for entry in response.api_keys}
 
 
 def _bootstrap(servers: Sequence[str], protocol: str) -> list[tuple[str, int]]:

@@ -39,14 +39,14 @@ from clusterlink_engine.wire.tls import explained
 CLIENT_ID = "clusterlink"
 
 # Default limit for the size of a response. Metadata of a million partitions reach it.
-MOST_ANSWER_BYTES = 64 * 1024 * 1024
+MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
 API_VERSIONS = 18
 
 # Requests before the identity of the broker is known: SaslHandshake, ApiVersions, SaslAuthenticate.
-# Brokers answer them with some kilobytes. The event loop processes the whole response.
+# Brokers respond to them with some kilobytes. The event loop processes the whole response.
 _FIRST_CALLS = frozenset({17, API_VERSIONS, 36})
-_MOST_FIRST_BYTES = 64 * 1024
+_MAX_FIRST_BYTES = 64 * 1024
 
 # While they are received, larger responses share a memory limit with all connections of the
 # process.
@@ -126,7 +126,7 @@ class Connection:
         address: `host:port` of the broker.
         versions: Lowest and highest supported version by API key. Set once by `Cluster`.
         writable: Cleared while too many bytes wait to be sent.
-        answer_began_at: Time at which the last response started to arrive, on the clock of `now`.
+        response_began_at: Time at which the last response started to arrive, on the clock of `now`.
         arrival: Large response that is being received, or None.
         on_closed: Called once when the connection breaks or is closed, or None.
     """
@@ -143,7 +143,7 @@ class Connection:
         self._share = share if share is not None else Share()
         self.address = address
         self.versions: dict[int, tuple[int, int]] = {}
-        self.answer_began_at = 0.0
+        self.response_began_at = 0.0
         self.writable = asyncio.Event()
         self.writable.set()
         self._timeout = timeout
@@ -259,7 +259,7 @@ class Connection:
         body: Sequence[Buffer],
         *,
         flexible: bool,
-        most: int = MOST_ANSWER_BYTES,
+        most: int = MAX_RESPONSE_BYTES,
         timeout: float | None = None,
     ) -> asyncio.Future[memoryview]:
         """Send a request, and return a future for the body of the response, a view into a buffer of its own.
@@ -294,7 +294,7 @@ class Connection:
         loop = asyncio.get_running_loop()
         future: asyncio.Future[memoryview] = loop.create_future()
         deadline = monotonic() + (timeout or self._timeout)
-        most = _MOST_FIRST_BYTES if api_key in _FIRST_CALLS else most
+        most = _MAX_FIRST_BYTES if api_key in _FIRST_CALLS else most
         end = self._output.position + SIZE.size + size
         self._pending.append(_Pending(self._correlation, deadline, most, end, future))
         if self._timer is None or deadline < self._timer.when():
@@ -369,7 +369,7 @@ class Connection:
 
         Return None and close the connection if it is not acceptable.
         """
-        self.answer_began_at = self.now()
+        self.response_began_at = self.now()
         if size >> 16 == _TLS_ALERT and not self.versions:
             self._met_tls()
         elif not self._pending:

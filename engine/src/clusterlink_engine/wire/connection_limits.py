@@ -15,12 +15,12 @@ from clusterlink_engine.wire.connection import Connection
 
 # One process uses two connections for each broker that leads mirrored partitions, so this is enough
 # for 300 brokers.
-_MOST_CONNECTIONS = 600
+_MAX_CONNECTIONS = 600
 
 # Number of connections that a cluster may refuse or close before new ones are delayed, and the rate
 # per second that causes no further delay.
-_MOST_LOST = 200
-_MOST_LOST_PER_SECOND = 50
+_MAX_LOST = 200
+_MAX_LOST_PER_SECOND = 50
 
 
 class ConnectionLimits:
@@ -51,9 +51,9 @@ class ConnectionLimits:
             ClusterUnavailableError: There are too many connections.
         """
         self._connections = [connection for connection in self._connections if connection.is_open]
-        if len(self._connections) + self._opening >= _MOST_CONNECTIONS:
+        if len(self._connections) + self._opening >= _MAX_CONNECTIONS:
             raise ClusterUnavailableError(
-                f"This process has {_MOST_CONNECTIONS} connections to the remote cluster, which is the maximum. If "
+                f"This process has {_MAX_CONNECTIONS} connections to the remote cluster, which is the maximum. If "
                 "the cluster really "
                 "has that many brokers, start more engine processes, which share the work.",
                 side=Side.REMOTE,
@@ -74,6 +74,6 @@ class ConnectionLimits:
 
     def _delay(self) -> float:
         now, losses = asyncio.get_running_loop().time(), self._share.losses
-        self._due = max(self._due, now) + (losses - self._losses) / _MOST_LOST_PER_SECOND
+        self._due = max(self._due, now) + (losses - self._losses) / _MAX_LOST_PER_SECOND
         self._losses = losses
-        return max(0.0, self._due - now - _MOST_LOST / _MOST_LOST_PER_SECOND)
+        return max(0.0, self._due - now - _MAX_LOST / _MAX_LOST_PER_SECOND)

@@ -18,13 +18,13 @@ from clusterlink_engine.wire.racing import first_of
 # Seconds before the next address is tried in parallel (RFC 8305, section 5).
 _HEAD_START_SECONDS = 0.25
 
-_MOST_THREADS = 2
+_MAX_THREADS = 2
 _THREAD_NAME = "resolve"
 
 # Maximum number of threads of the process that resolve names, before new clients may not start others.
-_MOST_THREADS_OF_ALL = 64
+_MAX_THREADS_OF_ALL = 64
 
-_MOST_ADDRESSES = 32
+_MAX_ADDRESSES = 32
 
 Address = tuple[socket.AddressFamily, tuple[object, ...]]
 
@@ -33,7 +33,7 @@ class Dialer:
     """Connects to the brokers of one cluster. It belongs to one event loop."""
 
     def __init__(self) -> None:
-        self._threads = asyncio.Semaphore(_MOST_THREADS)
+        self._threads = asyncio.Semaphore(_MAX_THREADS)
         self._is_new = True  # Until the first name was resolved.
         # Names that are being resolved, each by one thread.
         self._lookups: dict[str, asyncio.Future[list[Address]]] = {}
@@ -73,10 +73,7 @@ class Dialer:
         Raises:
             socket.gaierror: There are too many threads.
         """
-        if (
-            self._is_new
-            and sum(thread.name == _THREAD_NAME for thread in threading.enumerate()) >= _MOST_THREADS_OF_ALL
-        ):
+        if self._is_new and sum(thread.name == _THREAD_NAME for thread in threading.enumerate()) >= _MAX_THREADS_OF_ALL:
             raise socket.gaierror(socket.EAI_AGAIN, "too many other names are being resolved; check the name servers")
         loop = asyncio.get_running_loop()
         found: asyncio.Future[list[Address]] = loop.create_future()
@@ -116,7 +113,7 @@ def _look_up(host: str, flags: int) -> list[Address]:
     places = [(family, place) for family, _, _, _, place in found]
     first = [entry for entry in places if entry[0] == places[0][0]]
     second = [entry for entry in places if entry[0] != places[0][0]]
-    return [entry for entry in chain(*zip_longest(first, second)) if entry is not None][:_MOST_ADDRESSES]
+    return [entry for entry in chain(*zip_longest(first, second)) if entry is not None][:_MAX_ADDRESSES]
 
 
 async def _connect(family: socket.AddressFamily, place: tuple[object, ...]) -> socket.socket:

@@ -7,11 +7,11 @@ response that was only announced uses no memory.
 from mmap import MAP_ANONYMOUS, MAP_PRIVATE, mmap
 
 _SMALLEST_POOLED = 64 * 1024
-_MOST_FREE_BYTES = 64 * 1024 * 1024
+_MAX_FREE_BYTES = 64 * 1024 * 1024
 
 # Maximum total size of reused buffers whose responses are incomplete. Their pages are already allocated, so a
 # broker could hold this memory just by announcing responses.
-_MOST_RECEIVING_BYTES = 64 * 1024 * 1024
+_MAX_RECEIVING_BYTES = 64 * 1024 * 1024
 
 FrameBuffer = bytearray | mmap
 
@@ -28,7 +28,7 @@ class FramePool:
         """Return a buffer of at least `size` bytes. It may contain old data. Call `end_receiving` later."""
         if size < _SMALLEST_POOLED:
             return bytearray(size)
-        largest = min(4 * size, _MOST_RECEIVING_BYTES - sum(map(len, self._receiving)))
+        largest = min(4 * size, _MAX_RECEIVING_BYTES - sum(map(len, self._receiving)))
         for index, buffer in enumerate(self._free):
             if size <= len(buffer) <= largest:
                 self._receiving.add(buffer)
@@ -48,10 +48,10 @@ class FramePool:
         A full pool drops the buffers that were unused for the longest time, because responses may have
         outgrown them.
         """
-        if isinstance(buffer, mmap) and len(buffer) <= _MOST_FREE_BYTES:
+        if isinstance(buffer, mmap) and len(buffer) <= _MAX_FREE_BYTES:
             self._free.append(buffer)
             self._free_bytes += len(buffer)
-            while self._free_bytes > _MOST_FREE_BYTES:
+            while self._free_bytes > _MAX_FREE_BYTES:
                 self._free_bytes -= len(self._free.pop(0))
 
 

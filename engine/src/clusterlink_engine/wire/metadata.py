@@ -8,7 +8,7 @@ from uuid import UUID
 from clusterlink_engine.wire.error_codes import Code
 
 # Maximum number of brokers in the metadata, because each one can get several connections.
-_MOST_BROKERS = 1000
+_MAX_BROKERS = 1000
 
 NO_TOPIC_ID = "0" * 32
 
@@ -62,28 +62,28 @@ class Metadata:
         return is_described and self.partition(name, topic_id, index) is None
 
 
-def names_of(answer: Any) -> tuple[str, list[str]]:
+def names_of(response: Any) -> tuple[str, list[str]]:
     """Return the cluster id and the names of the topics that are not internal."""
-    names = [topic.name for topic in answer.topics if topic.name and not topic.is_internal and not topic.error_code]
-    return answer.cluster_id or "", sorted(names)
+    names = [topic.name for topic in response.topics if topic.name and not topic.is_internal and not topic.error_code]
+    return response.cluster_id or "", sorted(names)
 
 
-def metadata_of(answer: Any, *, wanted: Container[str]) -> Metadata:
+def metadata_of(response: Any, *, wanted: Container[str]) -> Metadata:
     """Convert a response of kafka-python.
 
     Args:
-        answer: Response to a metadata request.
+        response: Response to a metadata request.
         wanted: Names of the requested topics. All others are dropped, so that a hostile cluster cannot
             fill the memory with other topics.
 
     Raises:
         ValueError: There are too many brokers.
     """
-    if len(answer.brokers) > _MOST_BROKERS:
-        raise ValueError(f"{len(answer.brokers)} brokers, but at most {_MOST_BROKERS} are supported")
+    if len(response.brokers) > _MAX_BROKERS:
+        raise ValueError(f"{len(response.brokers)} brokers, but at most {_MAX_BROKERS} are supported")
     return Metadata(
-        cluster_id=answer.cluster_id or "",
-        brokers={broker.node_id: (broker.host, broker.port) for broker in answer.brokers},
+        cluster_id=response.cluster_id or "",
+        brokers={broker.node_id: (broker.host, broker.port) for broker in response.brokers},
         topics={
             topic.name: TopicInfo(
                 topic.name,
@@ -94,7 +94,7 @@ def metadata_of(answer: Any, *, wanted: Container[str]) -> Metadata:
                 },
                 topic.error_code,
             )
-            for topic in answer.topics
+            for topic in response.topics
             if topic.name in wanted
         },
     )

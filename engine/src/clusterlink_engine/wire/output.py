@@ -11,7 +11,7 @@ from collections.abc import Sequence
 Buffer = bytes | bytearray | memoryview
 
 # Maximum number of buffers for writev on Linux and macOS (IOV_MAX).
-_MOST_PARTS = 1024
+_MAX_PARTS = 1024
 
 
 class Output:
@@ -57,8 +57,8 @@ class Output:
         """Return the number of bytes that the socket accepted."""
         assert self._socket is not None  # noqa: S101 - checked by `write`
         total = 0
-        for begin in range(0, len(parts), _MOST_PARTS):
-            some = parts[begin : begin + _MOST_PARTS]
+        for begin in range(0, len(parts), _MAX_PARTS):
+            some = parts[begin : begin + _MAX_PARTS]
             try:
                 sent = os.writev(self._socket.fileno(), some)
             except OSError:  # The buffer is full, or the connection is lost, which the transport detects itself.

@@ -8,7 +8,7 @@ from typing import Any
 
 from clusterlink_engine.wire import validation
 from clusterlink_engine.wire.arrivals import Arrivals
-from clusterlink_engine.wire.connection import API_VERSIONS, MOST_ANSWER_BYTES, Connection
+from clusterlink_engine.wire.connection import API_VERSIONS, MAX_RESPONSE_BYTES, Connection
 from clusterlink_engine.wire.last_result import LastResult
 
 # Larger responses are decoded in a thread, so that other links can use the event loop.
@@ -22,7 +22,7 @@ async def call(
     version: int,
     *,
     timeout: float | None = None,
-    use: Callable[[Any], Any] = lambda answer: answer,
+    use: Callable[[Any], Any] = lambda reply: reply,
     last: LastResult[Any] | None = None,
 ) -> Any:
     """Send a message of kafka-python as soon as the connection is writable, and return the converted response.
@@ -57,7 +57,7 @@ async def exchange(
 
 
 async def ask(
-    connection: Connection, request: Any, version: int, *, most: int = MOST_ANSWER_BYTES, timeout: float | None = None
+    connection: Connection, request: Any, version: int, *, most: int = MAX_RESPONSE_BYTES, timeout: float | None = None
 ) -> memoryview:
     """Send a message of kafka-python immediately, and return the raw body of the response.
 
@@ -79,7 +79,7 @@ async def decoded(
     response: Any,
     body: memoryview,
     version: int,
-    use: Callable[[Any], Any] = lambda answer: answer,
+    use: Callable[[Any], Any] = lambda reply: reply,
 ) -> Any:
     """Decode the body of a response that arrived on this connection.
 
@@ -96,15 +96,15 @@ async def decoded(
         ProtocolViolationError: The response cannot be decoded. The connection is closed.
     """
 
-    def decode(most_memory: int) -> Any:
-        return use(validation.decode(response, body, version, most_memory))
+    def decode(max_memory: int) -> Any:
+        return use(validation.decode(response, body, version, max_memory))
 
     try:
         if len(body) <= _DECODED_AT_ONCE_BYTES:
             with contextlib.suppress(validation.TooLargeError):
-                return decode(validation.MOST_MEMORY_AT_ONCE)
+                return decode(validation.MAX_MEMORY_AT_ONCE)
         async with Arrivals.of_loop().turn:
-            return await asyncio.to_thread(decode, validation.MOST_MEMORY)
+            return await asyncio.to_thread(decode, validation.MAX_MEMORY)
     except Exception as error:
         request = response.__name__.replace("Response", "Request")
         raise connection.violated(f"sent an undecodable response to {request} ({error})") from error

@@ -12,14 +12,14 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
-from clusterlink_engine.wire.protocol.reader import MOST_TEXT_BYTES, Reader
+from clusterlink_engine.wire.protocol.reader import MAX_TEXT_BYTES, Reader
 
 # Maximum memory of a decoded response, as estimated here. Metadata of about 200,000 partitions
 # reach it.
-MOST_MEMORY = 128 * 1024 * 1024
+MAX_MEMORY = 128 * 1024 * 1024
 
 # Maximum memory of a response that is decoded on the event loop, which takes about 15 ms.
-MOST_MEMORY_AT_ONCE = 1024 * 1024
+MAX_MEMORY_AT_ONCE = 1024 * 1024
 
 # Bytes that CPython needs for an object with slots, for each slot, for a list entry with its
 # number, and for a string.
@@ -44,14 +44,14 @@ class TooLargeError(ValueError):
     """A message would use more memory than allowed."""
 
 
-def decode(response: Any, body: memoryview, version: int, most_memory: int = MOST_MEMORY) -> Any:
+def decode(response: Any, body: memoryview, version: int, max_memory: int = MAX_MEMORY) -> Any:
     """Decode the body of a response.
 
     Args:
         response: Class of kafka-python.
         body: Response without its header.
         version: Version of the request.
-        most_memory: Maximum memory of the decoded message in bytes.
+        max_memory: Maximum memory of the decoded message in bytes.
 
     Raises:
         TooLargeError: The message would use more memory.
@@ -59,21 +59,21 @@ def decode(response: Any, body: memoryview, version: int, most_memory: int = MOS
     """
     if response.API_KEY == _API_VERSIONS and _INT16.unpack_from(body)[0]:
         version = 0  # A broker that does not support the requested version responds in the oldest one (KIP-511).
-    _walk_of(response, version)(_Cursor(body, most_memory))
+    _walk_of(response, version)(_Cursor(body, max_memory))
     return response.decode(body, version=version)
 
 
 class _Cursor(Reader):
     """Position in a message, and the memory that the decoded message would use so far."""
 
-    __slots__ = ("_memory", "_most_memory", "_yield_at")
+    __slots__ = ("_max_memory", "_memory", "_yield_at")
 
-    def __init__(self, view: memoryview, most_memory: int) -> None:
+    def __init__(self, view: memoryview, max_memory: int) -> None:
         # The number of elements is limited by their memory instead.
         super().__init__(view, 0)
         self._memory = 0
-        self._most_memory = most_memory
-        self._yield_at = MOST_MEMORY_AT_ONCE
+        self._max_memory = max_memory
+        self._yield_at = MAX_MEMORY_AT_ONCE
 
     def spend(self, amount: int) -> None:
         """Count memory.
@@ -82,10 +82,10 @@ class _Cursor(Reader):
             TooLargeError: The limit is exceeded.
         """
         self._memory += amount
-        if self._memory > self._most_memory:
-            raise TooLargeError(f"the message would use more than {self._most_memory} bytes of memory")
+        if self._memory > self._max_memory:
+            raise TooLargeError(f"the message would use more than {self._max_memory} bytes of memory")
         if self._memory > self._yield_at:
-            self._yield_at = self._memory + MOST_MEMORY_AT_ONCE
+            self._yield_at = self._memory + MAX_MEMORY_AT_ONCE
             time.sleep(0)  # Let the event loop run. Compiled code does not release the interpreter lock by itself.
 
 
@@ -141,7 +141,7 @@ def _field(field: Any, version: int, *, compact: bool, tags: bool | None) -> _Wa
 
     def walk(cursor: _Cursor) -> None:
         length = read(cursor, nullable)
-        if is_text and length > MOST_TEXT_BYTES:
+        if is_text and length > MAX_TEXT_BYTES:
             raise ValueError(f"a string of {length} bytes")
         cursor.spend(_TEXT + length)
         cursor.skip(length)

@@ -28,7 +28,7 @@ _INTEGER_MIN, _INTEGER_MAX = -(2**63), 2**64 - 1
 _NUMBER_TEXT = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,9})?", re.ASCII)
 # Terraform's own numbers have 512 bits, about 155 digits. The limit prevents that a short text
 # becomes a gigabyte of digits.
-_MOST_DIGITS = 4000
+_MAX_DIGITS = 4000
 
 
 class InvalidValueError(ValueError):
@@ -321,8 +321,8 @@ def _number(raw: Any) -> int | Decimal:
     # Convert a float exactly, as Terraform does. It sends 0.1 as text because no float is equal to
     # 0.1.
     number = Decimal(raw)
-    if not number.is_finite() or abs(number.adjusted()) > _MOST_DIGITS or len(number.as_tuple().digits) > _MOST_DIGITS:
-        raise InvalidValueError(f"expected a number of at most {_MOST_DIGITS} digits, got {raw!r:.100}")
+    if not number.is_finite() or abs(number.adjusted()) > _MAX_DIGITS or len(number.as_tuple().digits) > _MAX_DIGITS:
+        raise InvalidValueError(f"expected a number of at most {_MAX_DIGITS} digits, got {raw!r:.100}")
     return int(number) if number == number.to_integral_value() else number
 
 

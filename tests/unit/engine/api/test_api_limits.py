@@ -83,8 +83,8 @@ async def test_watchers_of_the_health_keep_out_neither_checks_nor_known_callers(
                     assert status.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
                     refused += 1
             assert refused == 36
-            answer = health.Check(health_pb2.HealthCheckRequest(), timeout=20)
-            assert answer.status == health_pb2.HealthCheckResponse.SERVING
+            response = health.Check(health_pb2.HealthCheckRequest(), timeout=20)
+            assert response.status == health_pb2.HealthCheckResponse.SERVING
             return ask(address, token=TOKENS[Role.VIEWER])
 
     async with serving(directory, tokens=known(Role.VIEWER), max_concurrent_calls=1) as server:
@@ -133,8 +133,8 @@ async def test_requests_that_never_end_take_memory_only_for_a_few(
             check = streams("/grpc.health.v1.Health/Check")
             calls = [check(silent(), timeout=20) for _ in range(20)]
             wait_until(lambda: sum(call.done() for call in calls) >= 12, 20, "most calls to be refused")
-            answer: Any = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=20)
-            assert answer.status == health_pb2.HealthCheckResponse.SERVING
+            response: Any = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=20)
+            assert response.status == health_pb2.HealthCheckResponse.SERVING
             codes = Counter(call.code() for call in calls)
             let_go.set()
             return codes
@@ -146,7 +146,7 @@ async def test_requests_that_never_end_take_memory_only_for_a_few(
 
 async def test_unread_responses_take_memory_only_for_a_few(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A viewer who asked for lists and did not read them filled the memory, because only running calls were counted."""
-    monkeypatch.setattr(gate, "_MOST_UNREAD_BYTES_OF_ONE", 2_500_000)
+    monkeypatch.setattr(gate, "_MAX_UNREAD_BYTES_OF_ONE", 2_500_000)
     size = 1_000_000
 
     async def engine(_: v1.GetEngineRequest) -> v1.Engine:
@@ -160,7 +160,7 @@ async def test_unread_responses_take_memory_only_for_a_few(directory: Path, monk
             code, said = ask(address, token=TOKENS[Role.VIEWER])
             assert code is grpc.StatusCode.RESOURCE_EXHAUSTED
             assert "has not received" in said
-        wait_until(lambda: ask(address, token=TOKENS[Role.VIEWER])[0] is grpc.StatusCode.OK, 20, "room for an answer")
+        wait_until(lambda: ask(address, token=TOKENS[Role.VIEWER])[0] is grpc.StatusCode.OK, 20, "room for a response")
 
     async with serving(directory, tokens=known(Role.VIEWER, Role.ADMIN)) as server:
         server.calls.lead({"EngineService": {"GetEngine": engine}})

@@ -67,11 +67,11 @@ def test_an_operation_is_not_complete_because_the_engine_ends(
         def code(self) -> grpc.StatusCode:
             return grpc.StatusCode.UNAVAILABLE
 
-    def no_answer(*_: object) -> None:
+    def no_response(*_: object) -> None:
         raise Absent
 
     engine.waits_for = "something"
-    monkeypatch.setattr(mirror_changes, "_list", no_answer)
+    monkeypatch.setattr(mirror_changes, "_list", no_response)
     assert run("mirror", "promote", "orders", "--timeout", "0") == mirror_changes.EXIT_WAITING
     assert "0 mirror topics promoted, 1 waiting." in capsys.readouterr().err
 
@@ -119,8 +119,8 @@ def test_nothing_is_discarded_unless_the_operator_agrees(
     assert "on the remote cluster will be deleted" in printed
     assert "17 offsets that only this topic has will be discarded" in printed
     assert printed.endswith("clusterlink: there is no terminal to ask for confirmation; add --yes to confirm\n")
-    for answer in ("n\n", "\n", ""):
-        terminal(monkeypatch, answer)
+    for response in ("n\n", "\n", ""):
+        terminal(monkeypatch, response)
         assert run("mirror", "truncate-and-restore", "orders") == 1
         assert capsys.readouterr().err.endswith("Continue? [y/N] clusterlink: cancelled; nothing was changed.\n")
     assert "TruncateAndRestoreMirrorTopic" not in engine.calls
@@ -201,7 +201,7 @@ def test_one_that_is_not_finished_takes_its_topic_along_only_if_the_operator_agr
 def test_a_failover_says_what_is_missing_and_asks(
     engine: FakeEngine, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without a terminal it never waits for an answer."""
+    """Without a terminal it never waits for a response."""
     topic = engine.topics["orders"]
     missing = "21,502 records of 2 partitions are missing as of 2027-01-15 08:00:00 UTC (62 s before)"
     topic.lag.CopyFrom(

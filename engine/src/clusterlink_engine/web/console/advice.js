@@ -19,7 +19,7 @@ const KINDS = {
   engine: { title: () => "The engine does not work normally" },
   gone: { title: () => "An engine process is gone" },
   unreachable: {
-    title: (name) => `The source of ${name} does not answer`,
+    title: (name) => `The source of ${name} does not respond`,
     help:
       "If the source will be back soon, wait: copying continues by itself. If your applications must go on now, " +
       "fail over.",
@@ -34,14 +34,14 @@ const KINDS = {
   },
   partlyUnreadable: {
     title: (name) => `Some partitions of the source of ${name} cannot be read`,
-    help: "All others are copied. These continue by themselves as soon as they have a leader that answers.",
+    help: "All others are copied. These continue by themselves as soon as they have a leader that responds.",
     actions: ["check"],
   },
   remoteMirrors: {
-    title: (name) => `The cluster with the mirrors of ${name} does not answer`,
+    title: (name) => `The cluster with the mirrors of ${name} does not respond`,
     help:
       "The sources are on the local cluster and keep all records. " +
-      "Copying continues as soon as the other one answers.",
+      "Copying continues as soon as the other one responds.",
     actions: ["check"],
   },
   permission: {
@@ -64,7 +64,7 @@ const KINDS = {
   unreadable: {
     title: (name) => `Mirror topic ${name} cannot read its source`,
     many: (count) => `${count} mirror topics cannot read their sources`,
-    help: "Copying continues by itself as soon as the source answers.",
+    help: "Copying continues by itself as soon as the source responds.",
     actions: ["failOver", "check"],
   },
   waiting: {

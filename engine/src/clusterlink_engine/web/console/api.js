@@ -15,7 +15,7 @@ export class ApiError extends Error {
   /**
    * @param {string} message What failed, and what to do.
    * @param {object} [details]
-   * @param {string} [details.code] gRPC status code, or UNREACHABLE if the engine did not answer.
+   * @param {string} [details.code] gRPC status code, or UNREACHABLE if the engine did not respond.
    * @param {string} [details.reason] Stable reason, such as MIRROR_TOPIC_STOPPED.
    * @param {string} [details.field] Path of the field that is at fault.
    */
@@ -52,7 +52,7 @@ export async function call(method, request = {}, signal = undefined) {
     });
   } catch (error) {
     if (signal?.aborted) throw error;
-    const what = limit.aborted ? `did not answer within ${CALL_MS / 1000} s` : "does not answer";
+    const what = limit.aborted ? `did not respond within ${CALL_MS / 1000} s` : "does not respond";
     throw new ApiError(`The engine ${what}. Check that it is running, and your connection to it.`, {
       code: "UNREACHABLE",
     });
@@ -89,7 +89,7 @@ async function parse(method, response) {
   try {
     content = await response.json();
   } catch {
-    // A proxy answers with HTML, for example.
+    // A proxy responds with HTML, for example.
   }
   if (response.ok && content !== null) return content;
   if (response.status === 401) {

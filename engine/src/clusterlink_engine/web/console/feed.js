@@ -10,7 +10,7 @@ import { now } from "./api.js";
 const REST_PER_CALL = 20;
 // After a call that has waited for news. Many events can come one after the other.
 const SHORTEST_REST_MS = 250;
-const MOST_REST_MS = 60_000;
+const MAX_REST_MS = 60_000;
 const FAILED_REST_MS = 3_000;
 
 /** Data that is read again and again. */
@@ -72,7 +72,7 @@ export class Feed {
       const took = performance.now() - began;
       this._changed();
       if (!this.error && this._isFinal(this.value)) return;
-      const rest = this._every ? Math.min(Math.max(this._every, took * REST_PER_CALL), MOST_REST_MS) : SHORTEST_REST_MS;
+      const rest = this._every ? Math.min(Math.max(this._every, took * REST_PER_CALL), MAX_REST_MS) : SHORTEST_REST_MS;
       await this._rest(this.error ? Math.max(rest, FAILED_REST_MS) : rest);
     }
   }

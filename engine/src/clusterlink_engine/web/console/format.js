@@ -3,7 +3,7 @@
 import { now } from "./api.js";
 import { h } from "./dom.js";
 
-// A source that answers regularly has been heard within this time.
+// A source that responds regularly has been heard within this time.
 const SILENT_MS = 5_000;
 
 const numbers = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
@@ -79,7 +79,7 @@ export function behind(lagMs) {
 
 /** Return sentences that say how many records are missing, and what is not known about this. */
 export function missingRecords(lag) {
-  if (!lag?.as_of) return "It is unknown how many records are missing, because the source has not answered.";
+  if (!lag?.as_of) return "It is unknown how many records are missing, because the source has not responded.";
   let found = "No records are missing";
   if (lag.records) {
     const verb = lag.records === 1 ? "is" : "are";

@@ -121,7 +121,7 @@ function header([first]) {
   );
 }
 
-/** Describe a warning if the engine does not answer, or refuses new data for the page, because it is old then. */
+/** Describe a warning if the engine does not respond, or refuses new data for the page, because it is old then. */
 function stale() {
   const failed = [status, ...Object.values(feeds)].find((feed) => feed.error && (feed === status || feed.value));
   if (!failed) return null;

@@ -27,8 +27,8 @@ _BESIDE_BATCHES = 16 * 1024 * 1024
 # A response lists each aborted transaction that has records in the returned range. A transaction
 # inside the range has at least a marker and a batch there. Other transactions overlap the ends of
 # the range, one for each producer.
-_LEAST_ABORTED_BYTES = 78 + 68
-_MOST_OPEN = 50_000
+_MIN_ABORTED_BYTES = 78 + 68
+_MAX_OPEN = 50_000
 
 _CONSUMER = -1
 
@@ -98,7 +98,7 @@ class FetchedPartition(NamedTuple):
     diverging: tuple[int, int] | None = None
 
 
-class FetchAnswer(NamedTuple):
+class FetchResponse(NamedTuple):
     """Fetch response: throttle time in milliseconds, error code, session id (0 for none), and the partitions."""
 
     throttle_ms: int
@@ -160,12 +160,12 @@ def _by_topic(version: int, partitions: Iterable[FetchPartition]) -> list[tuple[
     ]
 
 
-def largest_answer(max_bytes: int) -> int:
+def largest_response(max_bytes: int) -> int:
     """Return the maximum size of the response to a request for `max_bytes`."""
     return max(max_bytes, _LARGEST_BATCH) + _BESIDE_BATCHES
 
 
-def decode(version: int, body: memoryview, asked: int, max_bytes: int = 0) -> FetchAnswer:
+def decode(version: int, body: memoryview, asked: int, max_bytes: int = 0) -> FetchResponse:
     """Decode the body of a response without copying records.
 
     Args:
@@ -185,21 +185,21 @@ def decode(version: int, body: memoryview, asked: int, max_bytes: int = 0) -> Fe
         # Session ids start at 1 (KIP-227), and brokers fail if a request contains a negative one.
         raise ValueError(f"session {session_id}")
     read_topic = reader.uuid if version >= _BY_ID else reader.text
-    most_aborted = _MOST_OPEN + max_bytes // _LEAST_ABORTED_BYTES
+    max_aborted = _MAX_OPEN + max_bytes // _MIN_ABORTED_BYTES
     fetched: list[FetchedPartition] = []
     for _ in range(reader.array(asked)):
         topic = read_topic()
         for _ in range(reader.array(asked - len(fetched))):
-            entry = _decode_partition(topic, reader, most_aborted)
-            most_aborted -= len(entry.aborted)
+            entry = _decode_partition(topic, reader, max_aborted)
+            max_aborted -= len(entry.aborted)
             fetched.append(entry)
         reader.tags()
-    return FetchAnswer(throttle, error, session_id, fetched)
+    return FetchResponse(throttle, error, session_id, fetched)
 
 
-def _decode_partition(topic: str, reader: Reader, most_aborted: int) -> FetchedPartition:
+def _decode_partition(topic: str, reader: Reader, max_aborted: int) -> FetchedPartition:
     index, error, high_watermark, last_stable, log_start = reader.fixed(_FETCHED)
-    aborted = reader.rows(_ABORTED, most_aborted)
+    aborted = reader.rows(_ABORTED, max_aborted)
     reader.skip(_REPLICA_BYTES)
     records = reader.data()
     diverging = None

@@ -18,7 +18,7 @@ _BY_ID = 13
 _ALL_REPLICAS = -1
 
 # Maximum number of record errors to read from a response, which takes about 20 ms.
-_MOST_RECORD_ERRORS = 20_000
+_MAX_RECORD_ERRORS = 20_000
 
 _INDEX = struct.Struct(">i")
 _THROTTLE = struct.Struct(">i")
@@ -37,7 +37,7 @@ class ProducePartition:
         self.batch = batch
 
 
-class ProduceAnswer(NamedTuple):
+class ProduceResponse(NamedTuple):
     """Produce response: throttle time in milliseconds, and the partitions."""
 
     throttle_ms: int
@@ -84,7 +84,7 @@ def encode(version: int, partitions: Sequence[ProducePartition], *, timeout_ms: 
     return buffers
 
 
-def decode(version: int, body: memoryview, asked: int) -> ProduceAnswer:
+def decode(version: int, body: memoryview, asked: int) -> ProduceResponse:
     """Decode the body of a response.
 
     A broker that rejects a batch may list an error for each record. Reading stops after a maximum
@@ -98,27 +98,27 @@ def decode(version: int, body: memoryview, asked: int) -> ProduceAnswer:
     Raises:
         ValueError, IndexError, struct.error: The response is malformed.
     """
-    reader = Reader(body, asked, _MOST_RECORD_ERRORS)
+    reader = Reader(body, asked, _MAX_RECORD_ERRORS)
     reader.tags()
-    answers: list[Acknowledgement] = []
+    responses: list[Acknowledgement] = []
     for _ in range(reader.array(asked)):
         topic = reader.uuid() if version >= _BY_ID else reader.text()
-        for _ in range(reader.array(asked - len(answers))):
+        for _ in range(reader.array(asked - len(responses))):
             index, error, base_offset, _, _ = reader.fixed(_ACK)
             try:
                 message = _read_reasons(reader)
             except TooManyElementsError:
-                answers.append(Acknowledgement(topic, index, error, base_offset, ""))
-                return ProduceAnswer(0, answers)
-            answers.append(Acknowledgement(topic, index, error, base_offset, message))
+                responses.append(Acknowledgement(topic, index, error, base_offset, ""))
+                return ProduceResponse(0, responses)
+            responses.append(Acknowledgement(topic, index, error, base_offset, message))
         reader.tags()
     (throttle,) = reader.fixed(_THROTTLE)
-    return ProduceAnswer(throttle, answers)
+    return ProduceResponse(throttle, responses)
 
 
 def _read_reasons(reader: Reader) -> str:
     """Read the rest of a partition, and return the error message of the batch. Errors of single records are skipped."""
-    for _ in range(reader.array(_MOST_RECORD_ERRORS)):
+    for _ in range(reader.array(_MAX_RECORD_ERRORS)):
         reader.skip(_INDEX.size)
         reader.data()
         reader.tags()

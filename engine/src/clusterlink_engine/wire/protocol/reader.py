@@ -14,14 +14,14 @@ from typing import Any
 
 # Maximum number of tagged fields in one section. A message may also have this many in addition to those of its
 # elements. Kafka brokers send only a few.
-_MOST_BESIDE = 64
+_MAX_BESIDE = 64
 
 # Elements for each partition of a response: the partition, its topic, and two tagged fields.
 _ELEMENTS_EACH = 4
 
 # Maximum length of a string in bytes, also in flexible versions. Kafka's own code neither writes nor reads
 # longer ones.
-MOST_TEXT_BYTES = 0x7FFF
+MAX_TEXT_BYTES = 0x7FFF
 
 _INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
 
@@ -56,7 +56,7 @@ class Reader:
 
     __slots__ = ("_allowance", "end", "position", "view")
 
-    def __init__(self, view: memoryview, asked: int, beside: int = _MOST_BESIDE) -> None:
+    def __init__(self, view: memoryview, asked: int, beside: int = _MAX_BESIDE) -> None:
         """Start at the beginning of a message.
 
         Args:
@@ -120,7 +120,7 @@ class Reader:
             return ""
         begin = self.position
         self.skip(size)
-        if size > MOST_TEXT_BYTES:
+        if size > MAX_TEXT_BYTES:
             raise ValueError(f"a string of {size} bytes")
         return str(self.view[begin : self.position], "utf-8")
 
@@ -173,7 +173,7 @@ class Reader:
         if not view[position]:  # Usually there are none.
             self.position = position + 1
             return ()
-        return [(self.varint(), self._tag_content()) for _ in range(self._charged(self.varint(), _MOST_BESIDE))]
+        return [(self.varint(), self._tag_content()) for _ in range(self._charged(self.varint(), _MAX_BESIDE))]
 
     def _tag_content(self) -> memoryview:
         size, begin = self.varint(), self.position

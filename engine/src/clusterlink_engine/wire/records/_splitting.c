@@ -13,7 +13,7 @@
 #include <string.h>
 
 /* Larger batches are verified by the library that the Python code uses, which is faster for them. */
-#define MOST_FOR_OUR_CHECKSUM 2048
+#define MAX_FOR_OUR_CHECKSUM 2048
 
 /* Layout of a batch, as in layout.py. */
 #define HEADER_BYTES 61
@@ -114,9 +114,9 @@ static void choose_crc(void) {
 static void choose_crc(void) {}
 #endif
 
-static Outcome checksum(PyObject *larger, uint8_t *at, size_t size, uint32_t *answer) {
-    if (size <= MOST_FOR_OUR_CHECKSUM) {
-        *answer = ~crc_of(~0u, at, size);
+static Outcome checksum(PyObject *larger, uint8_t *at, size_t size, uint32_t *result) {
+    if (size <= MAX_FOR_OUR_CHECKSUM) {
+        *result = ~crc_of(~0u, at, size);
         return DONE;
     }
     PyObject *view = PyMemoryView_FromMemory((char *)at, (Py_ssize_t)size, PyBUF_READ);
@@ -126,7 +126,7 @@ static Outcome checksum(PyObject *larger, uint8_t *at, size_t size, uint32_t *an
     unsigned long number = PyLong_AsUnsignedLong(found);
     Py_DECREF(found);
     if (number == (unsigned long)-1 && PyErr_Occurred()) return FAILED;
-    *answer = (uint32_t)number;
+    *result = (uint32_t)number;
     return DONE;
 }
 
@@ -306,9 +306,9 @@ static Outcome merge_run(const uint8_t *data, uint8_t *made, Batch *run, size_t 
 }
 
 /* Finds out whether a batch can be merged, by the rules of `_runs` in merging.py. */
-static Outcome look_at(Batch *batch, int most_records, PyObject *aborting) {
+static Outcome look_at(Batch *batch, int max_records, PyObject *aborting) {
     int64_t span = batch->last_offset - batch->base_offset;
-    batch->is_plain = (!batch->attributes || batch->attributes == TRANSACTIONAL) && span < most_records && span + 1 == batch->count;
+    batch->is_plain = (!batch->attributes || batch->attributes == TRANSACTIONAL) && span < max_records && span + 1 == batch->count;
     if (!batch->is_plain || !batch->attributes) return DONE;
     PyObject *producer_id = PyLong_FromLongLong(batch->producer_id);
     int is_aborting = producer_id != NULL ? PySequence_Contains(aborting, producer_id) : -1;
@@ -319,7 +319,7 @@ static Outcome look_at(Batch *batch, int most_records, PyObject *aborting) {
 
 /* Merges batches where possible, and shortens the list accordingly. */
 static Outcome merge_all(
-    uint8_t *data, Batch *batches, size_t *count, PyObject *aborting, int most_records, Py_ssize_t most_bytes,
+    uint8_t *data, Batch *batches, size_t *count, PyObject *aborting, int max_records, Py_ssize_t max_bytes,
     PyObject *larger) {
     if (*count < 2) return DONE;
     const Batch *end = batches + *count;
@@ -327,9 +327,9 @@ static Outcome merge_all(
     uint8_t *made = NULL;
     Outcome outcome = DONE;
     for (Batch *batch = batches; batch < end; batch++)
-        if ((outcome = look_at(batch, most_records, aborting)) != DONE) return outcome;
+        if ((outcome = look_at(batch, max_records, aborting)) != DONE) return outcome;
     for (Batch *run = batches, *next; run < end; run = next) {
-        Py_ssize_t room = run->is_plain ? most_bytes - (Py_ssize_t)(run->size - HEADER_BYTES) : -1;
+        Py_ssize_t room = run->is_plain ? max_bytes - (Py_ssize_t)(run->size - HEADER_BYTES) : -1;
         for (next = run + 1; next < end && next->is_plain && next->base_offset == next[-1].last_offset + 1 &&
                              next->leader_epoch == run->leader_epoch && (Py_ssize_t)(next->size - HEADER_BYTES) <= room;
              next++)
@@ -431,9 +431,9 @@ static PyObject *described(const Batch *batches, size_t count) {
 static PyObject *cut(PyObject *module, PyObject *args) {
     (void)module;
     PyObject *records, *aborting, *larger;
-    int merges, most_records;
-    Py_ssize_t most_bytes;
-    if (!PyArg_ParseTuple(args, "OOpinO:cut", &records, &aborting, &merges, &most_records, &most_bytes, &larger)) return NULL;
+    int merges, max_records;
+    Py_ssize_t max_bytes;
+    if (!PyArg_ParseTuple(args, "OOpinO:cut", &records, &aborting, &merges, &max_records, &max_bytes, &larger)) return NULL;
     Py_buffer view;
     if (PyObject_GetBuffer(records, &view, merges ? PyBUF_WRITABLE : PyBUF_SIMPLE) < 0) return NULL;
     Batch *batches = NULL;
@@ -441,17 +441,17 @@ static PyObject *cut(PyObject *module, PyObject *args) {
     Outcome outcome = cut_all(view.buf, (size_t)view.len, larger, &batches, &count);
     found = count;
     if (outcome == DONE && merges)
-        outcome = merge_all(view.buf, batches, &count, aborting, most_records, most_bytes, larger);
-    PyObject *answer = NULL;
+        outcome = merge_all(view.buf, batches, &count, aborting, max_records, max_bytes, larger);
+    PyObject *result = NULL;
     if (outcome == DONE) {
         PyObject *list = described(batches, count);
-        if (list != NULL) answer = Py_BuildValue("nN", (Py_ssize_t)found, list);
+        if (list != NULL) result = Py_BuildValue("nN", (Py_ssize_t)found, list);
     } else if (outcome == ODD) {
-        answer = Py_NewRef(Py_None);
+        result = Py_NewRef(Py_None);
     }
     PyMem_Free(batches);
     PyBuffer_Release(&view);
-    return answer;
+    return result;
 }
 
 /* Skips batches by their lengths. Same as `skip_in_python` in portions.py. */

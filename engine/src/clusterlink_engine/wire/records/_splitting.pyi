@@ -6,8 +6,8 @@ def cut(
     records: memoryview,
     aborting: Set[int],
     merges: bool,
-    most_records: int,
-    most_bytes: int,
+    max_records: int,
+    max_bytes: int,
     checksum: Callable[[memoryview], int],
     /,
 ) -> tuple[int, list[tuple[int, tuple[int, int, int, int, int, int, int, int, int, int, int]]]] | None: ...

@@ -18,12 +18,12 @@ from clusterlink_engine.wire.records.layout import BASE_TIMESTAMP_AT, HEADER_BYT
 from clusterlink_engine.wire.records.record import write_header
 
 # With more records, merging a batch costs more than sending it.
-MOST_RECORDS = 16
+MAX_RECORDS = 16
 
 # Maximum size of the records in a merged batch. This is four times the default batch size of a
 # producer, and far below the buffer of a broker's log cleaner, which is 256 KB per thread by
 # default.
-MOST_BYTES = 64 * 1024
+MAX_BYTES = 64 * 1024
 
 _BASE_TIMESTAMP = struct.Struct(">q")
 
@@ -66,7 +66,7 @@ def _runs(batches: Iterable[Batch], aborting: Collection[int]) -> Iterator[list[
         need = size - HEADER_BYTES
         # Without any other attribute: no codec, append time, control records or delete horizon.
         is_committed = attributes == TRANSACTIONAL_BIT and producer_id not in aborting
-        is_dense = last - base < MOST_RECORDS and last - base + 1 == count
+        is_dense = last - base < MAX_RECORDS and last - base + 1 == count
         is_plain = (not attributes or is_committed) and magic == 2 and is_dense
         if run and is_plain and base == following and leader_epoch == epoch and need <= room:
             run.append(batch)
@@ -74,7 +74,7 @@ def _runs(batches: Iterable[Batch], aborting: Collection[int]) -> Iterator[list[
             if run:
                 yield run
             run, epoch = [batch], leader_epoch
-            room = MOST_BYTES if is_plain else 0
+            room = MAX_BYTES if is_plain else 0
         room -= need
         following = last + 1
     if run:
@@ -143,7 +143,7 @@ def _records_of(data: bytes, position: int, end: int, base: int, count: int) -> 
         raise ValueError("there is data after the last record")
 
 
-@lru_cache(maxsize=MOST_BYTES)
+@lru_cache(maxsize=MAX_BYTES)
 def _head_of_single(size: int) -> bytes:
     """Return the first bytes of a record of this size without attributes and with zero deltas.
 

@@ -16,7 +16,7 @@ from clusterlink_engine.wire.records.layout import HEADER_BYTES, LAST_DELTA_AT, 
 from clusterlink_engine.wire.records.native import module as _compiled
 
 # Maximum number of batches in a portion. They take some milliseconds.
-MOST_BATCHES = 2000
+MAX_BATCHES = 2000
 
 # If a partition lists more aborted transactions than this, they are indexed by producer. For fewer, scanning the
 # list is faster. A response can list hundreds of thousands, so they are indexed in chunks.
@@ -47,14 +47,14 @@ class Portions:
     that may have records in it.
     """
 
-    def __init__(self, entry: FetchedPartition, most_bytes: int) -> None:
+    def __init__(self, entry: FetchedPartition, max_bytes: int) -> None:
         """Start at the first batch.
 
         Args:
             entry: Fetched partition.
-            most_bytes: Number of its record bytes to use.
+            max_bytes: Number of its record bytes to use.
         """
-        self._entry = entry if len(entry.records) <= most_bytes else entry._replace(records=entry.records[:most_bytes])
+        self._entry = entry if len(entry.records) <= max_bytes else entry._replace(records=entry.records[:max_bytes])
         self._position = 0
         # Aborted transactions that later portions may need.
         self._aborted: _ShortList | _IndexedList = (
@@ -72,7 +72,7 @@ class Portions:
     def next(self) -> FetchedPartition:
         """Return the next portion. The last one may end with an incomplete batch."""
         begin, records = self._position, self._entry.records
-        self._position = _skip(records, begin, MOST_BATCHES)
+        self._position = _skip(records, begin, MAX_BATCHES)
         if self._position == len(records) and not begin and not self._entry.aborted:
             return self._entry
         following = _INT64.unpack_from(records, self._position)[0] if self._position < len(records) else None

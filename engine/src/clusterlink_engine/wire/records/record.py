@@ -19,10 +19,10 @@ _HEADER = struct.Struct(">qiibIhiqqqhii")  # All fields from the base offset to 
 
 # Maximum number of records in a batch that is encoded again. Each one takes about 200 bytes of
 # memory and 10 microseconds, and a small compressed batch can contain very many.
-MOST_RECORDS = 1_000_000
+MAX_RECORDS = 1_000_000
 
 # Bytes of a record besides its key and value: at most 10 for each of the varints.
-_MOST_OVERHEAD = 64
+_MAX_OVERHEAD = 64
 
 _NO_VALUE_NO_HEADERS = signed_varint(-1) + signed_varint(0)
 
@@ -47,13 +47,13 @@ def recode(batch: Batch, first: int) -> list[Batch]:
         patched. Empty if no record remains.
 
     Raises:
-        TornBatchError: The records are damaged, or there are more than MOST_RECORDS.
+        TornBatchError: The records are damaged, or there are more than MAX_RECORDS.
     """
     header = batch.header
     (base_timestamp,) = struct.unpack_from(">q", batch.view, 27)
     append_time = header.max_timestamp if header.attributes & TIMESTAMP_TYPE_BIT else None
     runs: list[_Run] = []
-    if header.records > MOST_RECORDS:
+    if header.records > MAX_RECORDS:
         raise TornBatchError(f"the batch at offset {header.base_offset} has {header.records} records: too many")
     try:
         data = bytes(decompress(header.attributes & CODEC_BITS, batch.view[HEADER_BYTES:]))
@@ -88,7 +88,7 @@ def keys(batch: Batch) -> Iterator[tuple[int, bytes, bool]]:
     Records without a key are omitted.
 
     Raises:
-        TornBatchError: The records are damaged, or there are more than MOST_RECORDS.
+        TornBatchError: The records are damaged, or there are more than MAX_RECORDS.
     """
     return (
         (offset, key, value is None) for offset, key, value in _contents(batch, with_values=False) if key is not None
@@ -99,7 +99,7 @@ def values(batch: Batch) -> Iterator[tuple[int, bytes]]:
     """Yield offset and value of each record in a batch. Records without a value are omitted.
 
     Raises:
-        TornBatchError: The records are damaged, or there are more than MOST_RECORDS.
+        TornBatchError: The records are damaged, or there are more than MAX_RECORDS.
     """
     return ((offset, value) for offset, _, value in _contents(batch, with_values=True) if value is not None)
 
@@ -107,7 +107,7 @@ def values(batch: Batch) -> Iterator[tuple[int, bytes]]:
 def _contents(batch: Batch, *, with_values: bool) -> Iterator[tuple[int, bytes | None, bytes | None]]:
     """Yield offset, key and value of each record in a batch. Without values, they are empty, and not copied."""
     header = batch.header
-    if header.records > MOST_RECORDS:
+    if header.records > MAX_RECORDS:
         raise TornBatchError(f"the batch at offset {header.base_offset} has {header.records} records: too many")
     try:
         data = bytes(decompress(header.attributes & CODEC_BITS, batch.view[HEADER_BYTES:]))
@@ -210,7 +210,7 @@ def messages(records: Sequence[tuple[int, bytes]]) -> Batch:
     """
     run = _Run(0, [(b"\0", at, signed_varint(-1) + signed_varint(len(value)) + value + b"\0") for at, value in records])
     size = sum(len(value) for _, value in records)
-    (batch,) = run.encode(0, HEADER_BYTES + size + _MOST_OVERHEAD * len(records))
+    (batch,) = run.encode(0, HEADER_BYTES + size + _MAX_OVERHEAD * len(records))
     return batch
 
 

@@ -52,10 +52,10 @@ def cut_in_python(records: memoryview, aborting: Set[int], *, merges: bool) -> C
 def cut_compiled(records: memoryview, aborting: Set[int], *, merges: bool) -> Cut:
     """Split with compiled code. Call this only if `IS_COMPILED` is true. See `Splitter`."""
     assert _compiled is not None  # noqa: S101 - callers check `IS_COMPILED`
-    answer = _compiled.cut(records, aborting, merges, merging.MOST_RECORDS, merging.MOST_BYTES, batch.crc32c)
-    if answer is None:
+    response = _compiled.cut(records, aborting, merges, merging.MAX_RECORDS, merging.MAX_BYTES, batch.crc32c)
+    if response is None:
         return cut_in_python(records, aborting, merges=merges)
-    found, described = answer
+    found, described = response
     # The constructor of a named tuple is never compiled, and takes several times as long as `tuple.__new__`.
     return Cut(
         [

@@ -51,7 +51,7 @@ class FailoverAction(MirrorTopicAction):
         """Return how many records are missing, and what is not known about this."""
         known = [lag for lag in lost if lag.HasField("as_of")]
         if not known:
-            return "It is unknown how many records are missing, because the source has not answered." if lost else ""
+            return "It is unknown how many records are missing, because the source has not responded." if lost else ""
         oldest = min(known, key=lambda lag: lag.as_of.ToNanoseconds())
         unknown = sum(lag.unknown_partitions for lag in lost)
         text = f"Missing records: {sum(lag.records for lag in lost):,}, as of {oldest.as_of.ToJsonString()}. "

@@ -23,7 +23,7 @@ from clusterlink_provider.resources.actions.running import Run, WithoutRules, co
 from clusterlink_provider.resources.mirror_topic.convert import FORWARD, REVERSED
 from clusterlink_provider.resources.session import Session
 
-# The engine answers a change of many mirror topics within half a minute.
+# The engine responds to a change of many mirror topics within half a minute.
 _CHANGE_SECONDS: Final = 60.0
 # By default the engine accepts requests of 512 KiB, and a name has up to 249 characters.
 _AT_ONCE: Final = 2_000

@@ -19,7 +19,7 @@ _LINE_SECONDS: Final = 5.0
 # Time for which the engine may be unavailable. Another process takes over meanwhile.
 _ABSENT_SECONDS: Final = 60.0
 # Names in a message for people.
-_MOST_NAMES: Final = 5
+_MAX_NAMES: Final = 5
 
 LINK: Final = Attribute(
     description="Name of the link.", type=cty.STRING, required=True, validators=(validators.legal_name,)
@@ -54,8 +54,8 @@ def names_in(config: Object, attribute: str) -> list[str]:
 
 def some_of(texts: list[str]) -> str:
     """Return the first few texts, and the number of the others."""
-    more = len(texts) - _MOST_NAMES
-    return ", ".join(texts[:_MOST_NAMES]) + (f" and {more} more" if more > 0 else "")
+    more = len(texts) - _MAX_NAMES
+    return ", ".join(texts[:_MAX_NAMES]) + (f" and {more} more" if more > 0 else "")
 
 
 def counted(count: int, noun: str) -> str:

@@ -88,7 +88,7 @@ class TruncateAndRestoreAction(MirrorTopicAction):
         if is_stopped and convert.direction(topic) == config["direction"]:
             return Start(topic.name, f"its direction is {config['direction']}, and a restore would reverse it")
         try:
-            answer = session.client.truncate_and_restore(
+            response = session.client.truncate_and_restore(
                 topic.name,
                 topic.link,
                 config.get("start_offset") or "",
@@ -101,8 +101,8 @@ class TruncateAndRestoreAction(MirrorTopicAction):
             if is_stopped and error.reason == _NOT_STOPPED:
                 return Start(topic.name)  # An earlier call has started it, and its response was lost.
             return Start(topic.name, error.message)
-        partitions = sum(partition.messages_truncated > 0 for partition in answer.partitions)
-        return Start(topic.name, lost=v1.MirrorLag(records=answer.messages_truncated, partitions=partitions))
+        partitions = sum(partition.messages_truncated > 0 for partition in response.partitions)
+        return Start(topic.name, lost=v1.MirrorLag(records=response.messages_truncated, partitions=partitions))
 
     def loss(self, lost: Collection[v1.MirrorLag]) -> str:
         """Return how many records only the former source topics have."""

@@ -27,7 +27,7 @@ from clusterlink_provider.resources.session import Session
 
 _DEFAULT_TIMEOUT: Final = "1h"
 _LONGEST_MS: Final = 7 * 86_400_000  # Limit of the engine.
-_MOST_DIFFERENCES: Final = 10
+_MAX_DIFFERENCES: Final = 10
 _RUNNING: Final = (v1.VERIFICATION_STATE_WAITING, v1.VERIFICATION_STATE_RUNNING)
 _AGAIN: Final = "Nothing was changed. Invoke the action again to compare from the start."
 
@@ -38,7 +38,7 @@ def _percentage(value: Value, path: Path, diagnostics: Diagnostics) -> None:
 
 
 class VerifyAction(WithoutRules):
-    """Comparison of mirror topics with their source topics."""
+    """Verification of mirror topics against their source topics."""
 
     type_name = "clusterlink_verify"
     schema = Schema(
@@ -61,7 +61,7 @@ class VerifyAction(WithoutRules):
                 type=cty.BOOL,
                 optional=True,
             ),
-            "timeout": timeout_attribute(_DEFAULT_TIMEOUT, "Time limit of the comparison. Then the engine ends it."),
+            "timeout": timeout_attribute(_DEFAULT_TIMEOUT, "Time limit of the verification. Then the engine ends it."),
         },
     )
 
@@ -74,14 +74,14 @@ class VerifyAction(WithoutRules):
             found = context.session.client.verify_mirror_topics(_request(config, validate_only=True))
         except EngineError as error:
             context.diagnostics.warning(
-                "Comparison not checked",
+                "Verification not checked",
                 f"The mirror topics of the link {link} cannot be compared at the moment: {sentence(error.message)} The action "
                 "will fail unless this run changes that before.",
             )
             return
         topics = counted(found.mirror_topic_count, "mirror topic")
         context.diagnostics.warning(
-            f"Comparison of {topics} of the link {link}",
+            f"Verification of {topics} of the link {link}",
             f"The engine reads up to {counted(found.offset_count, 'record')} from each cluster. Nothing is changed.",
         )
 
@@ -89,7 +89,7 @@ class VerifyAction(WithoutRules):
         """Compare the mirror topics, and report the differences.
 
         Raises:
-            DiagnosticError: There is a difference, or the comparison is not complete.
+            DiagnosticError: There is a difference, or the verification is not complete.
         """
         run = Run(context, config, _DEFAULT_TIMEOUT)
         client, request = run.session.client, _new_request(config, run)
@@ -98,13 +98,13 @@ class VerifyAction(WithoutRules):
             while found is None or found.state in _RUNNING:
                 if why := run.why_ended():
                     raise DiagnosticError.of(
-                        "Comparison is not complete", f"It did not end {why}. {_count(found)} {_AGAIN}"
+                        "Verification is not complete", f"It did not end {why}. {_count(found)} {_AGAIN}"
                     )
                 try:
                     if found is not None:
                         found = client.get_verification(request.id)
                         if found is None:
-                            yield "The engine process that compared has ended. The comparison starts again."
+                            yield "The engine process that compared has ended. The verification starts again."
                             request = _new_request(config, run)
                     if found is None:
                         found = client.verify_mirror_topics(request)
@@ -117,7 +117,7 @@ class VerifyAction(WithoutRules):
                     run.pause()
         finally:
             if found is not None and found.state in _RUNNING:
-                # If this fails, the engine ends the comparison by itself after a minute.
+                # If this fails, the engine ends the verification by itself after a minute.
                 try_read(lambda: client.cancel_verification(request.id))
         _refuse_differences(found)
         yield f"{_count(found)} No difference was found."
@@ -146,7 +146,7 @@ def _count(found: v1.Verification | None) -> str:
     if found is None:
         return "Nothing was compared."
     if found.state == v1.VERIFICATION_STATE_WAITING:
-        return "Waiting for another comparison."
+        return "Waiting for another verification."
     topics = f"{found.compared_count:,} of {counted(found.mirror_topic_count, 'mirror topic')}"
     return f"{topics} compared, with {counted(found.records_compared, 'record')}."
 
@@ -160,7 +160,7 @@ def _refuse_differences(found: v1.Verification) -> None:
         lines = [
             f"* {one.mirror_topic}, partition {one.partition}, offset {one.offset}: {one.kind} (source: {one.source}; "
             f"mirror: {one.mirror})"
-            for one in found.differences[:_MOST_DIFFERENCES]
+            for one in found.differences[:_MAX_DIFFERENCES]
         ]
         raise DiagnosticError.of(
             f"{counted(found.difference_count, 'difference')} found",
@@ -169,5 +169,5 @@ def _refuse_differences(found: v1.Verification) -> None:
         )
     if found.state != v1.VERIFICATION_STATE_EQUAL:
         raise DiagnosticError.of(
-            "Comparison is not complete", f"No difference was found. {_count(found)}{rest} Invoke the action again."
+            "Verification is not complete", f"No difference was found. {_count(found)}{rest} Invoke the action again."
         )

@@ -20,7 +20,7 @@ _PARTITION: Final = {
     "lag": computed("Offsets that the source has and the mirror does not; null if this is unknown.", cty.NUMBER),
     "lag_seconds": computed(
         "Seconds since the mirror last had all records of the source, as far as the engine knows. Also grows while the source "
-        "does not answer. Null if this is unknown.",
+        "does not respond. Null if this is unknown.",
         cty.NUMBER,
     ),
     "source_heard_at": computed(
@@ -61,7 +61,7 @@ SUMMARY: Final = {
     ),
     "lag_seconds": computed(
         "Seconds since the mirror last had all records of the source, as far as the engine knows. Also grows while the source "
-        "does not answer. Null if this is unknown.",
+        "does not respond. Null if this is unknown.",
         cty.NUMBER,
     ),
     "lag_as_of": computed(

@@ -52,7 +52,7 @@ export const CHANGES = {
     done: "being promoted",
     effect:
       "Copying ends as soon as everything has arrived, and the topics become normal topics. Nothing is lost if " +
-      "producers have stopped writing to the source. The source must answer.",
+      "producers have stopped writing to the source. The source must respond.",
     lag: (lag) => `Still to be copied: ${shortLag(lag)}.`,
     movesConsumers: true,
     applies: (topic) => COPIED.includes(topic.state),

@@ -27,7 +27,7 @@ const NEW = [
     kind: "select",
     options: [
       ["DESTINATION", "Copy to this cluster"],
-      ["BIDIRECTIONAL", "Copy to this cluster, and allow the way back"],
+      ["BIDIRECTIONAL", "Copy to this cluster, and allow a failback"],
     ],
     path: "link.mode",
   },
@@ -95,7 +95,7 @@ const CREDENTIALS = [
   { name: "scope", label: "Scope", isShown: usesOAuth, path: "link.remote_cluster.sasl.oauth.scope" },
   {
     name: "ca_pem",
-    label: "Trusted certificate authorities (PEM)",
+    label: "Trusted CAs (PEM)",
     kind: "lines",
     help: "Leave it empty to trust those of the engine's machine.",
     isShown: usesTls,

@@ -6,7 +6,7 @@ import { h } from "../dom.js";
 import { counted, duration, rate, shortNumber } from "../format.js";
 import { missing, section } from "../parts.js";
 
-// An idle source answers every half second, and a slow one within a few seconds.
+// An idle source responds every half second, and a slow one within a few seconds.
 const SILENT_MS = 10_000;
 
 /** Return the feed with the measurements of a link or mirror topic, or of all links. */
@@ -32,7 +32,7 @@ export function charts(feed, changed) {
   );
 }
 
-/** Return how many records are missing, or -1 if this is unknown: a source that does not answer may have new ones. */
+/** Return how many records are missing, or -1 if this is unknown: a source that does not respond may have new ones. */
 function missingRecords({ lag_records: records, lag_ms: behind }) {
   return records === 0 && behind > SILENT_MS ? -1 : records;
 }

@@ -8,7 +8,7 @@ import { commandLine, icon, section, to, toTopic } from "../parts.js";
 
 // More problems of the same kind are shown as one.
 const ALONE = 2;
-// A source that answers regularly has been heard within this time.
+// A source that responds regularly has been heard within this time.
 const SILENT_MS = 10_000;
 
 /** Describe the problems, the worst first and large, with the records that are at risk. */
@@ -99,11 +99,11 @@ function reasonOf(problem, links) {
   return `${linkOf(problem, links)?.error_message ?? ""} ${silenceOf(problem, links)}`;
 }
 
-/** Return for how long the source of a link has not answered. Empty if that is unknown, or not the problem. */
+/** Return for how long the source of a link has not responded. Empty if that is unknown, or not the problem. */
 function silenceOf(problem, links) {
   const lag = linkOf(problem, links)?.lag;
   if (kindOf(problem) !== "unreachable" || !lag) return "";
-  return `The source has not answered ${lag.as_of ? `for ${duration(lag.age_ms)}` : "since the engine started"}.`;
+  return `The source has not responded ${lag.as_of ? `for ${duration(lag.age_ms)}` : "since the engine started"}.`;
 }
 
 function linkOf(problem, links) {

@@ -417,7 +417,7 @@ class _SeverityEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumT
     SEVERITY_STOPPED: _Severity.ValueType  # 1
     """Something does not continue without an operator."""
     SEVERITY_SILENT: _Severity.ValueType  # 2
-    """A source does not answer, so records may be lost if it does not come back."""
+    """A source does not respond, so records may be lost if it does not come back."""
     SEVERITY_PERMISSION: _Severity.ValueType  # 3
     """A permission is missing."""
     SEVERITY_DOUBTFUL: _Severity.ValueType  # 4
@@ -429,7 +429,7 @@ SEVERITY_UNSPECIFIED: Severity.ValueType  # 0
 SEVERITY_STOPPED: Severity.ValueType  # 1
 """Something does not continue without an operator."""
 SEVERITY_SILENT: Severity.ValueType  # 2
-"""A source does not answer, so records may be lost if it does not come back."""
+"""A source does not respond, so records may be lost if it does not come back."""
 SEVERITY_PERMISSION: Severity.ValueType  # 3
 """A permission is missing."""
 SEVERITY_DOUBTFUL: Severity.ValueType  # 4
@@ -473,7 +473,7 @@ class _VerificationStateEnumTypeWrapper(google.protobuf.internal.enum_type_wrapp
     DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
     VERIFICATION_STATE_UNSPECIFIED: _VerificationState.ValueType  # 0
     VERIFICATION_STATE_WAITING: _VerificationState.ValueType  # 1
-    """It starts after another comparison, because the engine runs one at a time."""
+    """It starts after another verification, because the engine runs one at a time."""
     VERIFICATION_STATE_RUNNING: _VerificationState.ValueType  # 2
     VERIFICATION_STATE_EQUAL: _VerificationState.ValueType  # 3
     """Everything was compared, and there is no difference."""
@@ -486,7 +486,7 @@ class VerificationState(_VerificationState, metaclass=_VerificationStateEnumType
 
 VERIFICATION_STATE_UNSPECIFIED: VerificationState.ValueType  # 0
 VERIFICATION_STATE_WAITING: VerificationState.ValueType  # 1
-"""It starts after another comparison, because the engine runs one at a time."""
+"""It starts after another verification, because the engine runs one at a time."""
 VERIFICATION_STATE_RUNNING: VerificationState.ValueType  # 2
 VERIFICATION_STATE_EQUAL: VerificationState.ValueType  # 3
 """Everything was compared, and there is no difference."""
@@ -525,7 +525,7 @@ class Engine(google.protobuf.message.Message):
     """Changes with every start of the engine, and when another process becomes the leader."""
     modules: builtins.str
     """Whether the modules that every record passes are compiled: "compiled", or "python" if not. Both do
-    the same, but compiled ones need less processor time.
+    the same, but compiled ones need less CPU time.
     """
     @property
     def limits(self) -> global___Limits: ...
@@ -1541,11 +1541,11 @@ class MirrorLag(google.protobuf.message.Message):
     partitions: builtins.int
     """Number of partitions with such records."""
     unknown_partitions: builtins.int
-    """Number of partitions whose lag is unknown, because the source has not answered since the engine
+    """Number of partitions whose lag is unknown, because the source has not responded since the engine
     started.
     """
     age_ms: builtins.int
-    """Milliseconds between `as_of` and now. 0 while the source answers regularly."""
+    """Milliseconds between `as_of` and now. 0 while the source responds regularly."""
     lag_ms: builtins.int
     """Milliseconds by which the mirror is behind, as for a partition. -1 if no lag is known."""
     @property
@@ -1632,7 +1632,7 @@ class MirrorPartition(google.protobuf.message.Message):
     """Number of offsets that the source deleted before the engine could mirror them."""
     lag_ms: builtins.int
     """Milliseconds since the mirror last had all records of the source, as far as the engine knows.
-    Grows while the mirror lacks records, and while the source does not answer. -1 if it is unknown.
+    Grows while the mirror lacks records, and while the source does not respond. -1 if it is unknown.
     """
     @property
     def source_heard_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
@@ -2221,7 +2221,7 @@ class Problem(google.protobuf.message.Message):
     """Name of its link. Empty for the engine."""
     state: builtins.str
     """Short name of the state, such as FAILED, or the error code of a task. Other values are SILENT for
-    a link whose source does not answer, PARTLY_SILENT if this applies only to some partitions,
+    a link whose source does not respond, PARTLY_SILENT if this applies only to some partitions,
     PERMISSION_MISSING and LOGIN_REFUSED for a link, DETACHING and DELETING for a mirror topic, and WARNING and
     PROCESS_GONE for the engine.
     """
@@ -2624,7 +2624,7 @@ class VerifyMirrorTopicsRequest(google.protobuf.message.Message):
     """Time limit in milliseconds, at most 7 days. 0 means one day."""
     id: builtins.str
     """Chosen by the caller, for example a UUID. A repeated call with the same id returns the same
-    comparison. If it is empty, the engine chooses one.
+    verification. If it is empty, the engine chooses one.
     """
     validate_only: builtins.bool
     """Only validates the request, and returns what would be compared."""
@@ -2682,7 +2682,7 @@ global___CancelVerificationRequest = CancelVerificationRequest
 
 @typing.final
 class Verification(google.protobuf.message.Message):
-    """Comparison of mirror topics with their source topics."""
+    """Verification of mirror topics against their source topics."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -2705,7 +2705,7 @@ class Verification(google.protobuf.message.Message):
     link: builtins.str
     state: global___VerificationState.ValueType
     detail: builtins.str
-    """Why the comparison ended early; empty if it did not."""
+    """Why the verification ended early; empty if it did not."""
     mirror_topic_count: builtins.int
     """Number of mirror topics to compare."""
     offset_count: builtins.int

@@ -55,8 +55,8 @@ class Operator:
         assert any(is_done(self._read()) for _ in range(5))
 
     def _read(self) -> v1.MirrorTopic:
-        answer: v1.MirrorTopic = self._api.mirror_topics.GetMirrorTopic(v1.GetMirrorTopicRequest(name="orders"))
-        return answer
+        response: v1.MirrorTopic = self._api.mirror_topics.GetMirrorTopic(v1.GetMirrorTopicRequest(name="orders"))
+        return response
 
 
 @pytest.fixture
@@ -255,7 +255,7 @@ def test_data_sources_work_without_the_remote_cluster(terraform: Terraform, fake
     fake_engine.links |= {"b": other, "a": away}
     for name, link in (("zoo", "a"), ("made", "b"), ("orders", "a")):
         topic = v1.MirrorTopic(link=link, name=name, source_topic=name, state=v1.MIRROR_TOPIC_STATE_SOURCE_UNAVAILABLE)
-        topic.error, topic.error_message, topic.automatic = "TIMEOUT_ERROR", "No answer.", name == "made"
+        topic.error, topic.error_message, topic.automatic = "TIMEOUT_ERROR", "No response.", name == "made"
         topic.direction = v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE if name == "orders" else topic.direction
         fake_engine.topics[name] = topic
     fake_engine.source_reachable = False
@@ -282,7 +282,7 @@ data "clusterlink_link" "a" { name = "a" }
             "status": "ACTIVE",
             "observed_status": "SOURCE_UNAVAILABLE",
             "direction": "REMOTE_TO_LOCAL",
-            "error": "TIMEOUT_ERROR: No answer.",
+            "error": "TIMEOUT_ERROR: No response.",
             "automatic": True,
             "lag": 0,
             "lag_seconds": 1.5,

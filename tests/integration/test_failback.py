@@ -173,10 +173,10 @@ def test_an_old_primary_that_went_its_own_way_is_restored(
         engine.restore(topic_name)
     asked = engine.restore(topic_name, validate_only=True)
     begun = engine.restore(topic_name)
-    for answer in (asked, begun):
-        assert {part.partition: part.messages_truncated for part in answer.partitions} == alone
-        assert {part.partition: part.offset_truncated_to for part in answer.partitions} == common
-        assert answer.messages_truncated == sum(alone.values())
+    for response in (asked, begun):
+        assert {part.partition: part.messages_truncated for part in response.partitions} == alone
+        assert {part.partition: part.offset_truncated_to for part in response.partitions} == common
+        assert response.messages_truncated == sum(alone.values())
     assert engine.state(topic_name) in ("PENDING_SETUP_FOR_RESTORE", "PENDING_RESTORE", "ACTIVE")
     wait_until(lambda: engine.state(topic_name) == "ACTIVE", 60, "the topic to be restored")
     assert_becomes_equal(destination_cluster, source_cluster, topic_name, raw=False)

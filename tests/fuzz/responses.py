@@ -1,4 +1,4 @@
-"""Damaged answers to everything that the engine asks: what comes of them is a value or an error of ours."""
+"""Damaged responses to everything that the engine asks: what comes of them is a value or an error of ours."""
 
 import itertools
 import random
@@ -7,27 +7,29 @@ from clusterlink_engine.admin import partitions, transactions
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.wire.records.batch import TornBatchError
 from tests.fuzz.campaign import Case
-from tests.fuzz.replay import Answer, ReplayedCluster, load
+from tests.fuzz.replay import ReplayedCluster, Response, load
 from tests.fuzz.scenarios import SCENARIOS, TOPIC
 from tests.support.mutation import mutated
 
 
 def case() -> Case:
-    """Return a scenario in which one answer is damaged, and sometimes all later ones of its kind."""
+    """Return a scenario in which one response is damaged, and sometimes all later ones of its kind."""
     recordings = load()
     # What a broker may put off for a while is not waited for.
     partitions._PRODUCER_ID_SECONDS = transactions._PATIENCE_SECONDS = -1.0
 
     async def run(randomness: random.Random) -> str:
         recording = randomness.choice(recordings)
-        kind = randomness.choice(sorted({answer[:2] for answer in recording.answers}))
-        first = randomness.randrange(sum(answer[:2] == kind for answer in recording.answers))
+        kind = randomness.choice(sorted({response[:2] for response in recording.responses}))
+        first = randomness.randrange(sum(response[:2] == kind for response in recording.responses))
         goes_on = randomness.random() < 0.2
         numbers = itertools.count()
 
-        def hurt(answer: Answer) -> bytes:
-            number = next(numbers) if answer[:2] == kind else -1
-            return mutated(randomness, answer.body) if number == first or (first < number and goes_on) else answer.body
+        def hurt(response: Response) -> bytes:
+            number = next(numbers) if response[:2] == kind else -1
+            return (
+                mutated(randomness, response.body) if number == first or (first < number and goes_on) else response.body
+            )
 
         cluster = ReplayedCluster(recording, hurt)
         try:

@@ -1,4 +1,4 @@
-"""Long answers to everything that the engine asks, up to the largest that it believes: they stop nothing and fill no memory."""
+"""Long responses to everything that the engine asks, up to the largest that it believes: nothing stops, memory is bounded."""
 
 import asyncio
 import itertools
@@ -10,12 +10,12 @@ from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.wire.protocol.primitives import varint
 from clusterlink_engine.wire.records.batch import TornBatchError
 from tests.fuzz.campaign import Case
-from tests.fuzz.replay import Answer, ReplayedCluster, load
+from tests.fuzz.replay import ReplayedCluster, Response, load
 from tests.fuzz.scenarios import SCENARIOS, TOPIC
 
-# Processor time that the event loop may take for one step. On a busy machine a step can take several times as long as it
+# CPU time that the event loop may take for one step. On a busy machine a step can take several times as long as it
 # needs, so a case that is over the limit is tried again.
-_MOST_SECONDS = 0.05
+_MAX_SECONDS = 0.05
 _ATTEMPTS = 3
 
 _USUAL_BYTES = 1 << 20
@@ -27,7 +27,7 @@ _FILLINGS = (b"\0", b"\x01", b"\x02", b"\x01\0", b"\x02\0", b"\xff", b"\x7f", b"
 
 
 class _Pauses:
-    """Watches the processor time of the event loop between two of its turns."""
+    """Watches the CPU time of the event loop between two of its turns."""
 
     def __init__(self) -> None:
         self.longest = 0.0
@@ -47,7 +47,7 @@ class _Pauses:
 
 
 def lengthened(randomness: random.Random, body: bytes) -> bytes:
-    """Return the beginning of an answer, mostly a count that cannot be, and a great deal of the same after it."""
+    """Return the beginning of a response, mostly a count that cannot be, and a great deal of the same after it."""
     begin = body[: randomness.randrange(len(body) + 1)]
     filling = randomness.choice((*_FILLINGS, body[randomness.randrange(len(body) + 1) :], randomness.randbytes(64)))
     usual = int(_USUAL_BYTES * 2 ** -randomness.uniform(0, 6))
@@ -56,9 +56,9 @@ def lengthened(randomness: random.Random, body: bytes) -> bytes:
 
 
 def case() -> Case:
-    """Return the case: one scenario, with one of its answers long."""
+    """Return the case: one scenario, with one of its responses long."""
     recordings = load()
-    keys = sorted({answer.api_key for recording in recordings for answer in recording.answers})
+    keys = sorted({response.api_key for recording in recordings for response in recording.responses})
     # What a broker may put off for a while is not waited for.
     partitions._PRODUCER_ID_SECONDS = transactions._PATIENCE_SECONDS = -1.0
 
@@ -67,23 +67,23 @@ def case() -> Case:
         for _ in range(_ATTEMPTS):
             randomness.setstate(state)
             outcome, longest = await once(randomness)
-            if longest < _MOST_SECONDS:
+            if longest < _MAX_SECONDS:
                 return outcome
         raise AssertionError(f"the event loop worked for {longest:.3f} s ({outcome})")
 
     async def once(randomness: random.Random) -> tuple[str, float]:
         key = randomness.choice(keys)
-        kinds = {(number, answer[:2]) for number, entry in enumerate(recordings) for answer in entry.answers}
+        kinds = {(number, response[:2]) for number, entry in enumerate(recordings) for response in entry.responses}
         number, kind = randomness.choice(sorted(entry for entry in kinds if entry[1][0] == key))
         recording = recordings[number]
-        first = randomness.randrange(sum(answer[:2] == kind for answer in recording.answers))
+        first = randomness.randrange(sum(response[:2] == kind for response in recording.responses))
         long = bytearray(
-            lengthened(randomness, next(answer.body for answer in recording.answers if answer[:2] == kind))
+            lengthened(randomness, next(response.body for response in recording.responses if response[:2] == kind))
         )
         numbers = itertools.count()
 
-        def hurt(answer: Answer) -> bytes | bytearray:
-            return long if answer[:2] == kind and next(numbers) == first else answer.body
+        def hurt(response: Response) -> bytes | bytearray:
+            return long if response[:2] == kind and next(numbers) == first else response.body
 
         cluster = ReplayedCluster(recording, hurt)
         pauses = _Pauses()
