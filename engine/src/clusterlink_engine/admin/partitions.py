@@ -33,7 +33,8 @@ from clusterlink_engine.wire.protocol.types import TopicPartition, by_topic
 from clusterlink_engine.wire.records import batch, record
 
 # Replica ids in ListOffsets: with -1, the result is limited to the high watermark. Below -2, only
-# the leader responds.
+# the leader responds, and does not stop at the high watermark. With -2, followers respond too, with a
+# wrong log end.
 _AS_CONSUMER, _AS_LEADER_ONLY = -1, -3
 _LATEST, _EARLIEST = -1, -2
 

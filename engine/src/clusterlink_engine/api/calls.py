@@ -32,7 +32,7 @@ class Calls:
     """
 
     def __init__(self, transport: PeerTransport, place: Callable[[], str], *, is_leader: bool = True) -> None:
-        """Set the way to other processes.
+        """Configure forwarding to the leader.
 
         Args:
             transport: Connections between the processes.

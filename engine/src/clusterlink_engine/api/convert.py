@@ -134,7 +134,7 @@ def changed_link_spec(message: v1.Link, fields: Collection[str]) -> LinkSpec:
     Args:
         message: New values.
         fields: Fields to change. Credentials and certificates are ignored unless they are listed
-            here.
+            here. Otherwise every update would delete the password.
 
     Raises:
         InvalidArgumentError: See `link_spec`.

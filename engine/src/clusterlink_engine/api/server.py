@@ -118,7 +118,8 @@ class Server:
     async def refuse(self, grace: float) -> None:
         """Reject new calls of users, and let current calls finish for at most `grace` seconds.
 
-        Calls of other processes are still accepted.
+        Calls of other processes are still accepted, because they take over the shards of a stopping leader
+        by its commands.
         """
         self.calls.refuse()
         await self._health.enter_graceful_shutdown()

@@ -413,6 +413,7 @@ class Coordinator:
         gone: set[str] = set()
         alive = self._membership.group_view.members
         if self._self.member_id not in alive:
+            # All other processes would look dead, and their shards would be assigned twice.
             raise NotLeadingError("This engine process is not in the group, so it does not know the other members.")
         for name, worker in self._assignment.workers.items():
             if name in alive and name not in self._expelled:

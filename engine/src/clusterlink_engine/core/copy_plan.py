@@ -140,7 +140,8 @@ def read(batches: Iterable[BatchHeader], aborted: Sequence[tuple[int, int]], wan
 
     Args:
         batches: Headers in the order of their offsets. They were fetched with the isolation level
-            READ_COMMITTED (KIP-98), so they contain no records of open transactions.
+            READ_COMMITTED (KIP-98), so they contain no records of open transactions, and nothing that
+            is copied can be aborted later.
         aborted: Producer id and first offset of each aborted transaction in the response.
         wanted: First offset that is not on the mirror yet.
         since: Newest timestamp of the previously fetched batch, in milliseconds. -1 if unknown.

@@ -12,7 +12,11 @@ from typing import NamedTuple
 from clusterlink_engine.core.batch_header import BatchHeader
 
 NO_EPOCH = -1
-"""Leader epoch of a hole, and of fetches that the source must not compare with its log (KIP-595)."""
+"""Leader epoch of a hole, and of fetches that the source must not compare with its log (KIP-595).
+
+If a fetch inside a hole named the epoch before the hole, the source would report that this epoch has
+ended, which looks like lost records.
+"""
 
 # Maximum number of leader epochs that are remembered for a partition. A hostile source could invent
 # epochs, and must not be able to fill the stored state.

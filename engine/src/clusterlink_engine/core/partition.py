@@ -8,7 +8,8 @@ replace it (KIP-98): the broker appends a batch only if its first sequence follo
 that the partition remembers for the producer id and epoch. Gaps are filled with transaction
 markers, which have no sequence. For markers, the only owner of the partition compares the log end.
 
-`Partition` decides what happens next. What it knows is in its parts. Only the last one uses another:
+`Partition` decides what happens next. Its state is split into these components. Only `GapDivision`
+depends on another one:
 
 * `SourcePosition`: where the next fetch starts, and the plan for what was fetched,
 * `SendWindow`: batches in flight, with their epochs and sequences,

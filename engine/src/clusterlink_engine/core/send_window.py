@@ -47,8 +47,8 @@ class SendWindow:
         marker_epoch: Epoch of the next markers. It is higher than every epoch that an earlier owner can
             have used, so that brokers refuse late markers of that owner.
         is_remembered: Whether the broker remembers the link's producer id. If not, it accepts any
-            sequence, so only one batch may be in flight. Set by the first successful response or by a
-            probe.
+            sequence, so only one batch may be in flight. Of two, it could refuse the first and accept
+            the second in its place. Set by the first successful response or by a probe.
     """
 
     def __init__(self) -> None:

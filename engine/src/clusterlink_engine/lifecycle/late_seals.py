@@ -4,6 +4,8 @@ The topic is a normal topic by then, so producers may already write to such a pa
 leader again. The seal does not disturb them. It is a transaction marker in a new epoch, and takes one
 offset that no consumer sees. From then on, the broker rejects late batches of an earlier owner of the
 partition.
+
+A cursor must not write such a seal, because it would take the records of the producers for foreign writes.
 """
 
 import asyncio

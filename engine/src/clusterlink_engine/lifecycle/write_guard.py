@@ -6,7 +6,8 @@ clients except super users. It would also stop an engine that is not a super use
 A canary shows whether the engine is a super user on all brokers. The canary is an ACL that denies
 DESCRIBE to all users, on a topic that does not exist. Only a super user can describe that topic
 nevertheless. The canary remains while there are links, so that the engine notices when it is not a super
-user any more.
+user any more. It must not be on a real topic: where topics without ACLs are open to all users, that ACL
+could lock the engine out permanently.
 
 The guard periodically compares the ACLs of the cluster with those that should exist. It stores each ACL
 before creating it, and deletes only stored ones.
@@ -317,7 +318,9 @@ class WriteGuard:
             for denial in self._state.denials.values()
             if not self._is_kept(denial.name) or (denial.name not in guardable and denial.name != self._canary.name)
         ]
-        # Some brokers may still apply a deleted ACL, or not yet show a created one.
+        # Some brokers may still apply a deleted ACL, or not yet show a created one, because with KRaft each
+        # broker learns of a change after the response. So the record stays until no broker applies the ACL.
+        # Otherwise producers would be refused on a topic that is STOPPED.
         present = [denial for denial in gone if denial.acl in self._seen or denial.name not in self._deleted]
         await self._delete_records([denial for denial in gone if denial not in present])
         refusals: dict[str, str] = {}

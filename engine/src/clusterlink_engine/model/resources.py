@@ -271,7 +271,8 @@ class MirrorTopic(Named):
     `PartitionProgress`."""
     start_offsets: dict[int, int] = Field(default_factory=dict)
     """Log end of each partition when this record started to write to it, 0 if missing. Other values
-    occur only for a detached topic that was attached again."""
+    occur only for a reversed topic, and for a detached topic that was attached again. Batches below
+    these offsets can have the producer ids of other clients."""
     own_until: dict[int, int] = Field(default_factory=dict)
     """Offsets by partition below which the mirror has its own records, because it was the source
     when they were written. Aborted records exist there, too."""

@@ -148,7 +148,9 @@ class Cursor:
         self._stopping = False
         self._drained = asyncio.Event()
         self._queue = WriteQueue()
-        self._planning = False  # Whether batches of the last fetch are still being queued.
+        # Whether batches of the last fetch are still being queued. Nothing is fetched meanwhile, because large
+        # batches are encoded in a thread, and later batches would be queued before them.
+        self._planning = False
         self._held = BufferUsage()
         self._in_flight: deque[Waiting] = deque()
         self._filling: Gap | None = None
@@ -226,9 +228,9 @@ class Cursor:
 
     @property
     def asks_source(self) -> bool:
-        """Whether the source is asked for records, or would be if it had a leader that responds.
+        """Whether the partition is being fetched, or is waiting only for a reachable source leader.
 
-        It is not asked while the mirror cannot take more records, which says nothing about the source. A source
+        It is not fetched while the mirror cannot take more records, which says nothing about the source. A source
         that denies the partition does respond.
         """
         would_ask = self.source is None or bool(self.fetch_error) or self.lag.is_followed
@@ -328,6 +330,7 @@ class Cursor:
             self.fetch_failed(Code.CORRUPT_MESSAGE)
         except BaseException:
             # The fetch loop was stopped. Fetch again, because some of the batches are not in the queue.
+            # The core has moved its fetch offset past the whole plan, so they would be skipped.
             self._carry_out(core.refetch())
             raise
         finally:

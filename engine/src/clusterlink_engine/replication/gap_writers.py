@@ -73,11 +73,16 @@ class MarkerWriter(BrokerWriter):
 
     The response has only one result for all markers of a partition, which does not prove that the gap is
     filled. Only the log end proves it. So each request is followed by a request for the log ends. The
-    broker starts with the second request after it has responded to the first.
+    broker starts with the second request after it has responded to the first. This holds only within one
+    connection, so a log end from another connection could be too old.
 
     The next markers are sent only after the response to the previous ones, which may wait for the
     replicas. The broker would not read another request before that. It could process this request much
-    later, when the partition was already given up, probed and filled again.
+    later, when the partition was already given up, probed and filled again. Batches may wait like this,
+    because their sequence numbers protect them.
+
+    One connection carries all markers of a broker, so that partitions can share requests. The price is that
+    a partition with a stalled follower delays the gaps of all other partitions on this broker.
 
     Partitions with a backlog of transactions alternate between a batch and a gap. After each response, the
     writer lingers until these partitions have reached their next gaps. So they stay in step and share all
@@ -380,7 +385,8 @@ class TransactionWriter(ReadyQueue):
     async def _add(self, producer: TransactionalProducer, fillings: Sequence[_Filling]) -> Sequence[_Filling]:
         """Add partitions to a transaction. Return the fillings whose partitions were added.
 
-        If a topic is refused, the others are added without it.
+        The broker adds all partitions or none. So if a topic is refused, the others are added without it.
+        Otherwise one topic without permission would block all.
         """
         deadline = monotonic() + _MARKER_SECONDS
         while fillings:

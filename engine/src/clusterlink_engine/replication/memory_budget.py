@@ -27,6 +27,8 @@ _MANY_BATCHES = 64
 class BufferUsage:
     """Memory that a partition or a broker holds. Shared frames count with their whole size.
 
+    If only its own bytes counted, one stalled broker could hold all frames and block the other brokers.
+
     Attributes:
         bytes: Size of the held frames in bytes.
         frames: Number of the held frames. It is only counted for partitions.

@@ -52,7 +52,8 @@ _LOOK_AGAIN_SECONDS_EACH = 20e-6
 
 # After a response with fewer bytes, the next request waits for this time. If single records arrive
 # often, one request then fetches several of them. This saves work, because each request costs time in
-# three processes. A record that arrives after a longer pause is not delayed.
+# three processes: at 1,000 single records per second, a third of the CPU time. A wait of 5 ms adds
+# latency without a measurable gain. A record that arrives after a longer pause is not delayed.
 _SMALL_RESPONSE_BYTES = 64 * 1024
 _GATHER_SECONDS = 0.003
 
@@ -301,7 +302,9 @@ class Source:
                 continue
             cursor, offset = asked.owner, asked.partition.offset
             if cursor.source is not self or cursor.core.fetch_offset != offset:
-                continue  # The cursor moved, stopped or was reset while the request was in flight.
+                # The cursor moved, stopped or was reset while the request was in flight. A plan for this
+                # response would begin at the wrong offset.
+                continue
             if entry.error == Code.OFFSET_OUT_OF_RANGE:
                 out_of_range.append(cursor)
             elif entry.error:
@@ -345,7 +348,9 @@ class Source:
     def _has_possible_ends(entry: fetch.FetchedPartition, offset: int) -> bool:
         """Return whether the reported log start and ends are possible for a log that contains the fetch offset.
 
-        For an offset outside the log, the broker would return OFFSET_OUT_OF_RANGE.
+        For an offset outside the log, the broker would return OFFSET_OUT_OF_RANGE, because it reads the log
+        start before the records. So a response with other values is damaged, and must not decide which
+        records the mirror deletes.
         """
         start, stable, end = entry.log_start_offset, entry.last_stable_offset, entry.high_watermark
         return 0 <= start <= min(offset, end) and stable >= 0

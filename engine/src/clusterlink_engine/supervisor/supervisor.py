@@ -2,7 +2,8 @@
 
 The supervisor does not mirror anything itself. It serves the HTTP endpoints for all workers and
 lets one worker serve the API. It stops the leader last, so that the other workers can hand over
-their partitions. Workers notice by their connection when the supervisor has ended.
+their partitions. If all stopped at once, each would become the leader for a moment. Workers notice
+by their connection when the supervisor has ended.
 """
 
 import asyncio

@@ -161,7 +161,8 @@ class ConsumerOffsetSync(MirrorSyncTask):
             await self._forget_unused({mirror.name for mirror in mirrors})
         except (KafkaError, StateUnavailableError) as error:
             errors.append(task_error(error))
-        # With exactly-once consumers this is normal, and the next run copies their offsets. Only the last one cannot.
+        # Pending transactional offsets are normal with exactly-once consumers. The next sync tries them again,
+        # so only the final sync reports them.
         return [error for error in errors if error.code != OFFSETS_UNDECIDED]
 
     async def _forget_unused(self, topics: Collection[str]) -> None:

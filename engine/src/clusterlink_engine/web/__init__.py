@@ -1,1 +1,1 @@
-"""HTTP endpoints for monitoring."""
+"""HTTP endpoints: the console, the API as JSON, metrics and health checks."""

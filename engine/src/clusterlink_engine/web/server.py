@@ -254,6 +254,8 @@ class _Connections:
 class _Connection(H11Protocol):
     """Connection that is closed if it waits too long for its client.
 
+    uvicorn itself waits for a slow client without a limit: before, during and after a request.
+
     Attributes:
         host: Client, see `network_of`.
         has_begun: Whether the connection has taken the socket, and closes it.
@@ -294,7 +296,7 @@ class _Connection(H11Protocol):
         self._note_request()
 
     def send_400_response(self, msg: str) -> None:
-        """Response that the client does not speak HTTP. During a response that is impossible, so only disconnect."""
+        """Respond that the client does not speak HTTP. During a response that is impossible, so only disconnect."""
         try:
             super().send_400_response(msg)
         except h11.LocalProtocolError:

@@ -109,6 +109,8 @@ class Cluster:
     async def metadata(self, topics: Iterable[str]) -> Metadata:
         """Return the id of the cluster, its brokers and the named topics, from any broker.
 
+        Unchanged metadata are the same object as in the last call, so do not change the result.
+
         Raises:
             WrongClusterError: The cluster id differs from the expected one.
             KafkaError: No broker responded.

@@ -38,6 +38,7 @@ class Output:
             # receive records of another link.
             self._transport.write(b"".join(parts))
             return
+        # Bypass asyncio only while it has nothing to write itself. Otherwise the order of the bytes would change.
         sent = self._write_now(parts) if not self._transport.get_write_buffer_size() else 0
         if sent == size:
             return

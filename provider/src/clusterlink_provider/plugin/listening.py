@@ -1,4 +1,7 @@
-"""The socket of the plugin process, in a directory that only the user can enter."""
+"""The socket of the plugin process, in a directory that only the user can enter.
+
+The provider must never listen on TCP, because it cannot verify the certificate of its client (see `tls`).
+"""
 
 import os
 import tempfile

@@ -182,7 +182,9 @@ def decode(version: int, body: memoryview, asked: int, max_bytes: int = 0) -> Fe
     reader.tags()
     throttle, error, session_id = reader.fixed(_RESPONSE)
     if session_id < 0 and not error:
-        # Session ids start at 1 (KIP-227), and brokers fail if a request contains a negative one.
+        # Session ids start at 1 (KIP-227), and brokers (Kafka 4.1.2) fail if a request contains a negative
+        # one. Every new connection names the session that has ended, so one damaged response would stop
+        # the source permanently.
         raise ValueError(f"session {session_id}")
     read_topic = reader.uuid if version >= _BY_ID else reader.text
     max_aborted = _MAX_OPEN + max_bytes // _MIN_ABORTED_BYTES

@@ -157,7 +157,8 @@ def patch_in_python(view: memoryview, producer_id: int, epoch: int, sequence: in
     INVALID_RECORD), the leader epoch, the producer fields and the checksum. It clears two
     attributes: "transactional", because the transaction has already ended at the source, and
     "delete horizon" (KIP-534), which belongs to the source's log cleaner and which the broker would
-    accept as its own.
+    accept as its own. The base timestamp holds the horizon then. It stays, because the timestamps of
+    the records are relative to it.
 
     The compiled code does not read the records again: it derives the new checksum from the old one and
     from the changes in the header. So the broker also detects records that were damaged in the memory

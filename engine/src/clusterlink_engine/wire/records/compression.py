@@ -23,7 +23,8 @@ _XERIAL_BLOCK_BYTES = 32 * 1024
 _XERIAL_LENGTH = struct.Struct(">i")
 
 # LZ4 frame header that Kafka's Java client requires: version 1, independent blocks of at most 64
-# KB, without checksums. The last byte is the checksum of the two bytes before it.
+# KB, without checksums. The last byte is the checksum of the two bytes before it. Frames are written
+# by hand, because Java refuses blocks that depend on each other.
 _LZ4_HEADER = b"\x04\x22\x4d\x18\x60\x40\x82"
 _LZ4_BLOCK_BYTES = 64 * 1024
 _LZ4_LENGTH = struct.Struct("<I")

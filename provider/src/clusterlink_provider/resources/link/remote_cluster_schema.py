@@ -198,6 +198,9 @@ REMOTE_CLUSTER = {
         default="PLAINTEXT",
         validators=(validators.one_of("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"),),
     ),
+    # `sasl` and `tls` have no default null, although generated configuration then has `sasl = null`. A default
+    # makes an attribute computed. The mocks of `terraform test` invent values for computed attributes, and
+    # would hide a missing `tls`.
     "sasl": Attribute(
         description="Authentication to the remote cluster. Required with `SASL_PLAINTEXT` and `SASL_SSL`, and not allowed with "
         "other protocols.",

@@ -113,7 +113,7 @@ def _plan_status(context: PlanContext[Session], planned: Object) -> None:
     """Check a change of the status.
 
     A change that the configuration newly asks for is an error if it is impossible. If the mirror
-    topic changed instead, it is a warning.
+    topic changed instead, it is a warning, so that the change of an operator blocks no workspace.
     """
     wanted, prior = planned["status"], context.prior
     if prior is not None and not context.replace and last_applied.may_rebuild(prior, planned):
