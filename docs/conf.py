@@ -16,13 +16,22 @@ REPOSITORY = ""  # <repository address: to be filled in>
 # Folders in the order of the navigation. Pages that are not named follow in alphabetical order.
 FOLDERS = {
     "getting-started": ("what-it-is", "install", "quickstart-terraform", "quickstart-command-line"),
-    "concepts": ("links-and-mirror-topics", "states", "promote-and-failover", "consumer-groups", "terraform"),
+    "concepts": (
+        "links-and-mirror-topics",
+        "states",
+        "disaster-recovery",
+        "promote-and-failover",
+        "consumer-groups",
+        "terraform",
+        "comparison",
+        "glossary",
+    ),
     "how-to": ("mirror-by-prefix", "migrate-a-cluster", "failover-drill", "failback", "import"),
     "operations": ("deploy", "kubernetes", "high-availability", "monitoring", "sizing", "upgrade"),
     "operations/runbooks": ("README", "source-is-down", "mirror-has-failed", "lag-grows", "engine-is-down"),
     "reference": ("settings", "link-properties", "topic-settings"),
     "explanation": ("exactness", "security-model", "benchmarks"),
-    "contributing": ("design", "file-map", "testing", "how-we-write"),
+    "contributing": ("design", "testing", "how-we-write"),
 }
 # A registry wants these pages where they are.
 REGISTRY = ("index", "resources/*", "data-sources/*", "list-resources/*", "actions/*")
