@@ -28,7 +28,7 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_provider.resources.provider import ClusterlinkProvider
-from generator import errors, file_map, versions
+from generator import errors, versions
 from generator.markdown import name_list, paragraph, table_head, table_row
 from generator.sources import DOCS, ROOT
 
@@ -239,13 +239,13 @@ def _metrics() -> tuple[str, list[str]]:
 def _alerts() -> tuple[str, list[str]]:
     lines = paragraph(
         """
-        `engine/deploy/monitoring/alerts.yaml` has these alerts for Prometheus.
+        `engine/deploy/chart/files/alerts.yaml` has these alerts for Prometheus.
         [Monitoring](../operations/monitoring.md#dashboard-and-alerts) describes how to install them. An alert fires when its
         condition has lasted for the time in the third column.
         """
     )
     lines += table_head("alert", "severity", "after", "meaning", "runbook")
-    rules = yaml.safe_load((ROOT / "engine/deploy/monitoring/alerts.yaml").read_text(encoding="utf-8"))
+    rules = yaml.safe_load((ROOT / "engine/deploy/chart/files/alerts.yaml").read_text(encoding="utf-8"))
     for rule in rules["groups"][0]["rules"]:
         notes = rule["annotations"]
         summary, description = (
@@ -306,7 +306,6 @@ _PAGES: Mapping[str, Callable[[], tuple[str, list[str]]]] = {
     "reference/errors.md": errors.page,
     "reference/terraform.md": _terraform,
     "reference/supported-versions.md": versions.page,
-    "contributing/file-map.md": file_map.page,
 }
 
 if __name__ == "__main__":

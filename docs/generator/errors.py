@@ -11,7 +11,7 @@ from clusterlink_engine.api.errors import code_of
 from clusterlink_engine.model import states
 from clusterlink_engine.sync import task
 from generator.markdown import paragraph, table_head, table_row
-from generator.sources import SOURCES
+from generator.sources import ENGINE
 
 
 def page() -> tuple[str, list[str]]:
@@ -94,7 +94,7 @@ def _refusals() -> dict[str, tuple[str, str]]:
     kinds = {kind.__name__: kind for kind in _leaves(errors.RequestError)}
     codes: dict[str, str] = {}
     messages: dict[str, list[str]] = {}
-    for path in sorted(SOURCES["engine"].rglob("*.py")):
+    for path in sorted(ENGINE.rglob("*.py")):
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in kinds and node.args:
                 for keyword in node.keywords:

@@ -132,7 +132,7 @@ services:
     network_mode: service:gateway
     volumes:
       - ./prometheus.yaml:/etc/prometheus/prometheus.yml:ro
-      - ../../engine/deploy/monitoring/alerts.yaml:/etc/prometheus/alerts.yaml:ro
+      - ../../engine/deploy/chart/files/alerts.yaml:/etc/prometheus/alerts.yaml:ro
 
   # The dashboard, at http://localhost:3000. You need no password.
   grafana:
@@ -144,6 +144,6 @@ services:
     volumes:
       - ./grafana/datasource.yaml:/etc/grafana/provisioning/datasources/clusterlink.yaml:ro
       - ./grafana/dashboards.yaml:/etc/grafana/provisioning/dashboards/clusterlink.yaml:ro
-      - ../../engine/deploy/monitoring/dashboard.json:/dashboards/clusterlink.json:ro
+      - ../../engine/deploy/chart/files/dashboard.json:/dashboards/clusterlink.json:ro
     ports:
       - 127.0.0.1:3000:3000

@@ -21,12 +21,8 @@ def test_the_generated_pages_are_up_to_date() -> None:
     assert {f"reference/{path.name}" for path in (_DOCS / "reference").iterdir()} == {
         name for name in pages if name.startswith("reference/")
     }
-    file_map = pages.pop("contributing/file-map.md")
     old = [name for name, text in pages.items() if (_DOCS / name).read_text(encoding="utf-8") != text]
     assert not old, "run `make docs`, or python docs/generate.py"
-    # A docstring may change without the file map, but every module is in it.
-    listed = (_DOCS / "contributing/file-map.md").read_text(encoding="utf-8")
-    assert _modules(listed) == _modules(file_map), "run `make docs`, or python docs/generate.py"
 
 
 def test_the_mocked_values_are_up_to_date() -> None:
@@ -34,10 +30,6 @@ def test_the_mocked_values_are_up_to_date() -> None:
     assert mocks.OUTPUT.read_text(encoding="utf-8") == mocks.render(), (
         "run `make docs`, or python docs/generate_mocks.py"
     )
-
-
-def _modules(file_map: str) -> list[str]:
-    return re.findall(r"^(?:## .*|\| `\w+\.py` )", file_map, re.MULTILINE)
 
 
 def test_every_state_is_explained() -> None:
@@ -70,6 +62,12 @@ def test_the_design_names_what_exists() -> None:
         assert exists, f"{name} is not in the code any more: correct docs/contributing/design.md"
     for name in re.findall(r"`([a-z]\w*/[\w/]+\.py)`", text):
         assert any(path.endswith(f"/{name}") for path in files) or (_ROOT / name).exists(), name
+
+
+def test_the_design_lists_every_package() -> None:
+    text = (_DOCS / "contributing/design.md").read_text(encoding="utf-8")
+    packages = [path for part in ("engine", "provider") for path in (_ROOT / part / "src").glob("*/*/__init__.py")]
+    assert {path.parent.name for path in packages} == set(re.findall(r"^\| `(\w+)/` \|", text, re.MULTILINE))
 
 
 def test_the_pages_of_registries_are_up_to_date() -> None:

@@ -1,5 +1,6 @@
 """Write the Grafana dashboard and the Prometheus alert rules: `make docs` runs this.
 
+The files are in the Helm chart, because Helm cannot read files outside of it.
 A test compares the files with what this module makes.
 """
 
@@ -12,11 +13,11 @@ import yaml
 from engine.deploy.monitoring import dashboard
 from engine.deploy.monitoring.alerts import ALERTS, Alert
 
-FOLDER = Path(__file__).resolve().parent
+FOLDER = Path(__file__).resolve().parent.parent / "chart/files"
 RUNBOOKS = "docs/operations/runbooks"
 
-_SITE = FOLDER.parents[2] / "docs/conf.py"
-_NOTE = "# Alert rules for Prometheus. Made by `make docs` from alerts.py; do not edit.\n"
+_SITE = FOLDER.parents[3] / "docs/conf.py"
+_NOTE = "# Alert rules for Prometheus. Made by `make docs` from engine/deploy/monitoring; do not edit.\n"
 
 
 class _Text(str):

@@ -16,7 +16,7 @@ _TEMPLATES = sorted((generate.CHART / "templates").iterdir())
 
 
 def test_the_generated_files_are_up_to_date() -> None:
-    """Also the copies of the alerts and of the dashboard, which Helm can only read in the chart."""
+    """Also the alerts and the dashboard, which Helm can only read in the chart."""
     files = generate.render()
     old = [path for path, text in files.items() if (generate.CHART / path).read_text(encoding="utf-8") != text]
     assert not old, "run `make docs`, or python -m engine.deploy.kubernetes.generate"

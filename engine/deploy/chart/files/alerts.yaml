@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Made by `make docs` from alerts.py; do not edit.
+# Alert rules for Prometheus. Made by `make docs` from engine/deploy/monitoring; do not edit.
 groups:
 - name: clusterlink
   rules:
