@@ -3,13 +3,14 @@
 It must not grow.
 
 The source always has some hundred MB that the mirror does not have yet. A writer repeats the same
-batches as the mirror progresses, and both clusters delete old records. Prints a table of
-docs/explanation/benchmark-results.md with one line for each minute.
+batches as the mirror progresses, and both clusters delete old records. The result has one row for
+each minute. Its highest value is the memory that the README shows.
 """
 
 import argparse
 import asyncio
 import os
+import sys
 import time
 
 import psutil
@@ -19,7 +20,9 @@ from confluent_kafka.admin._listoffsets import OffsetSpec
 from confluent_kafka.cimpl import NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
+from benchmarks import report
 from benchmarks.baseline import Topic
+from benchmarks.results import LONG_RUN, Result
 from clusterlink_engine.devkit import guard, kafka
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_engine.wire.connection import Connection, choose_version
@@ -86,9 +89,18 @@ class _Writer:
         return int(offsets * len(self._batch) // _RECORDS)
 
 
-async def _watch(writer: _Writer, engine: psutil.Process, minutes: int) -> None:
+def _empty_result(minutes: int) -> Result:
+    setup = (
+        f"{time.strftime('%Y-%m-%d')}, `python -m benchmarks.memory --minutes {minutes}`: Python modules, "
+        f"{os.cpu_count()} cores shared by all; {_PARTITIONS} partitions with full batches of {_VALUE_BYTES} B records, "
+        f"and a source that always has {_AHEAD_BYTES // 1_000_000} MB more than the mirror; resident size of the engine."
+    )
+    return Result(LONG_RUN, "Memory in a long run", setup)
+
+
+async def _watch(writer: _Writer, engine: psutil.Process, minutes: int) -> Result:
+    result = _empty_result(minutes)
     connection = await writer.open()
-    print("| minute | MB/s | resident, MB: least | most |\n|---|---|---|---|", flush=True)
     for minute in range(1, minutes + 1):
         began, before = time.monotonic(), writer.mirrored
         sizes = []
@@ -96,13 +108,16 @@ async def _watch(writer: _Writer, engine: psutil.Process, minutes: int) -> None:
             await writer.round(connection)
             sizes.append(engine.memory_info().rss / 1e6)
         rate = (writer.mirrored - before) / (time.monotonic() - began) / 1e6
-        print(f"| {minute} | {rate:.0f} | {min(sizes):.0f} | {max(sizes):.0f} |", flush=True)
+        result.add(f"minute {minute}", {"mb_s": rate, "lowest_mb": min(sizes), "peak_mb": max(sizes)})
+        print(f"minute {minute}: {rate:.0f} MB/s, up to {max(sizes):.0f} MB", file=sys.stderr, flush=True)
     connection.close()
+    return result
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--minutes", type=int, default=10)
+    parser.add_argument("--save", action="store_true", help="store the result in docs/ and README.md")
     options = parser.parse_args()
     source = kafka.KafkaCluster(name="source", java_options=kafka.LARGE, settings=_BROKER)
     destination = kafka.KafkaCluster(name="destination", java_options=kafka.LARGE, settings=_BROKER)
@@ -117,8 +132,11 @@ def main() -> None:
             api.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=_SECONDS)
             request = v1.CreateMirrorTopicRequest(mirror_topic=v1.MirrorTopic(link="link", source_topic=_TOPIC))
             api.mirror_topics.CreateMirrorTopic(request, timeout=_SECONDS)
-            asyncio.run(_watch(_Writer(here, there), psutil.Process(engine.pid), options.minutes))
+            result = asyncio.run(_watch(_Writer(here, there), psutil.Process(engine.pid), options.minutes))
     guard.discard(directory)
+    print("\n".join([result.setup, "", *result.tables()]))
+    if options.save:
+        report.store(result)
 
 
 if __name__ == "__main__":

@@ -12,7 +12,6 @@ RESULTS = "docs/benchmarks.json"
 PLOT = "docs/explanation/benchmarks.svg"
 PAGES = (
     "README.md",
-    "docs/concepts/comparison.md",
     "docs/explanation/benchmarks.md",
     "docs/explanation/benchmark-results.md",
 )

@@ -15,6 +15,8 @@ ENGINE_NEARBY = "engine, no delay"
 FETCH_ONLY, PRODUCE_ONLY = "fetch only", "produce only"
 KERNEL = "kernel only"
 DIRECT = "direct consumer"
+LONG_RUN = "memory"
+"""Case of `benchmarks.memory`. It has a row for each minute."""
 
 
 class Column(NamedTuple):
@@ -43,6 +45,7 @@ COLUMNS = {
     "p999_ms": Column("p99.9 ms", 1, False),
     "added_ms": Column("added p50 ms", 1, False),
     "behind_s": Column("all there after, s", 2),
+    "lowest_mb": Column("lowest memory MB", 0),
     "peak_mb": Column("peak memory MB", 0, False),
     "start_s": Column("start s", 1, False),
     "figure": Column("", 2),
@@ -143,11 +146,17 @@ class Result:
 
 
 def summary(known: Mapping[str, Result]) -> list[str]:
-    """Return a table of the most important medians."""
+    """Return a table of the most important medians.
+
+    The engine's memory is the highest value of the long run, because a short run takes less.
+    """
     copiers = {"clusterlink": ENGINE, MM2_TUNED: MM2_TUNED, MM2_DEFAULT: MM2_DEFAULT}
     rows = []
     for title, case, key in _SUMMARY:
         medians = [known[case].median(row, key) if case in known else None for row in copiers.values()]
+        if key == "peak_mb":
+            minutes = known[LONG_RUN].runs.values() if LONG_RUN in known else ()
+            medians[0] = max((value for minute in minutes for value in minute[key]), default=None)
         digits = COLUMNS[key].digits
         rows.append([title, *("" if median is None else f"{median:,.{digits}f}" for median in medians)])
     return _table(["", *copiers], rows)

@@ -170,8 +170,8 @@ def main() -> None:
             run = {
                 "first record mirrored, s": first,
                 "all partitions mirrored, s": last,
-                "the engine's processor up to the first, s": cpu_first,
-                "the engine's processor up to all, s": cpu_last,
+                "the engine's CPU time up to the first, s": cpu_first,
+                "the engine's CPU time up to all, s": cpu_last,
                 "stop under load, s": bench.stop(),
             }
             print(

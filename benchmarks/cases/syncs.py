@@ -100,7 +100,7 @@ class _Syncs:
         return {
             f"{groups}: a round in which all moved, s": {"figure": moved},
             f"{groups}: a round in which none moved, s": {"figure": still},
-            f"{groups}: both, the engine's processor, s": {"figure": cpu},
+            f"{groups}: both, the engine's CPU time, s": {"figure": cpu},
         }
 
     def _rounds(self) -> tuple[float, float]:
