@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import certifi
 import grpc
 import pytest
 
@@ -345,3 +346,18 @@ def test_credentials_change_under_load(secured: KafkaCluster, start_engine: Star
         secured.set_password("mirror", _PASSWORD)
     assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}")
     assert "another-secret" not in engine.log()
+
+
+def test_a_ca_file_as_large_as_the_bundle_of_a_system(secured, start_engine, topic_name, tmp_path):
+    bundle = tmp_path / "bundle.pem"
+    bundle.write_text(Path(certifi.where()).read_text() + AUTHORITY.pem)
+    assert bundle.stat().st_size > 220_000
+    topics.create(secured.bootstrap_servers, topic_name)
+    produce.write(secured.bootstrap_servers, topic_name, produce.varied(100, 1))
+    engine = start_engine(secured.bootstrap_servers)
+    connection = ("--remote-bootstrap-server", secured.servers("SSL"), "--tls-ca-file", str(bundle))
+    engine.run("link", "create", "large", *connection, "--config", "security.protocol=SSL,cluster.link.prefix=b.")
+    engine.run("link", "update", "large", "--config", "topic.config.sync.ms=2000")
+    engine.create_mirror("large", topic_name)
+    engine.wait_until_caught_up(f"b.{topic_name}", secured)
+    engine.verify("large")

@@ -18,11 +18,13 @@ from grpc import aio
 from clusterlink_engine.api.access import hash_of
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
-from clusterlink_engine.api.request_limits import check_sizes, limit_of
+from clusterlink_engine.api.request_limits import check_link_update, check_sizes, limit_of
 from clusterlink_engine.api.server import Server
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.lifecycle.links import Links
+from clusterlink_engine.model.resources import LinkSpec, RemoteCluster
+from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.settings import Api, Limits
 from clusterlink_engine.settings import Peers as PeerSettings
 from clusterlink_proto import v1
@@ -33,7 +35,7 @@ from tests.support.links_state import LinksState
 # The rule is 50 ms. On a busy machine a step can take twice as long as it needs; the faults took seconds.
 _MAX_SECONDS = 0.1
 
-_CA_BUNDLE = "".join(Authority(str(number)).pem for number in range(125))
+_CA_BUNDLE = "".join(Authority(str(number)).pem for number in range(800))
 _PEMS = (
     "-----BEGIN A-----",
     "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
@@ -152,7 +154,7 @@ async def test_no_request_keeps_the_event_loop_busy(server: Server) -> None:
 
 async def test_a_long_text_of_a_viewer_is_refused_at_once(server: Server) -> None:
     request = v1.CreateLinkRequest(validate_only=True)
-    request.link.remote_cluster.tls.ca_pem = "-----BEGIN A-----" * 7000
+    request.link.remote_cluster.tls.ca_pem = "-----BEGIN A-----" * 28_000
     async with aio.insecure_channel(server.address) as channel:
         call: Any = channel.unary_unary("/clusterlink.v1.LinkService/CreateLink", None, None)
         with longest_step() as longest, pytest.raises(aio.AioRpcError) as caught:
@@ -160,7 +162,7 @@ async def test_a_long_text_of_a_viewer_is_refused_at_once(server: Server) -> Non
     assert longest.seconds < _MAX_SECONDS
     assert caught.value.code() is grpc.StatusCode.INVALID_ARGUMENT
     assert (caught.value.details() or "").startswith(
-        "`link.remote_cluster.tls.ca_pem` has 119,000 characters; at most 65,536 are allowed. Include only the "
+        "`link.remote_cluster.tls.ca_pem` has 476,000 characters; at most 409,600 are allowed. Include only the "
     )
 
 
@@ -202,13 +204,19 @@ def test_every_field_has_a_limit() -> None:
                     continue
                 request = GetMessageClass(method.input_type)()
                 _fill(request, path, "a")
-                check_sizes(request)
+                _check(request)
                 if _exceed(request, path):
                     with pytest.raises(InvalidArgumentError) as caught:
-                        check_sizes(request)
+                        _check(request)
                     assert caught.value.field == ".".join(names)
                     checked += 1
     assert checked > 100
+
+
+def _check(request):
+    check_sizes(request)
+    if isinstance(request, v1.UpdateLinkRequest):
+        check_link_update(request.link, v1.Link())
 
 
 def _exceed(request: Any, path: tuple[FieldDescriptor, ...]) -> bool:
@@ -248,3 +256,25 @@ def test_a_long_entry_is_refused() -> None:
     ):
         with pytest.raises(InvalidArgumentError, match="an entry of 1,025 characters; at most 1,024"):
             check_sizes(request)
+
+
+def test_a_stored_link_may_stay_above_a_limit_but_not_grow():
+    def link(filters):
+        return v1.Link(consumer_offset_sync={"group_filters": [{"name": f"g{number}"} for number in range(filters)]})
+
+    for filters in (600, 599):
+        check_link_update(link(filters), link(600))
+    with pytest.raises(InvalidArgumentError, match="has 601 entries; at most 500"):
+        check_link_update(link(601), link(600))
+
+
+def test_a_stored_link_may_keep_an_interval_below_a_newer_limit():
+    limits, remote = Limits(min_sync_interval_ms=10_000), RemoteCluster(bootstrap_servers=("b:1",))
+    stored = LinkSpec(name="a", remote=remote, topic_config_sync={"interval_ms": 1000})
+    check_link(stored.model_copy(update={"paused": True}), limits, stored)
+    with pytest.raises(InvalidArgumentError, match="1000 ms is too short"):
+        check_link(stored, limits)
+    with pytest.raises(InvalidArgumentError, match="2000 ms is too short"):
+        check_link(LinkSpec(name="a", remote=remote, topic_config_sync={"interval_ms": 2000}), limits, stored)
+    with pytest.raises(InvalidArgumentError, match=r"no\.such"):
+        check_link(stored.model_copy(update={"config": {"no.such": "1"}}), limits, stored)

@@ -9,6 +9,7 @@ from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.overview import OverviewMethods
+from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.verifications import verification_methods
 from clusterlink_engine.lifecycle.bulk_changes import Outcome
 from clusterlink_engine.lifecycle.leader import Leader
@@ -49,6 +50,8 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         return describe(link)
 
     async def update(request: v1.UpdateLinkRequest) -> v1.Link:
+        known = leader.state.links.get(request.link.name)
+        check_link_update(request.link, v1.Link() if known is None else convert.link(known, None, None, 0, None))
         fields = list(request.update_mask.paths)
         spec = convert.changed_link_spec(request.link, fields)
         return describe(await links.update(spec, fields, validate_only=request.validate_only))

@@ -4,23 +4,27 @@ Every field has a limit. The tables contain the exceptions, and all other fields
 ones, have the default limit. So the work for one request is bounded.
 """
 
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_proto import v1
 
 _TEXT = 1024
 _ENTRIES = 100
 
+# Users bring the whole bundle of their system: Debian's has 220 KB, and that of certifi 290 KB with its comments.
+_CA_BUNDLE = 400 * 1024
+
 # Maximum number of characters, by message and field of the .proto file.
 _TEXTS: Mapping[str, int] = {
-    "Tls.ca_pem": 64 * 1024,
+    "Tls.ca_pem": _CA_BUNDLE,
     "Tls.certificate_pem": 64 * 1024,
     "Tls.key_pem": 16 * 1024,
-    "OAuth.ca_pem": 64 * 1024,
+    "OAuth.ca_pem": _CA_BUNDLE,
     "OAuth.client_secret": 16 * 1024,
     "OAuth.scope": 4 * 1024,
     "Sasl.password": 16 * 1024,
@@ -54,13 +58,38 @@ _HINTS: Mapping[str, str] = {
 }
 
 
+class _Size(NamedTuple):
+    """Size of a value in a request. `text` describes it, with a placeholder for the number."""
+
+    field: FieldDescriptor
+    at: str
+    text: str
+    size: int
+    limit: int
+
+
 def check_sizes(request: Message) -> None:
     """Check the size of every field of a request, and drop the fields that only the engine fills.
+
+    The link of an update is left to `check_link_update`, because only the engine leader knows what is stored.
 
     Raises:
         InvalidArgumentError: A field exceeds its limit.
     """
-    _check(request, "")
+    is_update = isinstance(request, v1.UpdateLinkRequest)
+    _check(_sizes(request.update_mask, "update_mask.") if is_update else _sizes(request, ""), {})  # type: ignore[attr-defined]
+
+
+def check_link_update(wanted: v1.Link, stored: v1.Link) -> None:
+    """Check the sizes of a changed link. A field may stay as large as it is, because limits can be newer than a link.
+
+    Raises:
+        InvalidArgumentError: A field exceeds its limit, and is larger than the stored one.
+    """
+    allowed: dict[tuple[str, str], int] = {}
+    for found in _sizes(stored, "link."):
+        allowed[found.at, found.text] = max(found.size, allowed.get((found.at, found.text), 0))
+    _check(_sizes(wanted, "link."), allowed)
 
 
 def limit_of(field: FieldDescriptor) -> int:
@@ -69,49 +98,40 @@ def limit_of(field: FieldDescriptor) -> int:
     return _LISTS.get(name, _ENTRIES) if field.is_repeated else _TEXTS.get(name, _TEXT)
 
 
-def _check(message: Message, above: str) -> None:
+def _check(sizes: Iterator[_Size], allowed: Mapping[tuple[str, str], int]) -> None:
+    for field, at, text, size, limit in sizes:
+        if size > limit and size > allowed.get((at, text), 0):
+            raise InvalidArgumentError(
+                f"`{at}` has {text.format(size)}; at most {limit:,} are allowed.{_HINTS.get(field.name, '')}",
+                field=at,
+                reason="TOO_LARGE",
+            )
+
+
+def _sizes(message: Message, above: str) -> Iterator[_Size]:
+    """Yield the sizes of all values. The length of a list comes before its entries, so a long one is not read."""
     for field, value in message.ListFields():
         at = f"{above}{field.name}"
         if _name(field) in _FILLED_BY_ENGINE:
             message.ClearField(field.name)
         elif field.is_repeated:
-            _check_size(field, at, len(value), "entries")
-            _check_entries(field, value, at)
+            yield _Size(field, at, "{:,} entries", len(value), limit_of(field))
+            yield from _sizes_of_entries(field, value, at)
         elif field.message_type is not None:
-            _check(value, f"{at}.")
-        else:
-            _check_text(field, value, at)
+            yield from _sizes(value, f"{at}.")
+        elif isinstance(value, str):
+            yield _Size(field, at, "{:,} characters", len(value), limit_of(field))
 
 
-def _check_entries(field: FieldDescriptor, value: Any, at: str) -> None:
-    if field.message_type is None:
-        entries: Iterable[Any] = value
-    elif field.message_type.GetOptions().map_entry:
-        entries = [text for entry in value.items() for text in entry]
-    else:
-        for entry in value:
-            _check(entry, f"{at}.")
-        return
-    for entry in entries:
-        if isinstance(entry, str) and len(entry) > _TEXT:
-            raise _too_large(field, at, f"an entry of {len(entry):,} characters", _TEXT)
-
-
-def _check_text(field: FieldDescriptor, value: Any, at: str) -> None:
-    if isinstance(value, str):
-        _check_size(field, at, len(value), "characters")
-
-
-def _check_size(field: FieldDescriptor, at: str, size: int, unit: str) -> None:
-    if size > limit_of(field):
-        raise _too_large(field, at, f"{size:,} {unit}", limit_of(field))
-
-
-def _too_large(field: FieldDescriptor, at: str, found: str, most: int) -> InvalidArgumentError:
-    hint = _HINTS.get(field.name, "")
-    return InvalidArgumentError(
-        f"`{at}` has {found}; at most {most:,} are allowed.{hint}", field=at, reason="TOO_LARGE"
-    )
+def _sizes_of_entries(field: FieldDescriptor, entries: Any, at: str) -> Iterator[_Size]:
+    if field.message_type is not None:
+        if not field.message_type.GetOptions().map_entry:
+            for entry in entries:
+                yield from _sizes(entry, f"{at}.")
+            return
+        entries = [text for entry in entries.items() for text in entry]
+    longest = max((len(entry) for entry in entries if isinstance(entry, str)), default=0)
+    yield _Size(field, at, "an entry of {:,} characters", longest, _TEXT)
 
 
 def _name(field: FieldDescriptor) -> str:

@@ -175,7 +175,7 @@ class Links:
         async with self._state.locked("link", spec.name, validate_only=validate_only):
             link = self.get(spec.name)
             changed = _merged(link, spec, fields)
-            await self._check(changed)
+            await self._check(changed, link)
             self._check_overrides(changed)
             self._check_secrets(changed, fields)
             if _SASL not in fields:
@@ -234,9 +234,9 @@ class Links:
         wanted = link.model_copy(update={"paused": paused})
         return await self.update(wanted, ("paused",), validate_only=False)
 
-    async def _check(self, spec: LinkSpec) -> None:
-        """Raise InvalidArgumentError if a value of the link is invalid."""
-        check_link(spec, self._limits)
+    async def _check(self, spec: LinkSpec, stored: Link | None = None) -> None:
+        """Raise InvalidArgumentError if a value of the link is invalid, and the stored link does not have it yet."""
+        check_link(spec, self._limits, stored)
         if spec.remote.tls is not None:
             # Viewers can validate changes all the time, and each check takes up to 100 ms of CPU time.
             async with self._turns:

@@ -1,8 +1,11 @@
 """Requested links and mirror topics, and the checks that need only the request."""
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
+from typing import NamedTuple
 
 from clusterlink_engine.address import bootstrap_addresses
 from clusterlink_engine.errors import InvalidArgumentError
@@ -31,11 +34,61 @@ _INTERNAL_TOPICS = frozenset({"__consumer_offsets", "__transaction_state", "__sh
 _RFC_3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)", re.ASCII)
 
 
-def check_link(spec: LinkSpec, limits: Limits) -> None:
-    """Raise InvalidArgumentError for the first value that is invalid on its own. See also `check_certificates`."""
-    names.check_link_name(spec.name, "link.name")
-    _check_remote(spec.remote)
-    check_start_offset(spec.mirror_start_offset, "link.mirror_start_offset")
+class _Invalid(NamedTuple):
+    """Error of a value as plain data, so that errors of two links can be compared."""
+
+    at: str
+    message: str
+
+
+def check_link(spec: LinkSpec, limits: Limits, stored: LinkSpec | None = None) -> None:
+    """Raise InvalidArgumentError for the first value that is invalid on its own. See also `check_certificates`.
+
+    Args:
+        spec: Wanted link.
+        limits: Limits of the engine.
+        stored: Link as it is, for an update. What is wrong with it already is accepted, because a rule or a limit can
+            be newer than the link. Otherwise it could not even be paused.
+    """
+    for error in _errors(spec, limits):
+        if stored is None or error not in _errors(stored, limits):
+            raise InvalidArgumentError(error.message, field=error.at)
+
+
+def _errors(spec: LinkSpec, limits: Limits) -> Iterator[_Invalid]:
+    """Yield the first error of each part of a link."""
+    checks = [
+        partial(names.check_link_name, spec.name, "link.name"),
+        partial(_check_remote, spec.remote),
+        partial(check_start_offset, spec.mirror_start_offset, "link.mirror_start_offset"),
+        partial(_check_prefix, spec),
+        *(partial(_check_interval, interval, limits, at) for at, interval in _intervals(spec).items()),
+        partial(_check_consumer_offset_sync, spec),
+        partial(_check_acl_sync, spec),
+        partial(_check_auto_create, spec.auto_create_mirror_topics),
+        partial(topic_settings.check_include, spec.topic_config_sync.include, "link.topic_config_sync.include"),
+        *(partial(properties.check_config, {name: value}, "link.config") for name, value in spec.config.items()),
+    ]
+    for check in checks:
+        try:
+            check()
+        except InvalidArgumentError as error:
+            yield _Invalid(error.field, str(error))
+
+
+def _intervals(spec: LinkSpec) -> dict[str, int]:
+    """Return the intervals by field. That of a disabled sync is left out if it is the default, which no caller chose."""
+    found = {"link.topic_config_sync.interval_ms": spec.topic_config_sync.interval_ms}
+    for name, sync, default in (
+        ("consumer_offset_sync", spec.consumer_offset_sync, DEFAULT_CONSUMER_OFFSET_SYNC_MS),
+        ("acl_sync", spec.acl_sync, DEFAULT_ACL_SYNC_MS),
+    ):
+        if sync.enable or sync.interval_ms != default:
+            found[f"link.{name}.interval_ms"] = sync.interval_ms
+    return found
+
+
+def _check_prefix(spec: LinkSpec) -> None:
     if spec.topic_prefix:
         names.check_prefix(spec.topic_prefix, "link.topic_prefix")
         if spec.mode is LinkMode.BIDIRECTIONAL:
@@ -44,12 +97,6 @@ def check_link(spec: LinkSpec, limits: Limits) -> None:
                 "remove `topic_prefix`.",
                 field="link.topic_prefix",
             )
-    _check_interval(spec.topic_config_sync.interval_ms, limits, "link.topic_config_sync.interval_ms")
-    _check_consumer_offset_sync(spec, limits)
-    _check_acl_sync(spec, limits)
-    _check_auto_create(spec.auto_create_mirror_topics)
-    topic_settings.check_include(spec.topic_config_sync.include, "link.topic_config_sync.include")
-    properties.check_config(spec.config, "link.config")
 
 
 def check_certificates(spec: LinkSpec) -> None:
@@ -102,10 +149,8 @@ def _check_remote(remote: RemoteCluster) -> None:
         )
 
 
-def _check_consumer_offset_sync(spec: LinkSpec, limits: Limits) -> None:
+def _check_consumer_offset_sync(spec: LinkSpec) -> None:
     sync, at = spec.consumer_offset_sync, "link.consumer_offset_sync"
-    if sync.enable or sync.interval_ms != DEFAULT_CONSUMER_OFFSET_SYNC_MS:
-        _check_interval(sync.interval_ms, limits, f"{at}.interval_ms")
     if sync.group_prefix and not spec.topic_prefix:
         raise InvalidArgumentError(
             "`group_prefix` requires a topic prefix; set `topic_prefix` of the link or remove `group_prefix`.",
@@ -115,10 +160,8 @@ def _check_consumer_offset_sync(spec: LinkSpec, limits: Limits) -> None:
         check_filters(sync.group_filters, f"{at}.group_filters")
 
 
-def _check_acl_sync(spec: LinkSpec, limits: Limits) -> None:
+def _check_acl_sync(spec: LinkSpec) -> None:
     sync, at = spec.acl_sync, "link.acl_sync"
-    if sync.enable or sync.interval_ms != DEFAULT_ACL_SYNC_MS:
-        _check_interval(sync.interval_ms, limits, f"{at}.interval_ms")
     if sync.enable and spec.topic_prefix:
         raise InvalidArgumentError(
             "A link with a topic prefix cannot synchronize ACLs, because they would apply to other topics than "
@@ -142,8 +185,6 @@ def _check_auto_create(auto: AutoCreateMirrorTopics) -> None:
         check_filters(auto.filters, at)
 
 
-# For a disabled synchronization, a minimum above the default interval is not an error of the
-# caller.
 def _check_interval(milliseconds: int, limits: Limits, at: str) -> None:
     if milliseconds < limits.min_sync_interval_ms:
         raise InvalidArgumentError(
