@@ -67,3 +67,8 @@ def counted(count: int, noun: str) -> str:
 def time_text(time: datetime) -> str:
     """Return a time in UTC, to the second."""
     return f"{time:%Y-%m-%d %H:%M:%S} UTC"
+
+
+def describe_build(kind: str) -> str:
+    """Return the words for a value of `build_info`."""
+    return "compiled" if kind == "compiled" else "not compiled"

@@ -58,7 +58,7 @@ FAILOVER = Verb(
     v1.MIRROR_TOPIC_ACTION_FAILOVER,
     "Failover",
     "failed over",
-    "Mirroring ends now, and missing records will not arrive any more. Producers can write afterwards.",
+    "Mirroring stops now. Records that are not copied yet will be missing here. Producers can write afterwards.",
     v1.MIRROR_TOPIC_STOP_FAILOVER,
     is_final=True,
 )

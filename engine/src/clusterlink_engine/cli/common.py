@@ -56,9 +56,7 @@ def add_properties(parser: argparse.ArgumentParser, what: str) -> None:
 
 def add_question(parser: argparse.ArgumentParser) -> None:
     """Add the option that skips the confirmation of `is_confirmed`."""
-    parser.add_argument(
-        "--yes", action="store_true", help="do not ask for confirmation; required if there is no terminal"
-    )
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation, which needs a terminal")
 
 
 def properties(texts: Iterable[str]) -> dict[str, str]:
@@ -90,16 +88,22 @@ def read_file(path: Path) -> str:
         raise UsageError(f"{path}: cannot be read: it is not text in UTF-8") from error
 
 
-def is_confirmed(options: argparse.Namespace, what: str) -> bool:
+def is_confirmed(options: argparse.Namespace, what: str, *, only_at_terminal: bool = False) -> bool:
     """Print what will be lost and ask for confirmation, unless `--yes` is given.
+
+    Args:
+        options: Parsed arguments.
+        what: Consequences of the command.
+        only_at_terminal: Whether the command continues without a question if there is no terminal.
 
     Raises:
         UsageError: There is no terminal, so the question cannot be asked.
     """
     print(what, file=sys.stderr)
-    if options.yes:
+    has_terminal = sys.stdin is not None and sys.stdin.isatty()  # None if the caller has closed it.
+    if options.yes or (only_at_terminal and not has_terminal):
         return True
-    if not sys.stdin.isatty():
+    if not has_terminal:
         raise UsageError("there is no terminal to ask for confirmation; add --yes to confirm")
     print("Continue? [y/N] ", end="", file=sys.stderr, flush=True)
     try:

@@ -270,12 +270,11 @@ def _list_tasks(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def _list_configuration(channel: grpc.Channel, options: argparse.Namespace) -> int:
     found = link_properties.read(_get(channel, options))
+    rows = [(entry.name, entry.value, "yes" if entry.is_read_only else "no") for entry in found]
     if is_for_scripts(options):
-        for_scripts(
-            options, [{"name": entry.name, "value": entry.value, "read_only": entry.is_read_only} for entry in found]
-        )
+        entries = rows if options.is_output_v1 else [(entry.name, entry.value, entry.is_read_only) for entry in found]
+        for_scripts(options, [dict(zip(("name", "value", "read_only"), entry, strict=True)) for entry in entries])
     else:
-        rows = [(entry.name, entry.value, "yes" if entry.is_read_only else "no") for entry in found]
         table([("NAME", "VALUE", "READ ONLY"), *rows])
     return 0
 

@@ -9,6 +9,7 @@ from io import TextIOWrapper
 
 from clusterlink_engine import __version__
 from clusterlink_engine.cli.parser import Parser, add_global_options, check_global_options
+from clusterlink_engine.printable import describe_build
 
 EXIT_FAILURE = 1
 _EXIT_INTERRUPTED = 130  # As shells report a program that Ctrl-C has ended.
@@ -40,6 +41,18 @@ def main(arguments: Sequence[str] | None = None) -> int:
         gc.enable()
 
 
+class _PrintVersion(argparse.Action):
+    """Action of `--version`. It imports the data path to look at it, which would slow down other commands."""
+
+    def __call__(self, parser: argparse.ArgumentParser, *_: object, **__: object) -> None:
+        from clusterlink_engine.build_info import MODULES, RECORD_CODE
+
+        print(
+            f"clusterlink {__version__} (modules: {describe_build(MODULES)}, record code: {describe_build(RECORD_CODE)})"
+        )
+        parser.exit()
+
+
 def make_parser() -> Parser:
     """Create the parser of all commands. It imports the modules of a command when its arguments are needed."""
     parser = Parser(
@@ -47,7 +60,7 @@ def make_parser() -> Parser:
         description="Keeps mirror topics on stock Apache Kafka byte-identical and offset-exact.",
         epilog="`clusterlink help COMMAND` shows the arguments of a command, and examples.",
     )
-    parser.add_argument("--version", action="version", version=f"clusterlink {__version__}")
+    parser.add_argument("--version", action=_PrintVersion, nargs=0, help="show the version, and whether it is compiled")
     commands = parser.add_commands(dest="command")
     for name, text, fill in _COMMANDS:
         commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.", fill=fill)
@@ -117,7 +130,8 @@ def _state_key(parser: Parser) -> None:
 
 def _demo(parser: Parser) -> None:
     parser.description = (
-        "Starts two embedded Kafka clusters and the engine, mirrors topics with Terraform, and compares them."
+        "Starts two embedded Kafka clusters and the engine, mirrors a topic and verifies it. It uses Terraform if that is on "
+        "the PATH, and otherwise the command line."
     )
     parser.add_argument(
         "--keep", action="store_true", help="keep everything running until Ctrl-C, and print the addresses"
@@ -150,7 +164,7 @@ _COMMANDS = (
     ("serve", "run the engine", _serve),
     ("token", "create API tokens", _token),
     ("state-key", "create keys that encrypt the secrets in the state topic", _state_key),
-    ("demo", "run two Kafka clusters, the engine and Terraform on this machine", _demo),
+    ("demo", "run two Kafka clusters and the engine on this machine, and mirror a topic", _demo),
     ("completion", "complete commands, options and names in bash, zsh or fish", _completion),
     ("help", "show the arguments of a command, and examples", _help),
 )
@@ -169,12 +183,6 @@ def _print_key(_: argparse.Namespace) -> int:
 
 
 def _run_demo(options: argparse.Namespace) -> int:
-    try:
-        from clusterlink_engine.devkit import demo
-    except ModuleNotFoundError as error:
-        print(
-            f'clusterlink: the demo is not installed ({error.name} is missing); install "clusterlink-engine[demo]"',
-            file=sys.stderr,
-        )
-        return EXIT_FAILURE
+    from clusterlink_engine.devkit import demo
+
     return demo.run(keep=options.keep)

@@ -49,7 +49,8 @@ def add(mirror: Any) -> None:
         (
             "failover",
             change_report.FAILOVER,
-            "stop mirroring now, even if records are missing; the topics become normal topics; asks for confirmation",
+            "stop mirroring now, even if records are missing; the topics become normal topics; asks for confirmation "
+            "at a terminal, and always with --all",
         ),
         ("reverse-and-start", change_report.REVERSE_AND_START, turn),
         ("reverse-and-pause", change_report.REVERSE_AND_PAUSE, f"{turn}, and start the new mirrors paused"),
@@ -100,7 +101,7 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if options.dry_run:
         if ready:
             print(_preview(channel, options, what, ready), file=sys.stderr)
-        return _finish(options, found, is_preview=True)
+        return _finish(channel, options, found, is_preview=True)
     unknown = [result for result in found if result.reason == change_report.NOT_FOUND]
     if unknown or (found and all(result.reason for result in found)):
         return _refuse(unknown or found)
@@ -109,7 +110,7 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     results = {result.name: result for result in found}
     before = {mirror.name: mirror for mirror in ready}
     results.update(_carry_out(channel, options, what, before))
-    code = _finish(options, list(results.values()))
+    code = _finish(channel, options, list(results.values()))
     if found:
         print(change_report.summary(what, list(results.values()), before), file=sys.stderr)
     kept = [
@@ -194,7 +195,8 @@ def _may_begin(
         lines.append(
             f"Not possible for {counted(len(refused), 'other mirror topic')}: {some_of(refused, _MAX_REFUSALS)}"
         )
-    return is_confirmed(options, "\n".join(lines))
+    # A disaster script that names its topics must not stop at a question that it cannot see.
+    return is_confirmed(options, "\n".join(lines), only_at_terminal=what is change_report.FAILOVER and not options.all)
 
 
 def _preview(channel: grpc.Channel, options: argparse.Namespace, what: Verb, ready: Sequence[v1.MirrorTopic]) -> str:
@@ -252,14 +254,34 @@ def _list(channel: grpc.Channel, options: argparse.Namespace, names: Sequence[st
     return found
 
 
-def _finish(options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult], *, is_preview: bool = False) -> int:
+def _finish(
+    channel: grpc.Channel,
+    options: argparse.Namespace,
+    results: Sequence[v1.MirrorTopicResult],
+    *,
+    is_preview: bool = False,
+) -> int:
     """Print the results, and return the exit code."""
-    response = v1.ChangeMirrorTopicsResponse(results=results)
-    show(options, response, change_report.HEADER, change_report.rows(results, is_preview=is_preview))
+    if options.is_output_v1 and len(options.names) == 1:
+        _show_as_v1(channel, options, results[0])
+    else:
+        response = v1.ChangeMirrorTopicsResponse(results=results)
+        show(options, response, change_report.HEADER, change_report.rows(results, is_preview=is_preview))
     sys.stdout.flush()  # The summary on standard error comes after it.
     if any(result.reason not in ("", UNFINISHED) for result in results):
         return EXIT_FAILURE
     return EXIT_WAITING if options.wait and any(result.reason for result in results) else 0
+
+
+def _show_as_v1(channel: grpc.Channel, options: argparse.Namespace, result: v1.MirrorTopicResult) -> None:
+    """Print the mirror topic itself, because commands took only one name in version 1 of the output."""
+    if result.reason not in ("", UNFINISHED):
+        print_error(result.message)
+    elif options.what is change_report.DELETE:
+        show(options, v1.DeleteMirrorTopicResponse(), None, ())
+    else:
+        request = v1.GetMirrorTopicRequest(name=result.name, link=options.link)  # Only this call has the partitions.
+        show(options, mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS), None, ())
 
 
 class _Line:

@@ -1,4 +1,8 @@
-"""Print responses of the engine: tables for people, JSON or YAML for scripts."""
+"""Print responses of the engine: tables for people, JSON or YAML for scripts.
+
+Scripts can ask for version 1 of the output (`is_output_v1`), which is protobuf's own mapping to JSON: enum values have
+their full names, and numbers of 64 bits are strings. `status` and `events` have only one shape.
+"""
 
 import argparse
 import json
@@ -18,7 +22,12 @@ _NARROWEST = 30
 
 def show(options: argparse.Namespace, message: Any, header: Sequence[str] | None, rows: Iterable[Sequence[str]]) -> int:
     """Print a message, or its rows as a table if the options ask for one, and return exit code 0."""
-    if is_for_scripts(options):
+    if options.is_output_v1:
+        from google.protobuf.json_format import MessageToDict
+
+        content = MessageToDict(message, preserving_proto_field_name=True, always_print_fields_with_no_presence=True)
+        for_scripts(options, content)
+    elif is_for_scripts(options):
         from clusterlink_engine.api.plain import to_plain
 
         for_scripts(options, to_plain(message))

@@ -14,7 +14,7 @@ from clusterlink_engine.cli.common import CALL_SECONDS, UsageError, asks_engine
 from clusterlink_engine.cli.lag import short_lag, time_of
 from clusterlink_engine.cli.output import for_scripts, is_for_scripts, name_of, table, wrapped
 from clusterlink_engine.cli.parser import Parser
-from clusterlink_engine.printable import counted, printable, some_of
+from clusterlink_engine.printable import counted, describe_build, printable, some_of
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import Stub
 
@@ -100,7 +100,8 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
             f"{printable(process.host)} (pid {process.pid}, {process.shards} shards)"
             for process in status.engine.processes
         )
-        print(f"Engine {status.engine.version}, processes: {processes or 'none'}")
+        modules = describe_build(status.engine.modules)
+        print(f"Engine {status.engine.version} (modules: {modules}), processes: {processes or 'none'}")
     return EXIT_ATTENTION if status.problem_count else EXIT_HEALTHY
 
 
@@ -148,6 +149,7 @@ def _for_scripts(status: v1.Status) -> dict[str, object]:
             {"host": process.host, "pid": process.pid, "shards": process.shards} for process in status.engine.processes
         ],
         "version": status.engine.version,
+        "modules": status.engine.modules,
     }
 
 

@@ -200,7 +200,14 @@ def _tasks(runtimes: Iterable[LinkRuntime]) -> Iterator[Metric]:
             if oldest := min((task.succeeded_at for task in tasks if task.rounds), default=0.0):
                 succeeded.add_metric([runtime.name, name], oldest)
         restored.add_metric([runtime.name], sum(flow.config_sync.restored for flow in runtime.flows))
-    yield from (errors, rounds, seconds, succeeded, restored)
+    mended = CounterMetricFamily(
+        "clusterlink_mirror_settings_mended",
+        "Deprecated: use `clusterlink_mirror_settings_corrected_total`, which has the same value.",
+        labels=["link"],
+    )
+    for sample in restored.samples:
+        mended.add_metric([sample.labels["link"]], sample.value)
+    yield from (errors, rounds, seconds, succeeded, restored, mended)
 
 
 async def _partitions(
@@ -232,6 +239,12 @@ async def _partitions(
         "1 while the mirror partition cannot continue, with the reason: "
         f"{', '.join(Blocker)}. A partition that can continue has no series.",
         labels=(*_PARTITION, "reason"),
+    )
+    held = GaugeMetricFamily(
+        "clusterlink_mirror_held_by_open_transaction",
+        "Deprecated: use `clusterlink_mirror_blocked` with the reason OPEN_TRANSACTION. 1 while the mirror partition "
+        "waits only for an open transaction at the source.",
+        labels=_PARTITION,
     )
     failed = GaugeMetricFamily(
         "clusterlink_mirror_failed",
@@ -277,6 +290,7 @@ async def _partitions(
         end.add_metric(labels, status.log_end)
         if (blocker := status.blocked_by) is not None:
             blocked.add_metric([*labels, blocker], 1)
+        held.add_metric(labels, int(status.is_held))
         failed.add_metric(labels, int(status.has_failed))
         filled.add_metric(labels, status.offsets_filled)
         lost.add_metric(labels, view.progress(topic, mirror.topic_id, index).lost_offsets)
@@ -295,4 +309,4 @@ async def _partitions(
     for link, heard_at in local_worker.heard_at().items():
         silence = now - heard_at
         heard.add_metric([link], silence / 1000 if silence > SILENT_MS else 0)
-    return (lag, behind, heard, end, blocked, failed, filled, lost, records, size)
+    return (lag, behind, heard, end, blocked, held, failed, filled, lost, records, size)

@@ -201,7 +201,7 @@ def test_one_that_is_not_finished_takes_its_topic_along_only_if_the_operator_agr
 def test_a_failover_says_what_is_missing_and_asks(
     engine: FakeEngine, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without a terminal it never waits for a response."""
+    """Without a terminal it never waits for a response, and refuses a whole link."""
     topic = engine.topics["orders"]
     missing = "21,502 records of 2 partitions are missing as of 2027-01-15 08:00:00 UTC (62 s before)"
     topic.lag.CopyFrom(
@@ -210,7 +210,7 @@ def test_a_failover_says_what_is_missing_and_asks(
     assert run("mirror", "failover", "orders", "--dry-run") == 0
     assert missing in capsys.readouterr().err
     no_terminal(monkeypatch)
-    assert run("mirror", "failover", "orders") == 2
+    assert run("mirror", "failover", "--link", "dr", "--all") == 2
     assert "add --yes" in capsys.readouterr().err
     terminal(monkeypatch, "n\n")
     assert run("mirror", "failover", "orders") == 1
@@ -219,3 +219,13 @@ def test_a_failover_says_what_is_missing_and_asks(
     assert run("mirror", "failover", "orders") == 0
     assert missing in capsys.readouterr().err
     assert topic.state == v1.MIRROR_TOPIC_STATE_STOPPED
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_a_script_fails_named_topics_over_without_a_question(engine, capsys, monkeypatch, is_closed):
+    no_terminal(monkeypatch)
+    if is_closed:
+        monkeypatch.setattr("sys.stdin", None)
+    assert run("mirror", "failover", "orders") == 0
+    assert "Failover of the mirror topic orders" in capsys.readouterr().err
+    assert engine.topics["orders"].state == v1.MIRROR_TOPIC_STATE_STOPPED

@@ -1,0 +1,30 @@
+"""A program that works with a released commit works with this one: facts may be added, and none may change."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.compatibility import scripts, surface
+
+_FROZEN = sorted(Path(__file__).parent.glob("*/*.txt"))
+
+
+@pytest.mark.parametrize("file", _FROZEN, ids=lambda file: f"{file.parent.name}-{file.stem}")
+def test_nothing_has_disappeared_or_changed(file, monkeypatch):
+    if file.stem == "json-version-1":
+        monkeypatch.setenv("CLUSTERLINK_OUTPUT_VERSION", "1")
+        facts = set(scripts.json_shapes(scripts.FIRST_COMMANDS))
+    else:
+        facts = set(surface.PARTS[file.stem]())
+    promised = file.read_text().splitlines()
+    assert promised
+    assert [fact for fact in promised if fact not in facts] == []
+
+
+def test_every_part_is_frozen():
+    assert {file.stem for file in _FROZEN if file.parent.name == "d84a2196"} == set(surface.PARTS)
+
+
+def test_an_unknown_version_of_the_output_is_refused(monkeypatch):
+    monkeypatch.setenv("CLUSTERLINK_OUTPUT_VERSION", "old")
+    assert scripts.run("link list -o json", "127.0.0.1:1") == (2, "")
