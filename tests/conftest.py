@@ -16,9 +16,10 @@ from hypothesis import settings as hypothesis
 
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit import guard, kafka, ports
-from tests.support import rights
+from tests.support import offline, rights
 from tests.support import tried as tried_versions
 from tests.support.engine import EngineProcess
+from tests.support.fake_engine import FakeEngine
 
 _LOGS = Path(__file__).parent.parent / "test-logs"
 
@@ -44,7 +45,8 @@ _KAFKA_FIXTURES = {"source_cluster", "destination_cluster", "secured_clusters", 
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Give each worker ports of its own."""
+    """Keep the tests on loopback, and give each worker ports of its own."""
+    offline.install()
     worker = os.environ.get("PYTEST_XDIST_WORKER", "")
     if worker:
         # While a broker is stopped, any process can take its port.
@@ -146,6 +148,14 @@ def start_cluster(log_directory: Path) -> Iterator[Callable[..., kafka.KafkaClus
             return stack.enter_context(kafka.KafkaCluster(*arguments, **options))  # type: ignore[arg-type]
 
         yield start
+
+
+@pytest.fixture
+def fake_engine() -> Iterator[FakeEngine]:
+    """Provide an engine in memory, for injected faults."""
+    engine = FakeEngine().start()
+    yield engine
+    engine.stop()
 
 
 @pytest.fixture

@@ -31,14 +31,6 @@ def plugins(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return root
 
 
-@pytest.fixture
-def fake_engine() -> Iterator[FakeEngine]:
-    """Provide an engine in memory, for injected faults."""
-    engine = FakeEngine().start()
-    yield engine
-    engine.stop()
-
-
 @pytest.fixture(scope="session")
 def _real_engine(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, log_directory: Path

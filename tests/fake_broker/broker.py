@@ -4,7 +4,6 @@ It responds to ApiVersions and Metadata by itself; each test sets the responses 
 """
 
 import asyncio
-import contextlib
 import struct
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, Self
@@ -14,6 +13,7 @@ from kafka.protocol.metadata.api_versions import ApiVersionsResponse
 from kafka.protocol.metadata.metadata import MetadataResponse
 
 from clusterlink_engine.wire.protocol.primitives import compact_string
+from tests.support.listening import listening
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, API_VERSIONS = 0, 1, 2, 3, 18
 NODE = 1
@@ -91,7 +91,7 @@ class FakeBroker:
         self.opened = 0
         self.closed = 0
         self.port = 0
-        self._server: asyncio.Server | None = None
+        self._listening = listening(self._serve)
         self._writers: set[asyncio.StreamWriter] = set()
 
     @property
@@ -103,18 +103,11 @@ class FakeBroker:
         return sum(request.api_key == api_key for request in self.requests)
 
     async def __aenter__(self) -> Self:
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
-        self.port = self._server.sockets[0].getsockname()[1]
+        self.port = await self._listening.__aenter__()
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        assert self._server is not None
-        self._server.close()
-        for writer in list(self._writers):
-            writer.close()
-            with contextlib.suppress(OSError):
-                await writer.wait_closed()
-        await self._server.wait_closed()
+        await self._listening.__aexit__(None, None, None)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.opened += 1
@@ -128,9 +121,6 @@ class FakeBroker:
             self.closed += 1
         finally:
             self._writers.discard(writer)
-            writer.close()
-            with contextlib.suppress(OSError):
-                await writer.wait_closed()
 
     async def _handle(self, data: bytes, writer: asyncio.StreamWriter) -> None:
         api_key, version, correlation, client = struct.unpack_from(">hhih", data)

@@ -1,6 +1,7 @@
 """Chromium without a window, used as an operator uses the console: by what is written there, and by keyboard."""
 
 import base64
+import os
 import shutil
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,14 @@ DESKTOP = (1280, 800)
 PHONE = (390, 844)
 
 
+# Chromium's own services would contact Google. The rules stop those that have no switch.
+_OFFLINE = (
+    *("--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"),
+    *("--no-first-run", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE localhost"),
+)
+_AS_ROOT = ("--no-sandbox",) if os.geteuid() == 0 else ()  # Chromium has no sandbox for root.
+
+
 class Browser:
     """A browser window."""
 
@@ -30,7 +39,7 @@ class Browser:
             pytest.skip(f"{' and '.join(lacking)} not found; on Debian: apt install chromium chromium-driver")
         options = webdriver.ChromeOptions()
         options.binary_location = str(programs["chromium"])
-        for argument in ("--headless=new", "--no-sandbox", "--disable-gpu", "--hide-scrollbars"):
+        for argument in ("--headless=new", "--disable-gpu", "--hide-scrollbars", *_OFFLINE, *_AS_ROOT):
             options.add_argument(argument)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
         self.driver = webdriver.Chrome(options=options, service=Service(str(programs["chromedriver"])))

@@ -25,7 +25,7 @@ from clusterlink_engine.devkit import engine
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
-from tests.support import topics
+from tests.support import offline, topics
 from tests.support.waiting import PATIENCE, wait_until
 
 _CALL_SECONDS = 60.0
@@ -94,7 +94,7 @@ class EngineProcess(engine.EngineProcess):
     def command(self) -> list[str]:
         """The command line; with a place to crash at, if `crash_at` gave one."""
         if self._clock_file is not None:
-            _, _, _, *arguments = super().command
+            arguments = super().command[super().command.index("serve") :]
             return [sys.executable, str(_STOPPED_MACHINE), str(self._clock_file), *arguments, *self._flags]
         if not self._crash_at:
             return [*super().command, *self._flags]
@@ -104,7 +104,8 @@ class EngineProcess(engine.EngineProcess):
     def launch(self) -> None:
         """Start the process without waiting for it, and remember where its part of the log begins."""
         self._launched_at = len(self.log()) if self.log_file.exists() else 0
-        super().launch()
+        with patch.dict(os.environ, offline.WITHOUT_DNS):
+            super().launch()
 
     def crash_at(self, point: str) -> None:
         """Start the engine again, to crash at a point (see `crashing_engine`); the start after that is a usual one."""

@@ -39,7 +39,8 @@ class Network:
         """Choose a name and a range of addresses."""
         self.hosts: dict[str, str] = {}
         self._name = f"cl{secrets.token_hex(4)}"
-        self._range = f"10.244.{secrets.randbelow(256)}"
+        # Reserved for tests of networks (RFC 2544), so it hides no real network of the machine.
+        self._range = f"198.18.{secrets.randbelow(256)}"
         self._given = 1
 
     @contextmanager

@@ -14,6 +14,7 @@ from types import TracebackType
 from typing import Self
 
 from clusterlink_engine.devkit import ports
+from tests.support.listening import listening
 from tests.support.waiting import PATIENCE
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, WRITE_MARKERS = 0, 1, 2, 3, 27
@@ -130,21 +131,9 @@ class Proxy:
 
     async def _serve(self) -> None:
         self._stop = asyncio.Event()
-        tasks: set[asyncio.Task[None]] = set()
-
-        def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            task = asyncio.ensure_future(self._connect(reader, writer))
-            tasks.add(task)
-            task.add_done_callback(tasks.discard)
-            task.add_done_callback(lambda _: writer.close())  # also where it is cancelled before it has begun
-
-        server = await asyncio.start_server(accept, "127.0.0.1", self.port, limit=1 << 26)
-        self._ready.set()
-        await self._stop.wait()
-        server.close()
-        for task in list(tasks):
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        async with listening(self._connect, self.port, limit=1 << 26):
+            self._ready.set()
+            await self._stop.wait()
 
     async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -159,7 +148,7 @@ class Proxy:
         try:
             await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            back_writer.close()
+            back_writer.transport.abort() if self._stop.is_set() else back_writer.close()
             for task in both:
                 task.cancel()
             await asyncio.gather(*both, return_exceptions=True)

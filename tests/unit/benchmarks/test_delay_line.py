@@ -36,9 +36,10 @@ def test_bytes_come_out_unchanged_and_not_before_their_time() -> None:
 
 
 def _echo(server: socket.socket) -> None:
-    far = None
-    while far is None or not (first := far.recv(1)):
-        far, _ = server.accept()  # the first connections only check that the port is open
+    far, _ = server.accept()
+    while not (first := far.recv(1)):  # the first connections only check that the port is open
+        far.close()
+        far, _ = server.accept()
     with far:
         far.sendall(first)
         while data := far.recv(1 << 16):

@@ -143,7 +143,12 @@ def _check_terraform() -> Finding:
             continue
         try:
             result = subprocess.run(
-                [program, "version", "-json"], capture_output=True, text=True, check=False, timeout=_SECONDS
+                [program, "version", "-json"],
+                env={**os.environ, "CHECKPOINT_DISABLE": "1"},  # Otherwise Terraform asks HashiCorp for newer versions.
+                capture_output=True,
+                text=True,
+                check=False,
+                timeout=_SECONDS,
             )
             version = str(json.loads(result.stdout)["terraform_version"])
         except (OSError, ValueError, KeyError, subprocess.TimeoutExpired):
