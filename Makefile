@@ -22,7 +22,7 @@ $(error MODULES is "$(MODULES)"; set it to compiled or python)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup compile check fix test test-all demo bench docs proto lock release clean
+.PHONY: help setup compile check fix test-fast test test-all demo bench docs proto lock release clean
 
 help: ## Shows this list.
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 20
@@ -58,6 +58,9 @@ check: setup ## Format, lint, words, types, layers.
 fix: setup ## Formats, and corrects what the linter can correct.
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
+
+test-fast: .venv/.ready ## Runs the tests that need neither Java, Terraform nor a compiler, in a minute.
+	$(BIN)/pytest -m fast -n 2 $(ARGS)
 
 test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
 	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(ARGS)

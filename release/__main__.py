@@ -12,10 +12,10 @@ from release.project import MissingToolError, ReleaseError, copy_sources, versio
 # Each function gets the sources, the directory of the release and the options, and returns the files that it has made.
 _PARTS: Mapping[str, Callable[[Path, Path, argparse.Namespace], list[Path]]] = {
     "wheels": lambda sources, output, _: wheels.build(sources, output),
-    "compiled": lambda sources, output, _: [wheels.build_compiled(sources, output, "compiled")],
-    "mypyc": lambda sources, output, _: [wheels.build_compiled(sources, output, "mypyc")],
+    "compiled": lambda sources, output, _: wheels.build_compiled(sources, output, "compiled"),
+    "mypyc": lambda sources, output, _: wheels.build_compiled(sources, output, "mypyc"),
     "chart": lambda sources, output, options: [chart.package(sources, output, options.image)],
-    "provider": lambda _, output, __: [provider.bundle(output)],
+    "provider": lambda _, output, options: [provider.bundle(output, is_published=bool(options.tag))],
     "image": lambda sources, output, options: [image.build(sources, output, options.base)],
     "notes": lambda sources, output, options: [notes.write(sources, output, options.repository)],
     "checksums": lambda _, output, __: checksums.write(output),

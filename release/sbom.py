@@ -88,6 +88,8 @@ def _of_wheel(path: Path) -> Iterator[Component]:
     if about["Name"] == "clusterlink-proto":
         direct = [re.split(r"[^\w.-]", needed)[0] for needed in about.get_all("Requires-Dist", [])]
         locked = {name: number for name, number in _locked("engine.txt").items() if name in direct}
+    elif about["Name"] == "clusterlink":
+        locked = _locked("provider.txt") | _locked("engine.txt")
     else:
         yield _package("pypi", "clusterlink-proto", version())
         locked = _locked(f"{about['Name'].removeprefix('clusterlink-')}.txt")

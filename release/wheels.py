@@ -1,10 +1,12 @@
-"""Wheels of the three distributions. The engine has one for all platforms, and further ones with compiled code."""
+"""Wheels of all distributions. Those with the engine have one for all platforms, and further ones with compiled code."""
 
 import shutil
 import sys
 from pathlib import Path
 
 from release.project import run
+
+_WITH_ENGINE = ("engine", ".")
 
 
 def build(sources: Path, output: Path) -> list[Path]:
@@ -13,12 +15,16 @@ def build(sources: Path, output: Path) -> list[Path]:
     Raises:
         ReleaseError: A build failed.
     """
-    built = [_build(sources / "proto"), _build(sources / "provider"), _build(sources / "engine", "pure")]
+    built = [
+        _build(sources / "proto"),
+        _build(sources / "provider"),
+        *(_build(sources / part, "pure") for part in _WITH_ENGINE),
+    ]
     return [_moved(wheel, output) for wheel in built]
 
 
-def build_compiled(sources: Path, output: Path, code: str) -> Path:
-    """Build the engine's wheel with compiled code for this platform, and return it.
+def build_compiled(sources: Path, output: Path, code: str) -> list[Path]:
+    """Build the wheels with the compiled engine for this platform, and return them.
 
     pip chooses the wheel that fits best, so the wheels of all kinds belong to the same release.
 
@@ -31,8 +37,7 @@ def build_compiled(sources: Path, output: Path, code: str) -> Path:
     Raises:
         ReleaseError: The code cannot be compiled.
     """
-    wheel = _for_all_distributions(_build(sources / "engine", code))
-    return _moved(wheel, output)
+    return [_moved(_for_all_distributions(_build(sources / part, code)), output) for part in _WITH_ENGINE]
 
 
 def _moved(wheel: Path, output: Path) -> Path:
@@ -42,7 +47,8 @@ def _moved(wheel: Path, output: Path) -> Path:
 
 def _build(project: Path, code: str = "") -> Path:
     """Build a wheel in a directory of its own. See `engine/hatch_build.py` for the kinds of code."""
-    shutil.copy2(project.parent / "LICENSE", project)  # hatchling adds it to the wheel
+    if not (project / "LICENSE").exists():
+        shutil.copy2(project.parent / "LICENSE", project)  # hatchling adds it to the wheel
     folder = project / f"dist-{code}"
     run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder, cwd=project, CLUSTERLINK_BUILD=code)
     (wheel,) = folder.iterdir()

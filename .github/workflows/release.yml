@@ -11,9 +11,8 @@ jobs:
     strategy:
       matrix:
         include:
-          # The provider's bundle needs a C library that is at least as new as the one it was built with.
-          - { runner: ubuntu-22.04, name: linux-amd64, parts: wheels compiled mypyc chart provider notes }
-          - { runner: ubuntu-22.04-arm, name: linux-arm64, parts: compiled mypyc provider }
+          - { runner: ubuntu-22.04, name: linux-amd64, parts: wheels compiled mypyc chart notes }
+          - { runner: ubuntu-22.04-arm, name: linux-arm64, parts: compiled mypyc }
           - { runner: macos-15, name: macos-arm64, parts: provider }
           - { runner: ubuntu-24.04, name: image-amd64, parts: image }
           - { runner: ubuntu-24.04-arm, name: image-arm64, parts: image }
@@ -38,8 +37,31 @@ jobs:
           path: dist
           if-no-files-found: error
 
+  # The provider's bundle needs a C library that is at least as new as the one it was built with. This one has 2.28.
+  provider:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    container: almalinux:8
+    permissions:
+      contents: read
+    steps:
+      - run: dnf install --assumeyes binutils findutils git make python3.12
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+        with:
+          persist-credentials: false
+      - run: |
+          git config --global --add safe.directory "$PWD"
+          make release PYTHON=python3.12 ARGS="provider --complete --tag $GITHUB_REF_NAME"
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: provider-${{ matrix.runner }}
+          path: dist/*.zip*
+          if-no-files-found: error
+
   publish:
-    needs: build
+    needs: [build, provider]
     runs-on: ubuntu-24.04
     environment: release
     permissions:

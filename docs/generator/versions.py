@@ -16,7 +16,7 @@ _HELM_LINES = (*(f"3.{minor}" for minor in range(14, 20)), *(f"4.{minor}" for mi
 
 _SERVICES = {
     "Amazon MSK": "Runs Apache Kafka. Links and the engine can authenticate with SCRAM, client certificates or IAM "
-    "(`AWS_MSK_IAM`; the image has what this needs, and `pip` installs it with `clusterlink-engine[msk]`).",
+    "(`AWS_MSK_IAM`; the image has what this needs, and `pip` installs it with the extra `msk`).",
     "Confluent Cloud": "Speaks Kafka's protocol, and authenticates with API keys (`PLAIN`) or OAuth. It has Cluster Linking "
     "of its own.",
     "Aiven for Apache Kafka": "Runs Apache Kafka. Authenticates with client certificates or SCRAM.",

@@ -95,7 +95,8 @@ def test_nothing_is_installed_without_hashes_or_from_source() -> None:
         assert "--require-hashes" in line, where
         assert "--only-binary :all:" in line, where
     for path, line in found:
-        assert "--no-deps" in line, f"{path.relative_to(ROOT)}: {line}"
+        # The one-line installation for users resolves versions, as every Python package does.
+        assert "--no-deps" in line or path.name == "install.md", f"{path.relative_to(ROOT)}: {line}"
 
 
 def test_actions_are_pinned_by_commit() -> None:
@@ -108,3 +109,15 @@ def test_actions_are_pinned_by_commit() -> None:
     ]
     assert len(used) >= 10
     assert [line for line in used if not re.search(r"@[0-9a-f]{40} # v", line)] == []
+
+
+def test_the_root_distribution_needs_what_its_parts_need():
+    root, *parts = (
+        tomllib.loads((ROOT / folder / "pyproject.toml").read_text())["project"]
+        for folder in ("", "proto", "provider", "engine")
+    )
+    # The engine comes last, because it has the narrower range where two parts need the same package.
+    needed = {Requirement(text).name: text for part in parts for text in part["dependencies"]}
+    assert set(root["dependencies"]) == {text for name, text in needed.items() if name not in _LOCK["OWN"]}
+    for key in ("optional-dependencies", "scripts"):
+        assert root[key] == {name: value for part in parts for name, value in part.get(key, {}).items()}

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from release import chart, checksums, notes, sbom
+from release import chart, checksums, notes, provider, sbom
 from release.project import ROOT, ReleaseError, version
 
 _CHANGELOG = """# Changelog
@@ -105,3 +105,11 @@ def test_a_wheel_is_described_by_its_lock(tmp_path: Path) -> None:
     assert described == sbom.document(path, sbom.contents(path))
     proto = _wheel(tmp_path, "clusterlink-proto", "protobuf<8,>=5")
     assert [component["name"] for component in sbom.contents(proto)] == ["protobuf"]
+
+
+def test_the_newest_symbol_of_a_bundle_decides_which_glibc_it_needs(tmp_path):
+    with zipfile.ZipFile(tmp_path / "bundle.zip", "w") as bundle:
+        bundle.writestr("program", b"\x7fELF\0GLIBC_2.2.5\0GLIBC_2.28\0")
+        bundle.writestr("library.so", b"\x7fELF\0GLIBC_2.3\0GLIBCXX_3.4.30\0")
+        bundle.writestr("notes.txt", b"\0GLIBC_2.99")
+    assert provider.required_glibc(tmp_path / "bundle.zip") == (2, 28)

@@ -1,8 +1,11 @@
-"""Demo with two Kafka clusters, the engine and Terraform. The mirror topic is verified offset by offset."""
+"""Demo with two Kafka clusters, the engine and, if it is there, Terraform. The mirror is verified offset by offset."""
 
+import importlib.util
+import os
 import shlex
 import shutil
 import signal
+import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -13,7 +16,7 @@ import grpc
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from clusterlink_engine.devkit import guard, kafka, prepared, records, terraform
+from clusterlink_engine.devkit import guard, jars, kafka, prepared, records, terraform
 from clusterlink_engine.devkit.console import Console
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_engine.devkit.terraform import Outcome, Terraform
@@ -26,7 +29,11 @@ _PARTITIONS = 4
 _RECORDS = 100_000
 _CATCH_UP_SECONDS = 60.0
 
-_EXAMPLE = Path(__file__).parents[4] / "examples" / "terraform" / "quickstart"
+_LINK = "from-primary"
+_CONFIGURATION = Path(__file__).with_name("demo.tf")
+
+_DRIFT = "Drift: an operator pauses the mirror without Terraform"
+_PLAN_CHECK = "Plan-time check: eleven links, but only ten are allowed"
 
 _INTERRUPTED = 130
 
@@ -53,17 +60,8 @@ def run(keep: bool) -> int:
     Args:
         keep: Whether to keep everything running at the end, until Ctrl-C.
     """
-    program = terraform.find()
-    if program is None:
-        print(
-            "clusterlink: the demo needs terraform or tofu; install one of them and add it to the PATH", file=sys.stderr
-        )
-        return 1
-    if not _EXAMPLE.is_dir():
-        print(
-            f"clusterlink: the demo runs only from a checkout of the repository ({_EXAMPLE} is missing)",
-            file=sys.stderr,
-        )
+    if importlib.util.find_spec("jgo") is None:
+        print(f"clusterlink: {jars.NOT_INSTALLED}", file=sys.stderr)
         return 1
     console = Console()
     # Install a handler for SIGINT too, because a process that a script starts in the background
@@ -72,7 +70,7 @@ def run(keep: bool) -> int:
         signal.signal(number, _interrupt)
     try:
         with ExitStack() as stack:
-            _Demo(console, program, stack).play(keep)
+            _Demo(console, stack).play(keep)
     except KeyboardInterrupt:
         print(f"\nStopped and cleaned up ({console.seconds:.0f} s).")
         return 0 if keep else _INTERRUPTED
@@ -90,14 +88,15 @@ def _interrupt(*_: object) -> None:
 class _Demo:
     """Steps of the demo in their order. The exit stack stops everything that they start."""
 
-    def __init__(self, console: Console, program: str, stack: ExitStack) -> None:
+    def __init__(self, console: Console, stack: ExitStack) -> None:
         self._console = console
         self._stack = stack
         self._directory = stack.enter_context(_scratch_directory())
         self._source = kafka.KafkaCluster(name="source", log_directory=self._directory)
         self._destination = kafka.KafkaCluster(name="destination", log_directory=self._directory)
-        self._terraform = Terraform(program, self._directory, _EXAMPLE)
-        self._name = Path(program).name
+        self._obstacle = terraform.obstacle()
+        self._terraform = Terraform(terraform.find() or "terraform", self._directory, _CONFIGURATION)
+        self._name = Path(self._terraform.program).name
 
     def play(self, keep: bool) -> None:
         """Run all steps."""
@@ -107,16 +106,20 @@ class _Demo:
         with console.step("The engine, next to the destination cluster"):
             engine = self._start_engine()
         api = self._stack.enter_context(EngineApi(engine.endpoint))
-        with console.step(f"A link and a mirror topic ({_EXAMPLE.relative_to(_EXAMPLE.parents[2])})"):
-            self._apply(engine)
+        with console.step(f"A link and a mirror topic, with {'the command line' if self._obstacle else 'Terraform'}"):
+            (self._create if self._obstacle else self._apply)(engine)
         with console.step(f'{_RECORDS:,} records written to "{_TOPIC}" at the source, and mirrored immediately'):
             self._write_and_follow(api)
         with console.step("Verification of the mirror, record by record"):
             self._compare()
-        with console.step("Drift: an operator pauses the mirror without Terraform"):
-            self._drift(api)
-        with console.step("Plan-time check: eleven links, but only ten are allowed"):
-            self._too_many()
+        if self._obstacle:
+            print(f"\nThese steps were left out, because {self._obstacle}:")
+            console.say(f"{_DRIFT}\n{_PLAN_CHECK}")
+        else:
+            with console.step(_DRIFT):
+                self._drift(api)
+            with console.step(_PLAN_CHECK):
+                self._too_many()
         if keep:
             self._stay(engine)
 
@@ -140,12 +143,25 @@ class _Demo:
         self._console.say(f"API at {engine.endpoint}")
         return engine
 
+    def _create(self, engine: EngineProcess) -> None:
+        # A token or an address for the user's own engine must not reach this one.
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("CLUSTERLINK_")}
+        servers = self._source.bootstrap_servers
+        for arguments in (
+            ("link", "create", _LINK, "--remote-bootstrap-server", servers, "--include-groups", "*"),
+            ("mirror", "create", _TOPIC, "--link", _LINK),
+        ):
+            self._console.command(shlex.join(["clusterlink", *arguments]))
+            command = [sys.executable, "-P", "-m", "clusterlink_engine", "--engine", engine.endpoint, *arguments]
+            result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+            if result.returncode:
+                raise DemoError(f"the command ended with {result.returncode}: {result.stderr.strip()}")
+
     def _apply(self, engine: EngineProcess) -> None:
         variables = self._terraform.configuration / "terraform.tfvars"
         servers = ", ".join(f'"{address}"' for address in self._source.bootstrap_servers.split(","))
         variables.write_text(
             f'engine_endpoint          = "{engine.endpoint}"\nsource_bootstrap_servers = [{servers}]\n'
-            f'source_topic             = "{_TOPIC}"\n'
         )
         self._console.command("terraform-provider-clusterlink install --dir ./plugins")
         self._terraform.install_provider()
@@ -208,12 +224,13 @@ class _Demo:
         settings = self._directory / "environment.sh"
         settings.write_text("".join(f"export {k}={shlex.quote(v)}\n" for k, v in self._terraform.settings.items()))
         print("\nEverything keeps running until you press Ctrl-C:\n")
+        plan = f"cd {self._terraform.configuration} && . ../{settings.name} && {self._name} plan"
         for name, value in (
             ("source", self._source.bootstrap_servers),
             ("destination", self._destination.bootstrap_servers),
             ("engine", f"{engine.endpoint} (gRPC), log {engine.log_file}"),
             ("console", f"{engine.http_address} (open it in a browser)"),
-            ("terraform", f"cd {self._terraform.configuration} && . ../{settings.name} && {self._name} plan"),
+            *([] if self._obstacle else [("terraform", plan)]),
         ):
             print(f"   {name:12} {value}")
         program = "clusterlink" if shutil.which("clusterlink") else Path(sys.executable).with_name("clusterlink")

@@ -69,7 +69,7 @@ class EngineProcess:
     @property
     def command(self) -> list[str]:
         """Command line of the engine."""
-        return [sys.executable, "-m", "clusterlink_engine", "serve", "--config", str(self.config_file)]
+        return [sys.executable, "-P", "-m", "clusterlink_engine", "serve", "--config", str(self.config_file)]
 
     @property
     def http_address(self) -> str:

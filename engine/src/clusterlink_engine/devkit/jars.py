@@ -16,6 +16,8 @@ from clusterlink_engine.devkit import cache
 # which is the log file.
 _LOGGER = "org.slf4j:slf4j-simple:1.7.36"
 
+NOT_INSTALLED = 'embedded Kafka needs the extra `demo`; in a clone of the repository run: pip install ".[demo]"'
+
 BROKER = "kafka_2.13"
 MIRROR_MAKER = "connect-mirror"
 TOOLS = "kafka-tools"
@@ -76,7 +78,7 @@ def _resolve(coordinate: str) -> list[Path]:
     try:
         import jgo
     except ImportError as error:
-        raise RuntimeError("embedded Kafka needs the extra `demo`: pip install 'clusterlink-engine[demo]'") from error
+        raise RuntimeError(NOT_INSTALLED) from error
     try:
         environment = jgo.build(coordinate)
         jars = list(environment.all_jars)

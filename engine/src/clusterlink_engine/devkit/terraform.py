@@ -1,5 +1,6 @@
 """Runs Terraform in a scratch directory, independently of the user's home directory, plugins and settings."""
 
+import importlib.util
 import os
 import re
 import shutil
@@ -44,7 +45,7 @@ class Terraform:
         Args:
             program: Path of the program.
             directory: Directory for all files.
-            configuration: Directory with the configuration.
+            configuration: File with the configuration.
         """
         self.program = program
         self.configuration = directory / "terraform"
@@ -52,7 +53,8 @@ class Terraform:
         self._settings = directory / "terraform.rc"
         self._home = directory / "home"
         self._home.mkdir()
-        shutil.copytree(configuration, self.configuration, ignore=shutil.ignore_patterns(".terraform*", "*.tfstate*"))
+        self.configuration.mkdir()
+        shutil.copyfile(configuration, self.configuration / "main.tf")
         # Without a `direct` block, Terraform does not contact a registry.
         mirror = f'filesystem_mirror {{\n    path = "{self._plugins}"\n  }}'
         self._settings.write_text(f"disable_checkpoint = true\nprovider_installation {{\n  {mirror}\n}}\n")
@@ -72,7 +74,7 @@ class Terraform:
         Raises:
             RuntimeError: The provider is missing, or its installation failed.
         """
-        command = [sys.executable, "-m", "clusterlink_provider", "install", "--dir", str(self._plugins)]
+        command = [sys.executable, "-P", "-m", "clusterlink_provider", "install", "--dir", str(self._plugins)]
         response = subprocess.run(command, env=self._environment(), capture_output=True, text=True, check=False)
         if response.returncode != 0:
             raise RuntimeError(f"cannot install the provider:\n{response.stdout}{response.stderr}".rstrip())
@@ -100,3 +102,10 @@ class Terraform:
 def find() -> str | None:
     """Return the path of terraform or OpenTofu, or None."""
     return shutil.which("terraform") or shutil.which("tofu")
+
+
+def obstacle() -> str:
+    """Return why Terraform cannot be used with the provider here, or an empty text."""
+    if find() is None:
+        return "neither terraform nor tofu is on the PATH"
+    return "" if importlib.util.find_spec("clusterlink_provider") else "the Terraform provider is not installed"

@@ -2,7 +2,7 @@
 
 from clusterlink_engine.security.oauth_client import TokenError
 
-_INSTALL = "pip install 'clusterlink-engine[msk]'"
+_INSTALL = "pip install aws-msk-iam-sasl-signer-python"
 
 
 def sign(region: str, key_id: str, secret: str) -> tuple[str, float]:

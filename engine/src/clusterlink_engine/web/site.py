@@ -113,7 +113,7 @@ class Site:
         return SharedResponse(request, await _in_time(self._metrics.get()), CONTENT_TYPE)
 
     async def _get_health(self, _: Request) -> Response:
-        """Response at once, also while the engine is busy. This thread goes on if the event loop of the engine is stuck."""
+        """Respond at once, also while the engine is busy. This thread goes on if the event loop of the engine is stuck."""
         now = time.monotonic()
         asked_at = self._asked_at  # The other thread can change it at any time.
         if not asked_at:

@@ -58,7 +58,7 @@ def _install(directory: Path | None) -> int:
     python = Path(sys.prefix) / "bin/python3"
     if problem := environment.check_python(python):
         print(f"This Python cannot run the provider: {problem}", file=sys.stderr)
-        print("Install clusterlink-provider in a virtual environment and run its command there.", file=sys.stderr)
+        print("Install clusterlink in a virtual environment and run its command there.", file=sys.stderr)
         return 1
     if failed := environment.compile_byte_code():
         print(f"Could not compile {', '.join(failed)}, so each start of the provider will be slower.", file=sys.stderr)

@@ -26,7 +26,7 @@ def _release(place: Path, parts: str) -> dict[str, bytes]:
 
 
 def test_wheels_and_chart_are_the_same_bytes_in_another_folder(tmp_path: Path) -> None:
-    """The bundle of the provider is compared in `acceptance/provider_shell/test_release.py`."""
+    """The bundle of the provider is compared in `test_provider_bundle.py`."""
     subprocess.run(["make", ".venv-release/.ready"], cwd=ROOT, check=True, capture_output=True)
     parts = "wheels compiled notes checksums" + (" chart" if shutil.which("helm") else "")
     first = _release(tmp_path / "first", parts)
@@ -34,5 +34,5 @@ def test_wheels_and_chart_are_the_same_bytes_in_another_folder(tmp_path: Path) -
     assert first.keys() == second.keys()
     assert [name for name in first if first[name] != second[name]] == []
     wheels = [zipfile.ZipFile(io.BytesIO(content)) for name, content in first.items() if name.endswith(".whl")]
-    assert len(wheels) == 4
+    assert len(wheels) == 6
     assert all(any(name.endswith("licenses/LICENSE") for name in wheel.namelist()) for wheel in wheels)

@@ -12,7 +12,7 @@ from tests.acceptance.terraform import Terraform, program
 from tests.support.fake_engine import FakeEngine
 from tests.support.registry import Registry
 
-_ROOT = Path(__file__).resolve().parent.parent.parent.parent
+_ROOT = Path(__file__).resolve().parents[2]
 _ADDRESS = "clusterlink/clusterlink"
 
 

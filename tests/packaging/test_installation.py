@@ -25,7 +25,7 @@ def test_pip_and_the_provider(tmp_path: Path) -> None:
     subprocess.run(["git", "clone", "--quiet", _ROOT, clone], check=True)
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "VIRTUAL_ENV"))}
     environment = {"PIP_CACHE_DIR": str(Path.home() / ".cache/pip"), **environment, "HOME": str(home)}
-    script = "\n".join(["set -e", _commands("pip"), _commands("Terraform provider")])
+    script = "\n".join(["set -e", _commands("pip"), _commands("Terraform provider"), _commands("Locked versions")])
     result = subprocess.run(
         ["bash", "-c", script],
         cwd=clone,
@@ -35,6 +35,6 @@ def test_pip_and_the_provider(tmp_path: Path) -> None:
         text=True,
     )
     assert result.returncode == 0, result.stdout + result.stderr
-    assert re.search(r"^clusterlink \d+\.\d+\.\d+$", result.stdout, re.MULTILINE)
+    assert re.search(r"^clusterlink \d+\.\d+\.\d+ \(modules: ", result.stdout, re.MULTILINE)
     assert "no problems found" in result.stdout
     assert (home / ".local/share/bash-completion/completions/clusterlink").stat().st_size

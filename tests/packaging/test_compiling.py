@@ -14,7 +14,7 @@ import pytest
 import clusterlink_engine
 from clusterlink_engine.build_info import MODULES
 
-_ROOT = Path(__file__).parents[3]
+_ROOT = Path(__file__).parents[2]
 _COMPILER = shutil.which((os.environ.get("CC") or sysconfig.get_config_var("LDSHARED") or "cc").split()[0])
 
 needs_compiler = pytest.mark.skipif(
