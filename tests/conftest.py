@@ -70,6 +70,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Iterator[None]:
     for item in items:
         if _KAFKA_FIXTURES.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.kafka)
+        wanted = item.get_closest_marker("slow_except")
+        if wanted and not re.search(wanted.args[0], item.callspec.id):
+            item.add_marker(pytest.mark.slow)
     yield  # other files set marks, and tests that are not wanted are left out
     long_tests = Counter(
         item.path for item in items if item.get_closest_marker("kafka") or item.get_closest_marker("terraform")

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka.admin import (
     AclBindingFilter,
     AclOperation,
@@ -33,6 +34,7 @@ def _write(cluster: KafkaCluster, seed: int) -> None:
         sources.write_transactions(cluster.bootstrap_servers, topic, partitions=partitions, rounds=20, seed=seed)
 
 
+@pytest.mark.slow
 def test_failover_restore_and_return(
     start_cluster: Callable[..., KafkaCluster], log_directory: Path, tmp_path: Path, resident: ResidentProvider
 ) -> None:

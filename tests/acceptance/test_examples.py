@@ -121,6 +121,7 @@ def test_every_example_is_formatted_and_has_a_readme() -> None:
     assert checked.returncode == 0, checked.stdout
 
 
+@pytest.mark.slow
 def test_disaster_recovery_includes_automatic_mirror_topics(terraform: Terraform, engine: RealEngine) -> None:
     prefix = "shop-dr."
     engine.create_source_topic(f"{prefix}orders")
@@ -147,6 +148,7 @@ def test_disaster_recovery_includes_automatic_mirror_topics(terraform: Terraform
     _destroy(terraform, [*given, "-var=primary_is_lost=true"])
 
 
+@pytest.mark.slow
 def test_aggregation_of_three_sources(
     terraform: Terraform, engine: RealEngine, start_cluster: Callable[..., KafkaCluster]
 ) -> None:
@@ -305,6 +307,7 @@ def _has_stopped(client: EngineClient, name: str) -> bool:
     return topic is not None and topic.state == v1.MIRROR_TOPIC_STATE_STOPPED
 
 
+@pytest.mark.slow
 def test_ephemeral_secrets(
     terraform: Terraform, engine: RealEngine, start_cluster: Callable[..., KafkaCluster]
 ) -> None:
@@ -330,6 +333,7 @@ def test_ephemeral_secrets(
     topics.delete(engine.local_bootstrap, "orders")
 
 
+@pytest.mark.slow
 def test_read_replica_mirrors_new_topics(terraform: Terraform, engine: RealEngine) -> None:
     prefix = "shop-replica."
     for name in ("orders", "secrets"):

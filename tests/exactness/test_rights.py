@@ -150,6 +150,7 @@ def test_least_rights_for_groups(secured: KafkaCluster, start_engine: StartEngin
     wait_until(lambda: not errors(), 30, "the task to be without errors")
 
 
+@pytest.mark.slow
 def test_the_right_to_write_markers_is_given_later(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -30,6 +30,7 @@ def test_a_high_head(
     assert topics.log_starts(destination_cluster.bootstrap_servers, topic_name) == {0: start}
 
 
+@pytest.mark.slow
 def test_fillers_do_not_come_back_when_the_only_replica_crashes(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Iterable
 
+import pytest
+
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.errors import Side
 from clusterlink_engine.replication.destination import Destination
@@ -32,6 +34,7 @@ class _Restless(Cluster):
         return Metadata("restless", {node: ("127.0.0.1", 1)}, found)
 
 
+@pytest.mark.lengthy
 async def test_brokers_that_are_gone_take_nothing() -> None:
     errors: list[BaseException] = []
     tasks = Tasks(errors.append)

@@ -45,6 +45,7 @@ def test_callers_whose_deadline_passes(
     )
 
 
+@pytest.mark.slow
 def test_a_local_cluster_that_dies_during_a_create(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -71,6 +71,7 @@ FAULTS: dict[str, tuple[str, frozenset[int], dict[str, float]]] = {
 }
 
 
+@pytest.mark.slow_except("lost")
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_bad_connection(
     source_cluster: KafkaCluster,
@@ -124,6 +125,7 @@ def _hide_leader(proxy: Proxy, topic: str) -> None:
     assert readings
 
 
+@pytest.mark.slow_except("another connection")
 @pytest.mark.parametrize("fault", ["another connection ends", "no leader for a moment"])
 def test_a_marker_that_is_delayed_on_an_open_connection_is_written_once(
     source_cluster: KafkaCluster,

@@ -51,7 +51,8 @@ def _needed_by(engine: EngineProcess, cluster: KafkaCluster) -> set[int]:
     return {asyncio.run(coordinator()), *topics.leaders(cluster.bootstrap_servers, engine.state_topic).values()}
 
 
-@pytest.mark.parametrize("commit", ["lost", pytest.param("delayed", marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("commit", ["lost", "delayed"])
 def test_the_other_partitions_of_the_transaction_continue(
     source_cluster: KafkaCluster,
     source_proxy: Proxy,

@@ -37,6 +37,7 @@ def two_nodes(start_cluster: Callable[..., KafkaCluster]) -> Iterator[tuple[Kafk
         )
 
 
+@pytest.mark.slow
 def test_the_partitions_of_the_other_broker_go_on(
     source_cluster: KafkaCluster,
     two_nodes: tuple[KafkaCluster, dict[int, Proxy]],

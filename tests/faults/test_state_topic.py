@@ -95,6 +95,7 @@ def test_it_is_deleted_while_nothing_changes(
     _goes_on(source_cluster, destination_cluster, engine, topic_name)
 
 
+@pytest.mark.slow
 def test_it_is_deleted_just_before_a_change(
     source_cluster: KafkaCluster, creative: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -111,6 +112,7 @@ def test_it_is_deleted_just_before_a_change(
     _goes_on(source_cluster, creative, engine, topic_name)
 
 
+@pytest.mark.slow
 def test_another_client_re_creates_it_with_another_policy(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

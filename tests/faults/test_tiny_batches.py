@@ -56,7 +56,8 @@ def _sizes(cluster: KafkaCluster, topic: str) -> set[int]:
     }
 
 
-@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.slow), pytest.param(3, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [1, 2, 3])
 def test_owners_that_cut_differently_take_over_from_each_other(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

@@ -137,6 +137,7 @@ def test_processes_that_ask_who_calls_share_the_work_and_the_calls(
         wait_until(lambda engine=engine: engine.state(topic_name) == "ACTIVE", 60, "the mirror topic to go on")  # type: ignore[misc]
 
 
+@pytest.mark.slow
 def test_a_process_that_stops_leaves_its_work_to_the_other_one_at_once(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -180,6 +181,7 @@ def test_a_process_that_is_killed_is_replaced(
     wait_until(lambda: f"pid {pid} on " in "".join(_gone(third)), 60, "the status to show that a process is gone")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "notices", [pytest.param(True, id="process"), pytest.param(False, id="machine", marks=pytest.mark.slow)]
 )
@@ -253,6 +255,7 @@ def test_a_leader_that_slept_moves_no_group_back(
     assert second.stop() == 0
 
 
+@pytest.mark.slow
 def test_an_engine_started_twice_by_mistake_works_and_listens_when_the_other_one_is_gone(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

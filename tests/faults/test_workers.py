@@ -88,6 +88,7 @@ def test_workers_are_one_engine_to_every_client_and_stop_together(
     assert "Traceback" not in engine.log()
 
 
+@pytest.mark.slow_except("leads")
 @pytest.mark.parametrize("leads", [False, True], ids=["one that follows", "the one that leads"])
 def test_a_worker_that_is_killed_is_replaced(
     engine: EngineProcess,
@@ -118,6 +119,7 @@ def test_a_worker_that_is_killed_is_replaced(
     assert engine.stop() == 0
 
 
+@pytest.mark.slow
 def test_no_worker_outlives_its_supervisor(
     engine: EngineProcess, source_cluster: KafkaCluster, destination_cluster: KafkaCluster, topic_name: str
 ) -> None:

@@ -59,9 +59,10 @@ def _batches(frame: bytes) -> dict[int, set[tuple[int, bytes]]]:
         return {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "rounds"),
-    [(1, 4), *(pytest.param(seed, 25, marks=pytest.mark.slow) for seed in (2, 3))],
+    [(1, 4), (2, 25), (3, 25)],
 )
 def test_a_hostile_source_harms_only_its_own_mirrors(
     source_cluster: KafkaCluster,

@@ -96,6 +96,7 @@ def test_rights_that_are_taken_away_at_the_old_primary_after_a_failover_stay(
     assert of_topic in rights.present(destination.bootstrap_servers, topic_name)
 
 
+@pytest.mark.slow_except("create_acls")
 @pytest.mark.parametrize(
     "point", in_part(around("create_acls", "delete_acls"), "create_acls:1:after", "delete_acls:1:after")
 )

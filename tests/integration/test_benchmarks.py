@@ -58,6 +58,7 @@ def test_the_data_path_copies_between_prepared_brokers() -> None:
     assert alone._measure(64, ENGINE, 1.0)[f"64 KB: {ENGINE}"]["mb_s"] > 0
 
 
+@pytest.mark.slow
 @pytest.mark.kafka
 def test_a_backlog_is_measured_beside_the_limits() -> None:
     result = CASES["w1"](_TINY)

@@ -8,7 +8,7 @@ from confluent_kafka import Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import topics
-from tests.support.compare import Verification, assert_mirrors, compare_topics
+from tests.support.compare import Comparison, assert_mirrors, compare_topics
 from tests.support.produce import CODECS, Record, varied, write
 from tests.support.waiting import wait_until
 
@@ -43,7 +43,7 @@ class Pair:
     def fill(self, bootstrap: str, records: Sequence[Record], codec: str = "none") -> None:
         write(bootstrap, self.topic, records, codec, ONE_BY_ONE)
 
-    def compare(self, *, raw: bool = True) -> Verification:
+    def compare(self, *, raw: bool = True) -> Comparison:
         return compare_topics(self.source, self.mirror, self.topic, raw=raw)
 
 

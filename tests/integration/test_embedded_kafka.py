@@ -26,6 +26,7 @@ def write(bootstrap: str, topic: str, value: bytes, count: int) -> None:
     produce.write(bootstrap, topic, [produce.Record(None, value)] * count, settings={"enable.idempotence": True})
 
 
+@pytest.mark.slow_except("4.1.2")
 @pytest.mark.parametrize("version", VERSIONS)
 def test_every_version_starts_and_takes_records(
     version: str, start_cluster: Callable[..., KafkaCluster], topic_name: str
@@ -38,6 +39,7 @@ def test_every_version_starts_and_takes_records(
     assert metadata.cluster_id == cluster.cluster_id
 
 
+@pytest.mark.slow
 def test_three_nodes_survive_the_loss_of_a_leader(start_cluster: Callable[..., KafkaCluster], topic_name: str) -> None:
     cluster = start_cluster(nodes=3)
     topics.create(cluster.bootstrap_servers, topic_name, replicas=3, config={"min.insync.replicas": "2"})

@@ -96,6 +96,7 @@ def test_the_story_of_a_failover(
     wait_until(lambda: "LEADING" in [event.state for event in events(other)], 60, "the new leader to say so")
 
 
+@pytest.mark.slow
 def test_without_permission_for_the_topic_events_stay_in_memory_until_it_is_granted(
     secured_clusters: tuple[KafkaCluster, KafkaCluster],
     start_cluster: Callable[..., KafkaCluster],

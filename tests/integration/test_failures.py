@@ -145,7 +145,8 @@ def test_a_deleted_source_topic_does_not_look_like_a_source_that_is_down(
     assert "clusterlink_link_last_heard_seconds{" not in engine.metrics()
 
 
-@pytest.mark.parametrize("recreated", [pytest.param(False, marks=pytest.mark.slow), True])
+@pytest.mark.slow
+@pytest.mark.parametrize("recreated", [False, True])
 def test_the_mirror_topic_is_deleted_by_another_client(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

@@ -28,6 +28,7 @@ def _metric(engine: EngineProcess, name: str, labels: str) -> float:
     return max(float(value) for value in re.findall(rf"(?m)^{name}\{{{labels}[^}}]*\}} (\S+)$", engine.metrics()))
 
 
+@pytest.mark.slow
 def test_the_lag_of_a_silent_source_has_an_age_that_grows(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

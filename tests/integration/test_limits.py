@@ -78,6 +78,7 @@ def test_a_link_keeps_its_limit_which_changes_live_and_holds_up_no_other(
     assert engine.links.GetLink(v1.GetLinkRequest(name="limited"), timeout=60).config[MAX_BYTES_PER_SECOND] == "0"
 
 
+@pytest.mark.slow
 def test_processes_share_the_limit_of_the_engine_by_their_partitions(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -123,6 +124,7 @@ def _quota(cluster: KafkaCluster, key: str, value: float | None) -> None:
     asyncio.run(alter())
 
 
+@pytest.mark.slow_except("destination")
 @pytest.mark.parametrize("side", ["source", "destination"])
 def test_quotas_of_brokers_are_obeyed(
     source_cluster: KafkaCluster,

@@ -100,6 +100,7 @@ def test_batches_keep_their_bytes_where_merging_is_off(
     assert engine.stop() == 0
 
 
+@pytest.mark.slow
 def test_merged_batches_are_compacted_like_others(
     source_cluster: KafkaCluster, start_engine: StartEngine, start_cluster: Callable[..., KafkaCluster], topic_name: str
 ) -> None:

@@ -4,6 +4,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from clusterlink_engine import __version__
@@ -26,6 +27,7 @@ def _totals(engine: EngineProcess) -> dict[str, float]:
     return found
 
 
+@pytest.mark.slow
 def test_a_mirror_that_cannot_be_written_does_not_make_the_source_silent(
     source_cluster: KafkaCluster,
     start_cluster: Callable[..., KafkaCluster],

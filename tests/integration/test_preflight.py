@@ -147,6 +147,7 @@ def test_with_the_least_rights_nothing_is_missing_and_nothing_is_changed(
     assert {side: _everything(cluster.bootstrap_servers) for side, cluster in clusters.items()} == before
 
 
+@pytest.mark.slow_except("one-way-remote")
 @pytest.mark.parametrize(
     ("kind", "right"),
     [
@@ -230,6 +231,7 @@ def test_clusters_without_authorizers_and_their_settings(start_cluster: Callable
         assert text in row.detail
 
 
+@pytest.mark.slow
 def test_brokers_that_advertise_what_leads_nowhere(
     start_cluster: Callable[..., KafkaCluster], start_engine: Callable[..., EngineProcess]
 ) -> None:

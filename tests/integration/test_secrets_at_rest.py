@@ -156,6 +156,7 @@ def test_secrets_are_nowhere(secured: KafkaCluster, start_engine: StartEngine, t
         assert b"hidden-word" not in text, place
 
 
+@pytest.mark.slow
 def test_a_state_without_a_key_and_what_an_older_version_left_in_it(
     secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -89,8 +89,9 @@ class Load:
         return {one.laddr.port for one in found if one.raddr and one.raddr.port in ports}
 
 
-@pytest.mark.parametrize("mechanism", ["SCRAM-SHA-512", pytest.param("OAUTHBEARER", marks=pytest.mark.slow)])
-@pytest.mark.parametrize("seconds", [20, pytest.param(120, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("mechanism", ["SCRAM-SHA-512", "OAUTHBEARER"])
+@pytest.mark.parametrize("seconds", [20, 120])
 def test_sessions_end_while_data_flows(
     secured: KafkaCluster,
     server: TokenServer,

@@ -37,6 +37,7 @@ def _wait_until_stopped(engine: EngineProcess, topic: str) -> v1.MirrorTopic:
     return engine.mirror(topic)
 
 
+@pytest.mark.slow_except("markers")
 @pytest.mark.parametrize("way", ["markers", "transactions"])
 def test_a_promoted_topic_has_everything_and_is_a_topic_like_any_other(
     source_cluster: KafkaCluster,
@@ -141,6 +142,7 @@ def test_a_promote_waits_for_an_open_transaction_and_for_a_paused_link(
     _wait_until_stopped(engine, topic_name)
 
 
+@pytest.mark.slow_except("ACTIVE|PROMOTING")
 @pytest.mark.parametrize("before", ["ACTIVE", "PAUSED", "LINK_PAUSED", "FAILED", "PROMOTING"])
 def test_a_failover_takes_what_is_there(
     source_cluster: KafkaCluster,

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 import grpc
+import pytest
 from confluent_kafka.admin import (
     AclBindingFilter,
     AclOperation,
@@ -200,6 +201,7 @@ def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
     assert engine.stop() == 0
 
 
+@pytest.mark.slow
 def test_a_right_that_is_missing_for_one_thing_is_told_and_the_others_go_on(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -159,6 +159,7 @@ def test_a_lag_is_told_and_a_difference_only_at_rest(by_hand: ByHand) -> None:
     assert verify(by_hand.config, "link", "--at-rest").code == 1
 
 
+@pytest.mark.slow
 def test_ranges_and_samples(by_hand: ByHand) -> None:
     """A difference outside of what is compared is not found; the same seed compares the same."""
     many = [produce.Record(b"%d" % number, b"v", timestamp=1_700_000_000_000) for number in range(10_000)]
@@ -190,6 +191,7 @@ def test_a_compacted_mirror(by_hand: ByHand, name: str) -> None:
     assert verify(by_hand.config, "link", "--at-rest", "--key-passes", "3").code == code
 
 
+@pytest.mark.slow
 def test_a_mirror_that_was_cleaned_at_another_time(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -29,6 +29,7 @@ def _wait_for(engine: EngineProcess, topic: str, state: str) -> v1.MirrorTopic:
     return engine.mirror(topic)
 
 
+@pytest.mark.slow
 def test_neither_a_detach_nor_a_failover_waits_for_a_partition_without_a_leader(
     source_cluster: KafkaCluster,
     start_cluster: Callable[..., KafkaCluster],

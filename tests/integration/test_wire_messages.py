@@ -52,7 +52,9 @@ NODE = 1
 pytestmark = pytest.mark.kafka
 
 
-@pytest.fixture(scope="module", params=VERSIONS)
+@pytest.fixture(
+    scope="module", params=[pytest.param(one, marks=() if one == "4.4.0" else pytest.mark.slow) for one in VERSIONS]
+)
 def kafka(request: pytest.FixtureRequest) -> Iterator[KafkaCluster]:
     """Provide a broker of each version with an authorizer. Clients without authentication have all permissions."""
     with KafkaCluster(

@@ -167,6 +167,7 @@ def test_no_other_client_writes_to_a_mirror_topic_until_it_is_a_normal_topic(
     assert rights.present(secured.bootstrap_servers, topic_name) == {_may_write(topic_name)}
 
 
+@pytest.mark.slow_except("detach")
 @pytest.mark.parametrize("keep", [True, False], ids=["detach", "delete"])
 def test_what_the_guard_made_goes_with_the_mirror_topics_and_links(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str, keep: bool
@@ -183,6 +184,7 @@ def test_what_the_guard_made_goes_with_the_mirror_topics_and_links(
     rights.wait_for(secured.bootstrap_servers, _canary(topic_name).name)
 
 
+@pytest.mark.slow
 def test_the_guard_is_switched_off(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -196,6 +198,7 @@ def test_the_guard_is_switched_off(
     assert _method(other) == v1.WRITE_GUARD_DETECTION_ONLY
 
 
+@pytest.mark.slow
 def test_a_guard_that_was_there_before_stays_and_is_told(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -344,6 +347,7 @@ def test_an_engine_that_is_a_super_user_no_longer_removes_the_guard_and_goes_on(
     assert_becomes_equal(source_cluster, cluster, topic_name, raw=False)
 
 
+@pytest.mark.slow
 def test_a_guard_that_the_cluster_does_not_let_go_holds_up_neither_promote_nor_failover(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -157,6 +157,7 @@ def test_these_tests_run_with_the_compiled_engine() -> None:
     assert MODULES == "compiled"
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(MODULES == "python", reason="all tests run with the Python modules")
 def test_the_python_modules_pass_the_tests_of_the_data_path() -> None:
     loops = ("connection", "marker_writer", "sink", "source", "source_sessions")

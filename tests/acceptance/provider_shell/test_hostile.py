@@ -38,6 +38,7 @@ def _is_clear(result: Run) -> bool:
     return bool(result.diagnostics())
 
 
+@pytest.mark.slow_except("not protobuf")
 @pytest.mark.parametrize("fault", _FAULTS.values(), ids=_FAULTS.keys())
 def test_state_survives_wrong_responses(shell_terraform: Terraform, fake_engine: FakeEngine, fault: Fault) -> None:
     shell_terraform.write(CONFIG % "1m")

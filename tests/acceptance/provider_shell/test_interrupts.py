@@ -42,6 +42,7 @@ def _kill(process: int) -> None:
     os.kill(process, signal.SIGKILL)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("end", "call"),
     [

@@ -313,6 +313,7 @@ def test_every_alert_has_a_case() -> None:
     assert {case.alert for case in _CASES} == {rule["alert"] for rule in _rules()}
 
 
+@pytest.mark.lengthy
 @pytest.mark.skipif(_PROMTOOL is None, reason="promtool is not installed; on Debian it is in the package prometheus")
 def test_every_alert_fires_when_it_should_and_not_before(tmp_path: Path) -> None:
     tests = [*map(_test, _CASES), *(_quiet(name, changes) for name, changes in _ORDINARY.items())]

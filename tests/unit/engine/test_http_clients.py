@@ -244,6 +244,7 @@ async def test_silent_connections_do_not_keep_others_out() -> None:
         assert (await process.post("EngineService/GetEngine")).status == 200
 
 
+@pytest.mark.lengthy
 async def test_requests_that_never_end_do_not_keep_others_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """A client needs no token to send more requests than are answered at once."""
     monkeypatch.setattr(protection, "_MAX_PER_SECOND", 30)

@@ -18,7 +18,9 @@ async def test_metrics_of_thousands_of_partitions_do_not_delay_the_mirroring(mon
     """Clients without a token may ask for them. The rule for the event loop is 50 ms, and this took 250 ms."""
     view, status = (
         View(),
-        SimpleNamespace(log_end=5, blocked_by=Blocker.OPEN_TRANSACTION, has_failed=False, offsets_filled=0),
+        SimpleNamespace(
+            log_end=5, blocked_by=Blocker.OPEN_TRANSACTION, is_held=True, has_failed=False, offsets_filled=0
+        ),
     )
     status.lag = lambda now: PartitionLag(5, 7, now, now)
     view.mirrors[MIRROR.name] = MIRROR

@@ -302,7 +302,7 @@ def test_a_token_of_msk_is_a_signed_url() -> None:
 
 def test_without_the_extra_it_is_said_what_to_install() -> None:
     missing = patch.dict("sys.modules", {"aws_msk_iam_sasl_signer": None})
-    with missing, pytest.raises(TokenError, match=r"pip install 'clusterlink-engine\[msk\]'"):
+    with missing, pytest.raises(TokenError, match="pip install aws-msk-iam-sasl-signer-python"):
         msk_iam.sign("eu-central-1", "AKIAEXAMPLE", "hidden")
 
 
@@ -318,6 +318,7 @@ def test_what_is_no_jwt_says_nothing() -> None:
     assert [tokens._token(text, 60).described() for text in ("opaque", "a.b.c", "a.bm8.c", "a..c")] == ["", "", "", ""]
 
 
+@pytest.mark.lengthy
 def test_an_endpoint_that_sends_a_byte_now_and_then_is_left_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """In its header, in its body, and while TLS is agreed upon; each byte would restart the timeout."""
     monkeypatch.setattr(oauth_client, "_SECONDS", 1.0)

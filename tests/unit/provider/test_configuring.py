@@ -77,6 +77,7 @@ def test_too_many_calls_are_tried_again(engine: FakeEngine) -> None:
     assert engine.calls.count("ListLinks") == 2
 
 
+@pytest.mark.lengthy
 @pytest.mark.parametrize(
     ("tls", "words"),
     [

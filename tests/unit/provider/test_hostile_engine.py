@@ -24,6 +24,8 @@ from tests.support.fake_engine import FakeEngine, Fault, RawResponse
 from tests.support.provider_calls import ProviderCalls
 from tests.support.terraform_core import Object, Stored, TerraformCore
 
+pytestmark = pytest.mark.lengthy
+
 _PROVIDER = ProviderCalls(ClusterlinkProvider({}))
 LINK = TerraformCore(_PROVIDER, "clusterlink_link", "")
 MIRROR = TerraformCore(_PROVIDER, "clusterlink_mirror_topic", "")
@@ -224,6 +226,7 @@ def _apply(engine: FakeEngine, core: TerraformCore, what: str, plan: Any, config
         assert cty.is_wholly_known(after.value)
 
 
+@pytest.mark.slow_except("^(?!huge responses)")
 @pytest.mark.parametrize("fault", _SOME_FAULTS.values(), ids=_SOME_FAULTS.keys())
 def test_rebuilding_and_failing_over(engine: FakeEngine, fault: Fault) -> None:
     """Operations that delete data or cannot be undone either succeed, or the object stays in the state."""

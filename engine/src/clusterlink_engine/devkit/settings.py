@@ -91,6 +91,8 @@ def properties(
         # A killed broker can rejoin only after its last session has expired (9 s by default).
         "broker.session.timeout.ms": 2500,
         "broker.heartbeat.interval.ms": 500,
+        # Otherwise an idle controller writes a record twice a second, which is a third of an idle broker's CPU time.
+        "metadata.max.idle.interval.ms": 0,
         # The default is 128 MB, a quarter of the heap.
         "log.cleaner.dedupe.buffer.size": 16 << 20,
         # A mirror topic is SEEDING until the log cleaner has removed its fillers. By default the
