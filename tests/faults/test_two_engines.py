@@ -159,6 +159,7 @@ def test_a_process_that_stops_leaves_its_work_to_the_other_one_at_once(
     assert third.stop() == 0
 
 
+@pytest.mark.slow
 def test_a_process_that_is_killed_is_replaced(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

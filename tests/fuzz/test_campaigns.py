@@ -7,8 +7,6 @@ import pytest
 
 from clusterlink_engine import admin, wire
 from clusterlink_engine.errors import AuthenticationFailedError
-from clusterlink_engine.wire.protocol.fetch import FetchResponse
-from clusterlink_engine.wire.protocol.produce import ProduceResponse
 from tests.fuzz import campaign
 from tests.fuzz.replay import SCRAM, Recording, ReplayedCluster, load
 from tests.fuzz.scenarios import SCENARIOS, TOPIC
@@ -26,8 +24,7 @@ def _decoded() -> set[int]:
         if not found.name.rpartition(".")[2].startswith("_")
     ]
     messages = [value for module in modules for name, value in vars(module).items() if name.endswith("Response")]
-    own = (FetchResponse, ProduceResponse)
-    return {_FETCH, _PRODUCE, _LIST_OFFSETS, *(message.API_KEY for message in messages if message not in own)}
+    return {_FETCH, _PRODUCE, _LIST_OFFSETS, *(message.API_KEY for message in messages if hasattr(message, "API_KEY"))}
 
 
 def test_every_response_that_is_decoded_is_recorded() -> None:

@@ -60,7 +60,7 @@ def _way(server: TokenServer, listener: str, mechanism: str) -> Way:
     return Way(listener, protocol, tls, ways.sasl(server, mechanism) if mechanism else None)
 
 
-@pytest.mark.slow_except("OAUTH|SCRAM")
+@pytest.mark.slow_except("SCRAM")
 @pytest.mark.parametrize(("listener", "mechanism"), _WAYS)
 def test_a_way_on_both_sides(
     secured: KafkaCluster,
