@@ -10,8 +10,8 @@ from kafka.protocol.sasl import SaslAuthenticateResponse, SaslHandshakeResponse
 
 from clusterlink_engine.api import convert
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.lifecycle import links as commands
-from clusterlink_engine.lifecycle.links import Links
+from clusterlink_engine.lifecycle.commands import links as commands
+from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.model.resources import Link, RemoteCluster
 from clusterlink_engine.security.connection import Tls
 from clusterlink_engine.security.sasl import Sasl

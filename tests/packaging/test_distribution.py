@@ -41,7 +41,12 @@ def locked(tmp_path_factory):
     file.write_text(
         "\n".join(re.findall(r"^([\w.-]+==[^\\\n]+)", (ROOT / "requirements/dev.txt").read_text(), re.MULTILINE))
     )
-    return {"PIP_CONSTRAINT": str(file), "UV_CONSTRAINT": str(file), "UV_PYTHON": sys.executable, "UV_SYSTEM_CERTS": "1"}
+    return {
+        "PIP_CONSTRAINT": str(file),
+        "UV_CONSTRAINT": str(file),
+        "UV_PYTHON": sys.executable,
+        "UV_SYSTEM_CERTS": "1",
+    }
 
 
 @pytest.fixture(scope="module")
@@ -134,4 +139,6 @@ def test_the_sdist_has_no_tests_and_its_wheel_has_all_files(built):
 def test_the_dependencies_of_the_provider_have_wheels_for_alpine(machine, python, tmp_path):
     command = [_TOOLS / "uv", "pip", "install", "--dry-run", "--target", tmp_path, "--only-binary", ":all:"]
     command += ["--python-platform", f"{machine}-unknown-linux-musl", "--python-version", python, "--no-config"]
-    _run(*command, "-r", ROOT / "requirements/provider.txt", cwd=tmp_path, UV_SYSTEM_CERTS="1", UV_PYTHON=sys.executable)
+    _run(
+        *command, "-r", ROOT / "requirements/provider.txt", cwd=tmp_path, UV_SYSTEM_CERTS="1", UV_PYTHON=sys.executable
+    )

@@ -8,8 +8,8 @@ import pytest
 
 from clusterlink_engine.aio import CallerTurns, Tasks
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
-from clusterlink_engine.lifecycle import bulk_changes
-from clusterlink_engine.lifecycle.bulk_changes import Action, BulkChanges, Change
+from clusterlink_engine.lifecycle.commands import bulk_changes
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, BulkChanges, Change
 from clusterlink_engine.model.resources import Link, MirrorTopic, Phase, RemoteCluster, TopicDisposal
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.state.view import View

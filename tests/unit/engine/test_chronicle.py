@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.errors import ClusterUnavailableError, Side
-from clusterlink_engine.lifecycle.chronicle import Chronicle
-from clusterlink_engine.lifecycle.recent_losses import RecentLosses
+from clusterlink_engine.lifecycle.status.chronicle import Chronicle
+from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
 from clusterlink_engine.model.events import Event, EventKind, Occurrence, combine
 from clusterlink_engine.model.resources import (
     Failure,

@@ -9,9 +9,9 @@ import pytest
 
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
 from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, FailedPreconditionError, Side
-from clusterlink_engine.lifecycle import group_restore
-from clusterlink_engine.lifecycle.group_restore import GroupRestore, committed_offsets
-from clusterlink_engine.lifecycle.restore import Restores, _check_decided
+from clusterlink_engine.lifecycle.commands.restore import Restores, _check_decided
+from clusterlink_engine.lifecycle.steps import group_restore
+from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore, committed_offsets
 from clusterlink_engine.model.resources import MirrorTopic, Phase, SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore

@@ -1,6 +1,6 @@
 """The history has one measurement for each interval of the last hour, and a bounded size."""
 
-from clusterlink_engine.lifecycle.history import UNKNOWN, History, Point
+from clusterlink_engine.lifecycle.status.history import UNKNOWN, History, Point
 
 STEP = 10_000
 

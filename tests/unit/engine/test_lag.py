@@ -5,7 +5,7 @@ import random
 import pytest
 
 from clusterlink_engine.api.convert_mirrors import mirror_lag
-from clusterlink_engine.lifecycle.history import History, Point
+from clusterlink_engine.lifecycle.status.history import History, Point
 from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, combined, total
 from clusterlink_engine.replication.lag import Contact, Lag
 from clusterlink_proto import v1

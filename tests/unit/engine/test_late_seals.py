@@ -9,7 +9,7 @@ from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.partitions import LogEnd, LogOffset
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
 from clusterlink_engine.errors import Side
-from clusterlink_engine.lifecycle.late_seals import LateSeals, _end_of_writers, _Partition
+from clusterlink_engine.lifecycle.steps.late_seals import LateSeals, _end_of_writers, _Partition
 from clusterlink_engine.wire.error_codes import Code, broker_error
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from clusterlink_engine.core.events import LogState
-from clusterlink_engine.lifecycle.promotion import missing_offsets
+from clusterlink_engine.lifecycle.steps.promotion import missing_offsets
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.wire.error_codes import Code
 from tests.support.statuses import STATUS

@@ -10,7 +10,7 @@ from clusterlink_engine.api.problems import find, worst_first
 from clusterlink_engine.cli.advice import without_source
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import AuthenticationFailedError, ClusterUnavailableError, KafkaError, Side
-from clusterlink_engine.lifecycle.overview import LinkNow, Snapshot, TopicNow
+from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model.lag import Heard, TopicLag, combined
 from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, RemoteCluster, Stop
 from clusterlink_engine.model.shards import Worker

@@ -8,9 +8,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, Side
-from clusterlink_engine.lifecycle import promotion
-from clusterlink_engine.lifecycle.late_seals import LateSeals
-from clusterlink_engine.lifecycle.promotion import Promotion
+from clusterlink_engine.lifecycle.steps import promotion
+from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
+from clusterlink_engine.lifecycle.steps.promotion import Promotion
 from clusterlink_engine.model.resources import Link, MirrorTopic, Phase, RemoteCluster, Stored
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.state.records import key_of

@@ -19,14 +19,14 @@ from clusterlink_engine.errors import (
     StateUnavailableError,
 )
 from clusterlink_engine.lifecycle import reconciler as reconciling
+from clusterlink_engine.lifecycle.commands.links import Links
+from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
+from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.leader_access import LeaderAccess
-from clusterlink_engine.lifecycle.links import Links
-from clusterlink_engine.lifecycle.mirror_topics import MirrorTopics
-from clusterlink_engine.lifecycle.promotion import Promotion
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler, Step
-from clusterlink_engine.lifecycle.reversal import Reversal
-from clusterlink_engine.lifecycle.seeding import Seeding
-from clusterlink_engine.lifecycle.stop_commands import StopCommands
+from clusterlink_engine.lifecycle.steps.promotion import Promotion
+from clusterlink_engine.lifecycle.steps.reversal import Reversal
+from clusterlink_engine.lifecycle.steps.seeding import Seeding
 from clusterlink_engine.model.acls import denial
 from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.model.resources import (
@@ -223,7 +223,7 @@ async def test_a_refused_restore_is_stopped_again_and_forgets_what_it_had_saved(
     async def none(*_: object) -> list[str]:
         return []
 
-    monkeypatch.setattr("clusterlink_engine.lifecycle.creation.open_transactions", none)
+    monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.open_transactions", none)
     with pytest.raises(FailedPreconditionError):
         await reconciler.wait_until_left("t", Phase.CLEARING)
     assert state.mirrors["t"] == before
@@ -371,7 +371,7 @@ async def test_a_check_that_waits_for_a_dead_cluster_holds_up_no_failover(monkey
     async def stop(_: MirrorTopic) -> str:
         return "sealing"
 
-    monkeypatch.setattr("clusterlink_engine.lifecycle.stop_commands.prepare_reversal", wait)
+    monkeypatch.setattr("clusterlink_engine.lifecycle.commands.stopping.prepare_reversal", wait)
     _use(reconciler, Phase.SEALING, stop)
     stops = _commands(state, reconciler)
     check = asyncio.ensure_future(stops.reverse("t", "", paused=False, validate_only=True))
@@ -480,7 +480,7 @@ class _Seedings:
 async def test_a_topic_that_takes_the_place_of_a_seeded_one_is_seeded_as_well(monkeypatch: pytest.MonkeyPatch) -> None:
     """The first one was copied but never became ACTIVE, because a cluster was away."""
     seedings = _Seedings()
-    monkeypatch.setattr("clusterlink_engine.lifecycle.creation.Seeding", seedings)
+    monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.Seeding", seedings)
     reconciler, state, _ = _make(_mirror(phase=Phase.SEEDING, seeded_settings={"a": "b"}))
     creation = reconciler.creation
 
@@ -538,7 +538,7 @@ async def test_a_process_that_still_writes_the_head_has_not_copied_anything(hold
 
 async def test_a_seeding_that_an_earlier_version_began_can_be_failed_over(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without the source's `cleanup.policy` its retention would delete a compacted topic."""
-    monkeypatch.setattr("clusterlink_engine.lifecycle.creation.Seeding", _Seedings())
+    monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.Seeding", _Seedings())
     reconciler, state, _ = _make(_mirror(phase=Phase.SEEDING, desired={"retention.ms": "7"}))
 
     async def settings(*_: object) -> dict[str, str]:

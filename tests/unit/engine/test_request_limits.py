@@ -22,7 +22,7 @@ from clusterlink_engine.api.request_limits import check_link_update, check_sizes
 from clusterlink_engine.api.server import Server
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.events.journal import Journal
-from clusterlink_engine.lifecycle.links import Links
+from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.model.resources import LinkSpec, RemoteCluster
 from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.settings import Api, Limits

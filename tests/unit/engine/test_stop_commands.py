@@ -3,7 +3,7 @@
 import pytest
 
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.lifecycle.stop_commands import _will_have
+from clusterlink_engine.lifecycle.commands.stopping import _will_have
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase, Stop
 from tests.unit.engine.test_convert import MIRROR
 

@@ -1,6 +1,6 @@
 """The last portions of an idle source are kept until the log cleaner needs another closed segment."""
 
-from clusterlink_engine.lifecycle.tail_release import LIVE_TAIL, TailRelease
+from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, TailRelease
 
 
 def test_a_long_tail_is_copied_without_a_pause() -> None:

@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, Side
-from clusterlink_engine.lifecycle.promotion import Promotion
+from clusterlink_engine.lifecycle.steps.promotion import Promotion
 from clusterlink_engine.model import topic_settings
 from clusterlink_engine.model.resources import Link, MirrorTopic, RemoteCluster, TopicConfigSync
 from clusterlink_engine.model.states import MirrorWarning

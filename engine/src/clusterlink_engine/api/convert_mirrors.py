@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 from clusterlink_engine.api.status_text import promoting, state_detail
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.errors import InvalidArgumentError, KafkaError
-from clusterlink_engine.lifecycle.bulk_changes import Action, Change, Outcome
-from clusterlink_engine.lifecycle.restore import Truncation
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change, Outcome
+from clusterlink_engine.lifecycle.commands.restore import Truncation
 from clusterlink_engine.model.lag import PartitionLag, TopicLag, missing, total
 from clusterlink_engine.model.resources import Direction, Failure, MirrorTopic, Phase, Stop, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec

@@ -11,7 +11,7 @@ from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.verifications import verification_methods
-from clusterlink_engine.lifecycle.bulk_changes import Outcome
+from clusterlink_engine.lifecycle.commands.bulk_changes import Outcome
 from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.model.resources import Link, MirrorTopic, Phase
 from clusterlink_proto import v1

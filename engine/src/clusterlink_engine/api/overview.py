@@ -8,9 +8,9 @@ from clusterlink_engine.aio import CallerTurns, Turns
 from clusterlink_engine.api import convert
 from clusterlink_engine.api.convert_mirrors import mirror_lag
 from clusterlink_engine.api.problems import MAX_PROBLEMS, find, states, worst_first
-from clusterlink_engine.lifecycle.history import Point
 from clusterlink_engine.lifecycle.leader import Leader
-from clusterlink_engine.lifecycle.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
+from clusterlink_engine.lifecycle.status.history import Point
+from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
 from clusterlink_engine.model.resources import MirrorTopic, SyncedGroup
 from clusterlink_engine.model.states import LinkState
 from clusterlink_engine.state.view import View

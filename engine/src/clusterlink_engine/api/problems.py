@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import AuthenticationFailedError
-from clusterlink_engine.lifecycle.overview import LinkNow, Snapshot, TopicNow
+from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model.lag import Heard, all_heard
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase, Stop

@@ -15,18 +15,18 @@ from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.reader import EventReader, Query
 from clusterlink_engine.events.topic import EventTopic
-from clusterlink_engine.lifecycle.bulk_changes import BulkChanges
-from clusterlink_engine.lifecycle.chronicle import Chronicle
-from clusterlink_engine.lifecycle.lags import Lags
-from clusterlink_engine.lifecycle.links import Links
-from clusterlink_engine.lifecycle.mirror_topics import MirrorTopics
-from clusterlink_engine.lifecycle.overview import Overview
+from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
+from clusterlink_engine.lifecycle.commands.links import Links
+from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
+from clusterlink_engine.lifecycle.commands.restore import Restores
+from clusterlink_engine.lifecycle.commands.stopping import StopCommands
+from clusterlink_engine.lifecycle.commands.verifications import Verifications
 from clusterlink_engine.lifecycle.permission_watch import PermissionWatch
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
-from clusterlink_engine.lifecycle.restore import Restores
-from clusterlink_engine.lifecycle.state_tracker import StateTracker
-from clusterlink_engine.lifecycle.stop_commands import StopCommands
-from clusterlink_engine.lifecycle.verifications import Verifications
+from clusterlink_engine.lifecycle.status.chronicle import Chronicle
+from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.status.overview import Overview
+from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.shards import ShardAssignment

@@ -17,12 +17,12 @@ from clusterlink_engine.aio import Backoff, Tasks, wait_for
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError
-from clusterlink_engine.lifecycle.creation import Creation
-from clusterlink_engine.lifecycle.group_restore import GroupRestore
-from clusterlink_engine.lifecycle.late_seals import LateSeals, describe_unsealed
-from clusterlink_engine.lifecycle.promotion import Promotion
-from clusterlink_engine.lifecycle.removal import Removal
-from clusterlink_engine.lifecycle.reversal import Reversal
+from clusterlink_engine.lifecycle.steps.creation import Creation
+from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
+from clusterlink_engine.lifecycle.steps.late_seals import LateSeals, describe_unsealed
+from clusterlink_engine.lifecycle.steps.promotion import Promotion
+from clusterlink_engine.lifecycle.steps.removal import Removal
+from clusterlink_engine.lifecycle.steps.reversal import Reversal
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.state.store import StateStore

@@ -11,8 +11,8 @@ from clusterlink_engine import __version__
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.lifecycle.recent_losses import MINUTES
-from clusterlink_engine.lifecycle.state_tracker import StateTracker
+from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
+from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.lag import SILENT_MS, PartitionLag
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.replication.memory_budget import Budget

@@ -217,7 +217,7 @@ class Cursor:
         """End offset of the next portion if only `core.hold_at` prevents its writing. Otherwise None.
 
         A portion is a batch, or the first half of a gap. The whole tail of a compacted topic can be one gap, and
-        seeding needs several portions. See `lifecycle.tail_release`.
+        seeding needs several portions. See `lifecycle.steps.tail_release`.
         """
         if not self._queue or not self.core.is_idle or self.core.waits_for_store:
             return None

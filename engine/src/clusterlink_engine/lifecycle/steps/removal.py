@@ -6,7 +6,7 @@ from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, KafkaError, is_retriable
-from clusterlink_engine.lifecycle.steps import link_of, record_keys, removal_changes, store_step, undo_step
+from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
 from clusterlink_engine.model.resources import DetachedMirror, Direction, MirrorTopic, Phase
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore

@@ -35,7 +35,7 @@ from clusterlink_engine.aio import Backoff
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT
 from clusterlink_engine.errors import ClusterlinkError, ClusterTimeoutError, KafkaError
-from clusterlink_engine.lifecycle.tail_release import TailRelease
+from clusterlink_engine.lifecycle.steps.tail_release import TailRelease
 from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, differing
 from clusterlink_engine.replication.status import PartitionStatus

@@ -15,11 +15,11 @@ from clusterlink_engine.admin.consumer_groups import groups_with_members
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.lifecycle.creation import require_creation
-from clusterlink_engine.lifecycle.group_restore import clamped, committed_offsets
-from clusterlink_engine.lifecycle.late_seals import describe_unsealed
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
-from clusterlink_engine.lifecycle.reversal import prepare_reversal
+from clusterlink_engine.lifecycle.steps.creation import require_creation
+from clusterlink_engine.lifecycle.steps.group_restore import clamped, committed_offsets
+from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
+from clusterlink_engine.lifecycle.steps.reversal import prepare_reversal
 from clusterlink_engine.model.resources import EARLIEST, Direction, MirrorTopic, Phase, SavedOffsets
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.model.topic_settings import own_config

@@ -5,9 +5,9 @@ import time
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.lifecycle.lags import Lags
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
-from clusterlink_engine.lifecycle.reversal import prepare_reversal
+from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.steps.reversal import prepare_reversal
 from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase, SourceAtFailover, Stop
 from clusterlink_engine.state.store import StateStore

@@ -20,10 +20,10 @@ from clusterlink_engine.errors import (
     InvalidArgumentError,
     LimitExceededError,
 )
-from clusterlink_engine.lifecycle.attachment import continued_ends
-from clusterlink_engine.lifecycle.creation import SOURCE_FIELD, require_creation, source_of
+from clusterlink_engine.lifecycle.commands.attachment import continued_ends
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
-from clusterlink_engine.lifecycle.steps import link_of, removal_changes
+from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, require_creation, source_of
+from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.topic_settings import desired_settings

@@ -13,7 +13,7 @@ from typing import ParamSpec
 
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.events.journal import Add
-from clusterlink_engine.lifecycle.recent_losses import RecentLosses
+from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag import missing
 from clusterlink_engine.model.lag_text import missing_records

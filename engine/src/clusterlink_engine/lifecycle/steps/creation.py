@@ -18,9 +18,9 @@ from clusterlink_engine.errors import (
     Side,
     is_retriable,
 )
-from clusterlink_engine.lifecycle.seeding import Seeding
-from clusterlink_engine.lifecycle.start_plan import plan_start, source_is_gone
-from clusterlink_engine.lifecycle.steps import link_of, store_step, undo_step
+from clusterlink_engine.lifecycle.steps.seeding import Seeding
+from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_gone
+from clusterlink_engine.lifecycle.steps.storing import link_of, store_step, undo_step
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.model.topic_settings import desired_settings, mirror_settings

@@ -11,9 +11,9 @@ from clusterlink_engine.aio import Turns
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.lifecycle.history import STEP_SECONDS, History, Point
-from clusterlink_engine.lifecycle.lags import Lags
-from clusterlink_engine.lifecycle.state_tracker import StateTracker
+from clusterlink_engine.lifecycle.status.history import STEP_SECONDS, History, Point
+from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.lag import Heard, TopicLag, all_heard, combined, total
 from clusterlink_engine.model.resources import Link, MirrorTopic, Stored
 from clusterlink_engine.model.states import Entered, LinkState, MirrorTopicState

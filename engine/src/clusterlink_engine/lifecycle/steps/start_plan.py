@@ -7,8 +7,8 @@ from datetime import datetime
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.topics import Topics, read_offsets
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.lifecycle.seeding import COMPACTED_SETTINGS, HEAD_SETTINGS
-from clusterlink_engine.lifecycle.tail_release import LIVE_TAIL
+from clusterlink_engine.lifecycle.steps.seeding import COMPACTED_SETTINGS, HEAD_SETTINGS
+from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL
 from clusterlink_engine.model.resources import EARLIEST, LATEST, MirrorTopic
 
 

@@ -12,7 +12,7 @@ from clusterlink_engine.admin.loading import when_loaded
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterUnavailableError, KafkaError
-from clusterlink_engine.lifecycle.steps import store_step
+from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.model.resources import MirrorTopic, Phase, SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore

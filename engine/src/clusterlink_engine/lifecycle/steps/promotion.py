@@ -17,10 +17,10 @@ from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError, NotLeadingError, is_retriable
-from clusterlink_engine.lifecycle.late_seals import FILLERS_REMAIN
-from clusterlink_engine.lifecycle.reversal import Reversal
-from clusterlink_engine.lifecycle.steps import store_step
-from clusterlink_engine.lifecycle.wait_timers import WaitTimers
+from clusterlink_engine.lifecycle.steps.late_seals import FILLERS_REMAIN
+from clusterlink_engine.lifecycle.steps.reversal import Reversal
+from clusterlink_engine.lifecycle.steps.storing import store_step
+from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.model.states import MirrorWarning

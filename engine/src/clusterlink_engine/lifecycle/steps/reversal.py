@@ -15,7 +15,7 @@ from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError, NotLeadingError
-from clusterlink_engine.lifecycle.steps import store_step
+from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.model.resources import Direction, LinkMode, MirrorTopic, Phase, Stop
 from clusterlink_engine.model.states import ABOUT_RECORDS
 from clusterlink_engine.model.topic_settings import BLOCK, desired_settings, mirror_settings, own_config

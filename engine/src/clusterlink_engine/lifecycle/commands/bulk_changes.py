@@ -8,9 +8,9 @@ from enum import StrEnum
 
 from clusterlink_engine.aio import CallerTurns, Tasks
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, UnfinishedError
-from clusterlink_engine.lifecycle.lags import Lags
-from clusterlink_engine.lifecycle.mirror_topics import MirrorTopics
-from clusterlink_engine.lifecycle.stop_commands import StopCommands
+from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
+from clusterlink_engine.lifecycle.commands.stopping import StopCommands
+from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase, TopicDisposal
 from clusterlink_engine.state.store import StateStore
 
