@@ -14,12 +14,15 @@ import re
 import sys
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import grpc
+import pytest
 import yaml
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
 
 import generate
+from clusterlink_engine.api import request_limits
 from clusterlink_engine.api.errors import Refusal
 from clusterlink_engine.cli import verify
 from clusterlink_engine.cli.main import make_parser
@@ -29,6 +32,8 @@ from clusterlink_engine.verify.comparing import Difference, PartitionReport
 from clusterlink_engine.verify.reading import Bounds
 from clusterlink_engine.web.site import Site
 from clusterlink_proto import v1
+from clusterlink_provider.framework.schema import NO_DEFAULT
+from clusterlink_provider.install import cli as install
 from clusterlink_provider.resources.provider import ClusterlinkProvider
 from generator import errors
 from generator.sources import ROOT
@@ -201,6 +206,63 @@ def _of_attributes(path, attributes):
             yield from _of_attributes(at, one.nested_type.attributes)
 
 
+def provider_rules():
+    """Yield what a plan does with an attribute that is left out or changed."""
+    provider = ClusterlinkProvider({})
+    for kind in ("resources", "data_sources", "actions"):
+        for name, one in getattr(provider, kind).items():
+            yield from _of_rules(f"{kind} {name}", one.schema.attributes)
+
+
+def _of_rules(path, attributes):
+    for name, one in attributes.items():
+        yield from [] if one.default is NO_DEFAULT else [f"{path}.{name} defaults to {one.default!r}"]
+        yield from [] if one.replace else [f"{path}.{name} forces no replacement"]
+        yield from _of_rules(f"{path}.{name}", one.nested or {})
+
+
+def provider_commands():
+    stop = mock.patch.object(argparse.ArgumentParser, "parse_args", autospec=True, side_effect=SystemExit)
+    with stop as parse, pytest.raises(SystemExit):
+        install.run([])
+    (below,) = (action for action in parse.call_args.args[0]._actions if isinstance(action, argparse._SubParsersAction))
+    for parser in below.choices.values():
+        yield f"{parser.prog} requires {[action.dest for action in parser._actions if action.required]}"
+        yield from (f"{parser.prog} {name}" for action in parser._actions for name in action.option_strings)
+
+
+def environment():
+    """Yield the environment variables that each program names. Those of settings follow from their paths."""
+    for program in ("engine", "provider"):
+        for file in (ROOT / program / "src").rglob("*.py"):
+            yield from (f"{program} reads {name}" for name in re.findall(r'"(CLUSTERLINK_\w*)"', file.read_text()))
+
+
+def limits():
+    """Yield the ranges of accepted values. They may become wider."""
+    schema = Settings.model_json_schema()
+    for group, entry in {"": schema, **schema["$defs"]}.items():
+        for name, field in entry.get("properties", {}).items():
+            for key, value in (item for choice in (field, *field.get("anyOf", ())) for item in choice.items()):
+                if key in _BOUNDS:
+                    yield f"setting {group}.{name} {key} {_BOUNDS[key]} {value}"
+    for name, entry in PROPERTIES.items():
+        yield from (f"link property {name} {DOWN_TO} {entry.minimum}", f"link property {name} {UP_TO} {entry.maximum}")
+    for message in v1.DESCRIPTOR.message_types_by_name.values():
+        for field in message.fields:
+            name = f"{message.name}.{field.name}"
+            if field.type == field.TYPE_STRING:
+                yield f"characters of {name} {UP_TO} {request_limits._TEXTS.get(name, request_limits._TEXT)}"
+            if field.is_repeated:
+                yield f"entries of {name} {UP_TO} {request_limits._LISTS.get(name, request_limits._ENTRIES)}"
+
+
+UP_TO, DOWN_TO = "can be up to", "can be down to"
+_BOUNDS = {
+    **dict.fromkeys(("maximum", "exclusiveMaximum", "maxLength", "maxItems"), UP_TO),
+    **dict.fromkeys(("minimum", "exclusiveMinimum", "minLength", "minItems"), DOWN_TO),
+}
+
 PARTS = {
     "api": api,
     "commands": commands,
@@ -210,6 +272,10 @@ PARTS = {
     "metrics": metrics,
     "routes": routes,
     "provider": provider,
+    "provider-rules": provider_rules,
+    "provider-commands": provider_commands,
+    "environment": environment,
+    "limits": limits,
 }
 
 if __name__ == "__main__":

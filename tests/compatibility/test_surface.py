@@ -18,7 +18,16 @@ def test_nothing_has_disappeared_or_changed(file, monkeypatch):
         facts = set(surface.PARTS[file.stem]())
     promised = file.read_text().splitlines()
     assert promised
-    assert [fact for fact in promised if fact not in facts] == []
+    assert [fact for fact in promised if fact not in facts and not _is_wider(fact, facts)] == []
+
+
+def _is_wider(promised, facts):
+    what, _, bound = promised.rpartition(" ")
+    is_range = what.endswith((surface.UP_TO, surface.DOWN_TO))
+    now = [float(fact.rpartition(" ")[2]) for fact in facts if fact.startswith(f"{what} ") and is_range]
+    if what.endswith(surface.UP_TO):
+        return any(value > float(bound) for value in now)
+    return what.endswith(surface.DOWN_TO) and any(value < float(bound) for value in now)
 
 
 def test_every_part_is_frozen():
