@@ -5,7 +5,7 @@ BIN := .venv/bin
 WORKERS ?= 3
 # In the order of tests/conftest.py: xdist itself would leave the long tests that are alone in their files for the end.
 SIDE_BY_SIDE = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
-FAST = tests/unit tests/transcript tests/fake_broker tests/compatibility
+FAST = tests/unit tests/transcript tests/compatibility
 export PYTHONDONTWRITEBYTECODE :=
 # Compiled when the engine is installed, if there is a C compiler.
 RECORD_CODE = engine/hatch_build.py engine/src/clusterlink_engine/wire/records/_splitting.c
@@ -61,7 +61,7 @@ fix: setup ## Formats, and corrects what the linter can correct.
 	$(BIN)/ruff format .
 	$(BIN)/ruff check .
 
-test-fast: .venv/.ready ## Runs the tests that need neither Java, Terraform nor a compiler, in a minute.
+test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compiler, in a minute.
 	$(BIN)/pytest -q -m "not (slow or lengthy or kafka or terraform)" -n $(WORKERS) $(FAST) $(ARGS)
 
 test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.

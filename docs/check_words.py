@@ -18,12 +18,14 @@ _SKIPPED = re.compile(
 # A line with this comment has a stored or public name, which cannot change.
 _ALLOWED = "words: stored name"
 
+_SPACE = r"(?:[ _]|\n *(?:# |// )?)"
+
 
 def rules(text: str) -> dict[re.Pattern[str], str]:
     """Return the advice for each pattern of a word list."""
     lines = [line.split(" -> ") for line in text.splitlines() if line and not line.startswith("#")]
     return {
-        re.compile(rf"(?<![a-z])(?:{words.replace(' ', '[ _]')})(?![a-z])", re.IGNORECASE): advice
+        re.compile(rf"(?<![a-z])(?:{words.replace(' ', _SPACE)})(?![a-z])", re.IGNORECASE): advice
         for words, advice in lines
     }
 

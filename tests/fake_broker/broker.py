@@ -41,7 +41,7 @@ def frame(correlation: int, body: bytes) -> bytes:
     return struct.pack(">ii", len(body) + 4, correlation) + body
 
 
-def answering(body: bytes) -> Handler:
+def responding(body: bytes) -> Handler:
     """Return a handler that responds with these bytes, including the tagged fields of the header."""
 
     async def handle(_: "FakeBroker", request: Request, writer: asyncio.StreamWriter) -> None:

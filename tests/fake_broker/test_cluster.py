@@ -22,7 +22,7 @@ from tests.fake_broker.broker import (
     TOPIC,
     TOPIC_ID,
     FakeBroker,
-    answering,
+    responding,
     sending,
 )
 
@@ -42,9 +42,9 @@ async def test_a_broker_with_two_names_is_one_witness(broker: FakeBroker, others
     witnesses = set()
     for _ in range(30):
         await cluster.metadata([])
-        witnesses.add(cluster.answered_by)
+        witnesses.add(cluster.last_responder)
         cluster.ask_another()
-        assert cluster.answered_by in witnesses  # the cluster may be asked again before what it said is judged
+        assert cluster.last_responder in witnesses  # the cluster may be asked again before what it said is judged
     cluster.close()
     assert witnesses - {""} == {broker.address}
 
@@ -67,7 +67,7 @@ async def test_a_broker_that_does_not_know_our_first_question_is_refused(
     broker: FakeBroker, cluster: Cluster, body: bytes
 ) -> None:
     """Among them the response of a broker before 2.4: version 0, with UNSUPPORTED_VERSION."""
-    broker.handlers[API_VERSIONS] = answering(body)
+    broker.handlers[API_VERSIONS] = responding(body)
     with pytest.raises(KafkaError, match=broker.address):
         await cluster.metadata([])
 
@@ -92,7 +92,7 @@ async def test_another_cluster_is_refused_for_good(broker: FakeBroker, cluster: 
 
 async def test_after_nonsense_the_next_question_has_a_new_connection(broker: FakeBroker, cluster: Cluster) -> None:
     good = broker.handlers[METADATA]
-    broker.handlers[METADATA] = answering(b"\0\0\0")
+    broker.handlers[METADATA] = responding(b"\0\0\0")
     with pytest.raises(ProtocolViolationError, match=broker.address):
         await cluster.metadata([])
     broker.handlers[METADATA] = good

@@ -19,7 +19,7 @@ from clusterlink_engine.errors import (
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.connection import MAX_RESPONSE_BYTES, Connection
 from clusterlink_engine.wire.frames import FramePool
-from tests.fake_broker.broker import FETCH, METADATA, FakeBroker, Request, answering, frame, sending, silent
+from tests.fake_broker.broker import FETCH, METADATA, FakeBroker, Request, frame, responding, sending, silent
 from tests.support.waiting import PATIENCE, wait_until_async
 
 
@@ -143,8 +143,8 @@ async def test_the_shorter_deadline_counts_behind_a_longer_one(broker: FakeBroke
         assert isinstance(await failure(ask(connection, timeout=0.1)), ClusterTimeoutError)
 
 
-async def test_an_answered_requests_deadline_does_not_hide_a_shorter_one(broker: FakeBroker) -> None:
-    broker.handlers[FETCH] = answering(b"\0")
+async def test_a_completed_requests_deadline_does_not_hide_a_shorter_one(broker: FakeBroker) -> None:
+    broker.handlers[FETCH] = responding(b"\0")
     async with connected(broker, timeout=600) as connection:
         await asyncio.wait_for(ask(connection), PATIENCE)
         broker.handlers[FETCH] = silent
@@ -152,8 +152,8 @@ async def test_an_answered_requests_deadline_does_not_hide_a_shorter_one(broker:
 
 
 async def test_a_response_in_time_is_no_timeout(broker: FakeBroker) -> None:
-    """The timer of an answered request finds nothing to print_error about."""
-    broker.handlers[FETCH] = answering(b"\0")
+    """The timer of a completed request finds nothing to print_error about."""
+    broker.handlers[FETCH] = responding(b"\0")
     async with connected(broker, timeout=0.2) as connection:
         deadline = asyncio.get_running_loop().time() + 0.5
         while asyncio.get_running_loop().time() < deadline:
@@ -178,7 +178,7 @@ async def test_a_connection_cut_in_a_response_fails_what_is_pending(broker: Fake
 
 @pytest.mark.parametrize("body", [b"", b"\0", b"\0\0\0", b"\0" + b"\xff" * 40, b"\0" * 5 + b"\xff\xff\xff\xff\x0f"])
 async def test_a_response_that_cannot_be_decoded_ends_the_connection(broker: FakeBroker, body: bytes) -> None:
-    broker.handlers[METADATA] = answering(body)
+    broker.handlers[METADATA] = responding(body)
     request = MetadataRequest(topics=[], allow_auto_topic_creation=False, include_topic_authorized_operations=False)
     async with connected(broker) as connection:
         with pytest.raises(
@@ -240,7 +240,7 @@ async def test_a_buffer_can_be_reused_after_its_response_has_ended(broker: FakeB
     first, second = pool.allocate(40 << 20), pool.allocate(40 << 20)
     pool.release(first)
     broker.handlers[FETCH] = (
-        answering(bytes(10 << 20)) if is_complete else sending(lambda _: struct.pack(">i", 10 << 20), then_close=True)
+        responding(bytes(10 << 20)) if is_complete else sending(lambda _: struct.pack(">i", 10 << 20), then_close=True)
     )
     connection = await Connection.open(Side.REMOTE, "127.0.0.1", broker.port, timeout=PATIENCE, frames=pool)
     try:

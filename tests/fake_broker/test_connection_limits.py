@@ -29,7 +29,7 @@ async def test_a_bootstrap_server_that_does_not_respond_to_delays_the_next_one_o
         async with asyncio.timeout(_PATIENCE / 2):
             await cluster.metadata([])
         assert dead.opened == 1
-        assert cluster.answered_by == broker.address
+        assert cluster.last_responder == broker.address
         cluster.close()
 
 

@@ -23,7 +23,7 @@ _LOGINS = {
 }
 
 
-def answering(broker: FakeBroker, mechanism: str, data: bytes, *, known: list[str] | None = None) -> Cluster:
+def responding(broker: FakeBroker, mechanism: str, data: bytes, *, known: list[str] | None = None) -> Cluster:
     """Return the cluster of a broker that responds to a login with this data, or only names the mechanisms that it knows."""
 
     async def handshake(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
@@ -46,20 +46,20 @@ async def test_a_response_that_makes_no_sense_is_a_failed_login(
     broker: FakeBroker, mechanism: str, data: bytes
 ) -> None:
     """Nested JSON was an error that ended the engine, with all of its links."""
-    cluster = answering(broker, mechanism, data * (_LONG // len(data)))
+    cluster = responding(broker, mechanism, data * (_LONG // len(data)))
     with longest_step() as longest, pytest.raises(AuthenticationFailedError, match=f"not valid for {mechanism}"):
         await cluster.metadata([])
     assert longest.seconds < 0.05
 
 
 async def test_many_mechanisms_are_not_worked_on_for_long(broker: FakeBroker) -> None:
-    cluster = answering(broker, "PLAIN", b"", known=[str(number) for number in range(8000)])
+    cluster = responding(broker, "PLAIN", b"", known=[str(number) for number in range(8000)])
     with longest_step() as longest, pytest.raises(AuthenticationFailedError, match="supports only the mechanisms 0, 1"):
         await cluster.metadata([])
     assert longest.seconds < 0.05
 
 
 async def test_a_response_that_is_longer_than_any_login_needs_is_not_received(broker: FakeBroker) -> None:
-    cluster = answering(broker, "SCRAM-SHA-256", b"a=," * (_TOO_LONG // 3))
+    cluster = responding(broker, "SCRAM-SHA-256", b"a=," * (_TOO_LONG // 3))
     with pytest.raises(ProtocolViolationError, match="announced a response of"):
         await cluster.metadata([])

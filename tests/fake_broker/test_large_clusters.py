@@ -23,7 +23,7 @@ from clusterlink_engine.sync import discovery, source_offsets
 from clusterlink_engine.sync.discovery import AutoCreateMirror
 from clusterlink_engine.sync.task import TOO_MANY, TaskError
 from clusterlink_engine.wire.cluster import Cluster
-from tests.fake_broker.broker import TOPIC, TOPIC_ID, FakeBroker, Request, answering, frame
+from tests.fake_broker.broker import TOPIC, TOPIC_ID, FakeBroker, Request, frame, responding
 from tests.support.event_loop import longest_step
 
 _OFFSET_FETCH, _LIST_GROUPS = 9, 16
@@ -83,7 +83,7 @@ def _offer_groups(broker: FakeBroker, count: int, *, digits: int = 1) -> None:
         writer.write(frame(request.correlation, b"\0" + bytes(body)))
 
     broker.offered |= {_LIST_GROUPS: (5, 5), _OFFSET_FETCH: (8, 8)}
-    broker.handlers |= {_LIST_GROUPS: answering(b"\0" + bytes(response.encode(version=5))), _OFFSET_FETCH: fetched}
+    broker.handlers |= {_LIST_GROUPS: responding(b"\0" + bytes(response.encode(version=5))), _OFFSET_FETCH: fetched}
 
 
 async def test_very_many_groups_do_not_keep_the_event_loop_busy(

@@ -34,8 +34,8 @@ from tests.fake_broker.broker import (
     FakeBroker,
     Handler,
     Request,
-    answering,
     frame,
+    responding,
     sending,
 )
 from tests.fake_broker.mirroring import ABORTING, cursor, offsets_response, transactional_batch
@@ -213,12 +213,12 @@ async def test_nothing_lies_unread_behind_a_round_that_hangs(broker: FakeBroker,
     ("api_key", "bad"),
     [
         (MARKERS, sending(lambda _: b"", then_close=True)),
-        (MARKERS, answering(b"")),
-        (MARKERS, answering(b"\0\x01\0")),
-        (MARKERS, answering(b"\0\x02" + b"\xff" * 40)),
+        (MARKERS, responding(b"")),
+        (MARKERS, responding(b"\0\x01\0")),
+        (MARKERS, responding(b"\0\x02" + b"\xff" * 40)),
         (LIST_OFFSETS, sending(lambda _: b"", then_close=True)),
-        (LIST_OFFSETS, answering(b"\0" * 6)),
-        (LIST_OFFSETS, answering(b"\xff" * 40)),
+        (LIST_OFFSETS, responding(b"\0" * 6)),
+        (LIST_OFFSETS, responding(b"\xff" * 40)),
         (LIST_OFFSETS, sending(lambda request: frame(request.correlation + 1, offsets_response(request, {0: 1})))),
     ],
 )
@@ -338,7 +338,7 @@ async def test_a_blocked_transactional_id_holds_no_partition(
         results_by_topic_v3_and_below=[topic(name=f"mirror-{TOPIC}", results_by_partition=[refused])],
     )
     broker.offered[ADD_PARTITIONS] = (0, 3)
-    broker.handlers[ADD_PARTITIONS] = answering(b"\0" + bytes(response.encode(version=3)))
+    broker.handlers[ADD_PARTITIONS] = responding(b"\0" + bytes(response.encode(version=3)))
     writer = TransactionWriter(cluster, [TransactionalProducer("gaps", 1, 0, NODE)], AsyncMock())
     gap = cursor(0)
     gap.gap_writer = writer

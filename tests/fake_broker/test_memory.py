@@ -15,7 +15,7 @@ from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.arrivals import Arrivals
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
-from tests.fake_broker.broker import FETCH, METADATA, NODE, TOPIC, FakeBroker, Request, answering, frame, sending
+from tests.fake_broker.broker import FETCH, METADATA, NODE, TOPIC, FakeBroker, Request, frame, responding, sending
 from tests.support.event_loop import longest_step
 from tests.support.waiting import until
 
@@ -130,7 +130,7 @@ async def test_very_many_acls_do_not_keep_the_event_loop_busy(broker: FakeBroker
     response = DescribeAclsResponse(throttle_time_ms=0, error_code=0, error_message=None, resources=[topic])
     body = b"\0" + bytes(response.encode(version=3))
     broker.offered[_DESCRIBE_ACLS] = (3, 3)
-    broker.handlers[_DESCRIBE_ACLS] = answering(body)
+    broker.handlers[_DESCRIBE_ACLS] = responding(body)
     await cluster.metadata([])
     with longest_step() as longest:
         found = await asyncio.ensure_future(describe_acls(cluster))

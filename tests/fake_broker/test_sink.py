@@ -23,8 +23,8 @@ from tests.fake_broker.broker import (
     FakeBroker,
     Handler,
     Request,
-    answering,
     frame,
+    responding,
     sending,
 )
 from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, offsets_response, produce_response, produced
@@ -118,8 +118,8 @@ async def test_a_broker_that_is_gone_is_left_alone_until_there_is_something_for_
     [
         sending(lambda _: b"", then_close=True),
         sending(lambda request: frame(request.correlation, produce_response(request, {0: 0}))[:15], then_close=True),
-        answering(b""),
-        answering(b"\0\x02" + b"\xff" * 40),
+        responding(b""),
+        responding(b"\0\x02" + b"\xff" * 40),
         sending(lambda request: frame(request.correlation, produce_response(request, {}))),
         sending(lambda request: frame(request.correlation + 1, produce_response(request, {0: 0}))),
         sending(lambda _: b"\x7f\xff\xff\xff"),
@@ -182,7 +182,7 @@ async def test_a_response_after_all_was_given_up_is_ignored(broker: FakeBroker, 
     await until(lambda: broker.count(PRODUCE) == 1, "the batch to arrive")
     given_up.lost()
     response.set()
-    other = Running(running.sink._loops[0]._cluster)  # anything that is answered after it
+    other = Running(running.sink._loops[0]._cluster)  # anything that gets a response after it
     other.cursor.sink = running.sink
     running.sink.add(other.cursor)
     await other.bring(0)

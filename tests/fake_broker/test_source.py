@@ -18,7 +18,7 @@ from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
 from clusterlink_engine.wire.records import record
-from tests.fake_broker.broker import FETCH, NODE, TOPIC, FakeBroker, Handler, Request, answering, frame, sending
+from tests.fake_broker.broker import FETCH, NODE, TOPIC, FakeBroker, Handler, Request, frame, responding, sending
 from tests.fake_broker.mirroring import batch, cursor, fetch_response, source_of
 from tests.support.waiting import until
 
@@ -116,10 +116,10 @@ async def test_a_damaged_batch_stops_its_partition_only_until_it_is_whole(
 @pytest.mark.parametrize(
     "bad",
     [
-        answering(b""),
-        answering(b"\0" * 11 + b"\xff" * 30),
-        answering(b"\0" + b"\0\0\0\0" + b"\0\x06" + b"\0\0\0\0" + b"\x01\0"),  # refused as a whole: NOT_LEADER
-        answering(b"\0" + b"\0\0\0\0" + b"\0\0" + b"\xc5\x39\x8a\x01" + b"\x01\0"),  # of a session below 0
+        responding(b""),
+        responding(b"\0" * 11 + b"\xff" * 30),
+        responding(b"\0" + b"\0\0\0\0" + b"\0\x06" + b"\0\0\0\0" + b"\x01\0"),  # refused as a whole: NOT_LEADER
+        responding(b"\0" + b"\0\0\0\0" + b"\0\0" + b"\xc5\x39\x8a\x01" + b"\x01\0"),  # of a session below 0
         sending(lambda request: frame(request.correlation + 1, b"\0" * 20)),
         sending(lambda _: b"\xff\xff\xff\xff"),
         sending(lambda request: frame(request.correlation, b"\0" * 2000)[:1000], then_close=True),

@@ -39,7 +39,7 @@ class SessionBroker:
         self.epoch = 0
         self.has_room = True
         self.kept: dict[int, int] = {}  # offsets by partition
-        self.told: set[int] = set()  # partitions whose ends were answered
+        self.told: set[int] = set()  # partitions whose ends got a response
         self.ends = 30
         self.requests: list[Any] = []
 
@@ -171,12 +171,12 @@ async def test_a_cursor_that_was_reset_while_idle_hears_the_ends_again(
 ) -> None:
     first = running.cursors[0]
     sessions.ends = 0
-    await until(first.settled.is_set, "the ends to be answered")
+    await until(first.settled.is_set, "the ends to get a response")
     await until(lambda: sessions.requests[-1].session_epoch > 3, "a session")
     first.core.source_high_watermark = -1
     first.lost()
     first.probed(ProbeResult(0, 0, 0, None, None, True))
-    await until(lambda: first.core.source_high_watermark == 1000, "the ends to be answered again")
+    await until(lambda: first.core.source_high_watermark == 1000, "the ends to get a response again")
 
 
 @pytest.mark.parametrize(("seconds", "wait_ms"), [(3600.0, 10), (0.0, 20)], ids=["a-moment-ago", "long-ago"])
@@ -203,12 +203,12 @@ async def test_a_new_partition_does_not_wait_for_those_that_have_everything(
 async def test_a_cursor_that_replaced_another_one_is_requested_again(sessions: SessionBroker, running: Running) -> None:
     """It is the same topic and partition at the same offset, but it has not received anything yet."""
     sessions.ends = 0
-    await until(running.cursors[0].settled.is_set, "the ends to be answered")
+    await until(running.cursors[0].settled.is_set, "the ends to get a response")
     await until(lambda: sessions.requests[-1].session_epoch > 3, "a session")
     running.source.remove(running.cursors[0])
     successor = cursor(0)
     running.source.add(successor)
-    await until(successor.settled.is_set, "the ends to be answered to the successor")
+    await until(successor.settled.is_set, "the ends to get a response to the successor")
 
 
 @pytest.mark.lengthy

@@ -64,7 +64,7 @@ def test_a_local_cluster_that_dies_during_a_create(
     def created() -> bool:
         return bool(engine.mirror_topics.CreateMirrorTopic(request).state == v1.MIRROR_TOPIC_STATE_ACTIVE)
 
-    wait_until(created, 60, "the create to be answered")
+    wait_until(created, 60, "the create to get a response")
     assert response.exception(60) is None or response.code() in (
         grpc.StatusCode.UNAVAILABLE,
         grpc.StatusCode.FAILED_PRECONDITION,

@@ -424,7 +424,7 @@ async def test_a_new_topic_is_followed(destination_cluster: KafkaCluster, topic_
 def test_it_is_deleted_again_and_again_while_it_is_written(
     source_cluster: KafkaCluster, three: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
-    """The last change that was answered with success is there afterwards, wherever in a transaction the topic goes away."""
+    """The last change that got success is there afterwards, wherever in a transaction the topic goes away."""
     engine = start_engine(three.bootstrap_servers)
     _mirror(source_cluster, engine, topic_name)
     acknowledged, ended = [_OLDEST_MS], threading.Event()

@@ -98,7 +98,7 @@ def test_a_worker_that_is_killed_is_replaced(
     *,
     leads: bool,
 ) -> None:
-    """Under load: its partitions go on in the other one, then a new one gets its share; calls are answered again."""
+    """Under load: its partitions go on in the other one, then a new one gets its share; calls get a response again."""
     workers, leader = engine.workers(), _leader(engine)
     (victim,) = {leader} if leads else workers - {leader}
     before = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)

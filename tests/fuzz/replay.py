@@ -41,7 +41,7 @@ class Response(NamedTuple):
 
 
 class Recording(NamedTuple):
-    """What a broker answered while a scenario went its way; `oldest` if it was asked in the oldest versions."""
+    """The responses of a broker while a scenario went its way; `oldest` if it was asked in the oldest versions."""
 
     scenario: str
     oldest: bool

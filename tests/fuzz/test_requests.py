@@ -1,4 +1,4 @@
-"""Damaged requests to the API of a real engine: each is answered with a status that is no crash, and the state stays whole."""
+"""Damaged requests to the API of a real engine: each gets a status that is no crash, and the state stays whole."""
 
 import random
 from collections import Counter
@@ -194,7 +194,7 @@ def test_damaged_requests(engine: EngineProcess, source_cluster: KafkaCluster, s
         for case, (path, code, details) in enumerate(calls):
             outcomes[code.name] += 1
             done[path] += code is grpc.StatusCode.OK
-            wrong = f"seed {seed}, case {case}: {path} was answered with {code.name}: {details}"
+            wrong = f"seed {seed}, case {case}: {path} got {code.name}: {details}"
             assert code not in (grpc.StatusCode.UNKNOWN, grpc.StatusCode.INTERNAL), wrong
             assert details.isprintable(), wrong
     print(dict(outcomes), dict(done))

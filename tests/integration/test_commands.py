@@ -51,9 +51,9 @@ def test_looking_pausing_promoting_and_failing_over(
     assert engine.run("mirror", "promote", other, "--no-wait").stdout.splitlines()[1].split()[1] == "waiting"
     assert engine.run("mirror", "promote", other, "--timeout", "0", code=3).stderr.endswith("promoted, 1 waiting.\n")
     assert "LINK_PAUSED" in engine.run("mirror", "promote", other, "--cancel").stdout
-    unanswered = engine.run("mirror", "failover", "--link", "link", "--all", code=2).stderr
-    assert "No records are missing as of" in unanswered
-    assert "add --yes to confirm" in unanswered
+    unconfirmed = engine.run("mirror", "failover", "--link", "link", "--all", code=2).stderr
+    assert "No records are missing as of" in unconfirmed
+    assert "add --yes to confirm" in unconfirmed
     assert "STOPPED" in engine.run("mirror", "failover", other).stdout
     assert "it was a normal topic already" in engine.run("mirror", "failover", other).stdout
     refused = engine.run("mirror", "promote", other, code=1)

@@ -66,7 +66,7 @@ class Reader:
         """Return whether there were records, the log start and the high watermark of each partition in the response."""
         response = await self.send(self.session.request())
         assert not response.error
-        self.session.answered(response.session_id)
+        self.session.responded(response.session_id)
         assert not any(entry.error for entry in response.partitions)
         return {
             entry.partition: (bool(entry.records), entry.log_start_offset, entry.high_watermark)
@@ -104,7 +104,7 @@ async def test_a_response_names_what_has_changed(source_cluster: KafkaCluster, r
     assert await reader.fetch() == {}
 
 
-async def test_who_is_renewed_is_answered_again_and_who_is_dropped_is_not(
+async def test_a_renewed_caller_is_served_again_and_a_dropped_one_is_not(
     source_cluster: KafkaCluster, reader: Reader
 ) -> None:
     ends = topics.log_ends(source_cluster.bootstrap_servers, reader.topic)

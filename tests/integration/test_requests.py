@@ -36,7 +36,7 @@ def engine(
 
 
 class Refused:
-    """What a refused call answered."""
+    """The response to a refused call."""
 
     def __init__(self, error: Any) -> None:
         self.code: grpc.StatusCode = error.code()

@@ -60,7 +60,7 @@ def update(engine: EngineProcess, wanted: v1.Link) -> v1.Link:
 
 @contextmanager
 def refused(sentence: str) -> Iterator[list[bytes]]:
-    """Sees that the engine refuses with FAILED_PRECONDITION; afterwards the list holds everything that it answered."""
+    """Sees that the engine refuses with FAILED_PRECONDITION; afterwards the list holds its whole response."""
     told: list[bytes] = []
     with pytest.raises(grpc.RpcError) as caught:
         yield told

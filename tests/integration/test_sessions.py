@@ -181,7 +181,7 @@ async def asking(cluster: KafkaCluster, sasl: dict[str, Any]) -> AsyncIterator[C
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "OAUTHBEARER"])
-async def test_requests_on_their_way_are_answered_before_and_others_wait(
+async def test_requests_on_their_way_get_a_response_before_and_others_wait(
     secured: KafkaCluster, server: TokenServer, topic_name: str, mechanism: str
 ) -> None:
     await _look_at_a_renewal(secured, ways.sasl(server, mechanism), topic_name)
@@ -219,8 +219,8 @@ async def _look_at_a_renewal(secured: KafkaCluster, sasl: dict[str, Any], topic_
             impatient.cancel()
             with pytest.raises(AssertionError, match="not drained"):
                 fetch_from(0)
-            unanswered: list[asyncio.Future[Any]] = [*polls, *waiting]
-            assert not any(future.done() for future in unanswered)
+            without_response: list[asyncio.Future[Any]] = [*polls, *waiting]
+            assert not any(future.done() for future in without_response)
             await asyncio.to_thread(produce.write, secured.bootstrap_servers, topic_name, produce.varied(1, 1))
             await asyncio.gather(*waiting)
             assert [fetch.decode(fetch.HIGHEST, poll.result(), 1).error for poll in polls] == [0, 0]

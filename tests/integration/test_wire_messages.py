@@ -203,7 +203,7 @@ async def test_empty_transactions(kafka: KafkaCluster, cluster: Cluster, topic_n
         await transactions.end_transaction(cluster, producer)
         return True
 
-    await wait_until_async(end_again, 10, "a repetition, which is answered alike and writes nothing")
+    await wait_until_async(end_again, 10, "a repetition, which gets a response alike and writes nothing")
     assert (await transactions.add_partitions(cluster, producer, [("nowhere", 0), (topic_name, 0)])) == {
         ("nowhere", 0): Code.UNKNOWN_TOPIC_OR_PARTITION,
         (topic_name, 0): 55,  # OPERATION_NOT_ATTEMPTED

@@ -1,7 +1,7 @@
 """A partition's log as a broker keeps it.
 
 The broker's rules are those of Kafka's `ProducerAppendInfo` and `ProducerStateEntry`: a batch with the sequences of one of the
-last five is answered as a duplicate, else its first sequence must follow the last one in its epoch; a lower epoch is refused, a
+last five counts as a duplicate, else its first sequence must follow the last one in its epoch; a lower epoch is refused, a
 higher one begins with sequence 0; `FirstSequence` says what a broker takes that remembers nothing of the producer id. A marker
 takes one offset, is never a duplicate, and is refused if its epoch or its generation is below what is remembered. The marker
 of an empty transaction has another producer id, so it is always appended and leaves no trace in what is remembered.

@@ -212,7 +212,7 @@ def test_damage_in_the_second_batch_spoils_the_whole_response(first: Made, secon
 
 @given(st.binary(max_size=400))
 def test_random_bytes_are_no_batch(data: bytes) -> None:
-    """Bytes of an old format are answered with their magic, for the core to refuse; nothing else comes through."""
+    """Bytes of an old format get their magic, for the core to refuse; nothing else comes through."""
     try:
         found = split(memoryview(bytearray(data)))
     except TornBatchError:

@@ -24,10 +24,10 @@ class Owner:
 
 
 class Kept(NamedTuple):
-    """What the broker keeps of a partition: what is asked, and the end that it answered last, -1 for none."""
+    """What the broker keeps of a partition: what is asked, and the end that it returned last, -1 for none."""
 
     partition: FetchPartition
-    answered_end: int
+    responded_end: int
 
 
 class ModelBroker:
@@ -48,32 +48,32 @@ class ModelBroker:
             assert not request.forgotten
             if session_id == self.session_id:
                 self.session_id = 0
-            answered = {(entry.topic, entry.partition): entry for entry in request.partitions}
-            assert len(answered) == len(request.partitions)
+            responded = {(entry.topic, entry.partition): entry for entry in request.partitions}
+            assert len(responded) == len(request.partitions)
             if self.has_room:
                 self.made += 1
                 self.session_id, self.epoch = self.made, 1
-                self.kept = {key: Kept(entry, self.ends.get(key, 0)) for key, entry in answered.items()}
-                return 0, self.session_id, answered
-            return 0, 0, answered
+                self.kept = {key: Kept(entry, self.ends.get(key, 0)) for key, entry in responded.items()}
+                return 0, self.session_id, responded
+            return 0, 0, responded
         if session_id != self.session_id or not session_id:
             return Code.FETCH_SESSION_ID_NOT_FOUND, 0, {}
         if epoch != self.epoch:
             return Code.INVALID_FETCH_SESSION_EPOCH, 0, {}
         for entry in request.partitions:
             key = (entry.topic, entry.partition)
-            self.kept[key] = Kept(entry, self.kept[key].answered_end if key in self.kept else -1)
+            self.kept[key] = Kept(entry, self.kept[key].responded_end if key in self.kept else -1)
         for entry in request.forgotten:  # after what is asked
             del self.kept[entry.topic, entry.partition]
         assert self.kept, "a session without partitions ends, and its request is in vain"
         self.epoch = self.epoch % _LAST_EPOCH + 1
-        answered = {}
+        responded = {}
         for key, kept in self.kept.items():
             end = self.ends.get(key, 0)
-            if end != kept.answered_end or end > kept.partition.offset:
-                answered[key] = kept.partition
-                self.kept[key] = kept._replace(answered_end=end)
-        return 0, self.session_id, answered
+            if end != kept.responded_end or end > kept.partition.offset:
+                responded[key] = kept.partition
+                self.kept[key] = kept._replace(responded_end=end)
+        return 0, self.session_id, responded
 
 
 class Sessions(RuleBasedStateMachine):
@@ -84,7 +84,7 @@ class Sessions(RuleBasedStateMachine):
         self.broker = ModelBroker()
         self.session: FetchSession[Owner] = FetchSession(12)
         self.wanted: dict[tuple[str, int], tuple[Owner, FetchPartition]] = {}
-        self.unanswered: set[tuple[str, int]] = set()
+        self.without_response: set[tuple[str, int]] = set()
 
     @initialize(epoch=st.sampled_from([1, _LAST_EPOCH - 1]))
     def begin_late(self, epoch: int) -> None:
@@ -97,7 +97,7 @@ class Sessions(RuleBasedStateMachine):
     def want(self, key: tuple[str, int], offset: int, other: bool) -> None:
         owner = self.wanted[key][0] if key in self.wanted and not other else Owner()
         if key not in self.wanted or other:
-            self.unanswered.add(key)
+            self.without_response.add(key)
         partition = FetchPartition(key[0], _TOPICS[key[0]], key[1], offset, 100)
         self.wanted[key] = owner, partition
         self.session.want(owner, partition)
@@ -105,7 +105,7 @@ class Sessions(RuleBasedStateMachine):
     @rule(key=_KEYS)
     def drop(self, key: tuple[str, int]) -> None:
         owner, _ = self.wanted.pop(key, (Owner(), None))
-        self.unanswered.discard(key)
+        self.without_response.discard(key)
         self.session.drop(owner, key)
 
     @rule(key=_KEYS)
@@ -115,7 +115,7 @@ class Sessions(RuleBasedStateMachine):
     @rule(key=_KEYS)
     def renew(self, key: tuple[str, int]) -> None:
         if key in self.wanted:
-            self.unanswered.add(key)
+            self.without_response.add(key)
         self.session.renew(key)
 
     @rule(key=_KEYS, more=st.integers(1, 2))
@@ -141,24 +141,24 @@ class Sessions(RuleBasedStateMachine):
         self.session = FetchSession(12, self.session.id)
         for owner, partition in self.wanted.values():
             self.session.want(owner, partition)
-        self.unanswered = set(self.wanted)
+        self.without_response = set(self.wanted)
 
     @rule()
     def fetch(self) -> None:
         if not self.session.wanted:
             return
-        code, session_id, answered = self.broker.fetch(self.session.request())
+        code, session_id, responded = self.broker.fetch(self.session.request())
         if code:
             assert self.session.failed(code)
             return
-        self.session.answered(session_id)
-        assert len(answered) <= self.session.sent
-        for key, partition in answered.items():
+        self.session.responded(session_id)
+        assert len(responded) <= self.session.sent
+        for key, partition in responded.items():
             asked = self.session.asked(key)
             assert asked is not None
             assert asked.partition == partition
             if key in self.wanted and asked.owner is self.wanted[key][0]:
-                self.unanswered.discard(key)
+                self.without_response.discard(key)
 
     @invariant()
     def what_is_wanted_is_counted(self) -> None:
@@ -169,7 +169,7 @@ class Sessions(RuleBasedStateMachine):
         for _ in range(4):
             self.fetch()
         if self.wanted:
-            assert not self.unanswered
+            assert not self.without_response
             assert not self.session.is_behind
             if self.broker.has_room:
                 kept = {key: kept.partition for key, kept in self.broker.kept.items()}
@@ -185,11 +185,11 @@ def test_what_others_refuse_is_no_session_that_is_lost() -> None:
     session.want(Owner(), FetchPartition("orders", "a" * 32, 0, 0, 1))
     session.request()
     assert not session.failed(Code.FETCH_SESSION_ID_NOT_FOUND)  # there was none
-    session.answered(5)
+    session.responded(5)
     session.request()
     assert session.failed(Code.FETCH_SESSION_TOPIC_ID_ERROR)
     assert session.request().session == (5, 0)
-    session.answered(6)
+    session.responded(6)
     session.request()
     assert not session.failed(Code.NOT_LEADER_OR_FOLLOWER)
 
@@ -209,7 +209,7 @@ def test_without_a_session_another_partition_comes_first_each_time() -> None:
     firsts = []
     for _ in range(3):
         firsts.append(session.request().partitions[0].partition)
-        session.answered(0)
+        session.responded(0)
     assert sorted(firsts) == [0, 1, 2]
 
 
@@ -218,5 +218,5 @@ def test_idle_partitions_are_in_no_request() -> None:
     for index in range(1000):
         session.want(Owner(), FetchPartition("orders", "a" * 32, index, 0, 1))
     assert len(session.request().partitions) == 1000
-    session.answered(9)
+    session.responded(9)
     assert session.request() == ((9, 1), [], [])

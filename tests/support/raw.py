@@ -98,7 +98,7 @@ def batches(
 
 
 def split(records: bytes) -> Iterator[tuple[int, memoryview]]:
-    """Cuts what a Fetch answered into whole batches."""
+    """Cuts the response to a Fetch into whole batches."""
     view, position = memoryview(records), 0
     while position + _LENGTH.size <= len(view):
         base, length = _LENGTH.unpack_from(view, position)

@@ -1,4 +1,4 @@
-"""A gRPC client that asks and never reads what is answered, which no library does."""
+"""A gRPC client that asks and never reads the responses, which no library does."""
 
 import socket
 from types import TracebackType

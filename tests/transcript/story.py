@@ -14,8 +14,8 @@ Events and their words, of which those with a default can be left out:
         [producer=ID] [epoch=LEADER_EPOCH] [aborted=ID/FIRST]                     in a response with an aborted transaction
     send                                                                          the oldest piece that waits is sent, a batch
     fill                                                                          it is filled, a gap
-    filled END                                                                    the fill was answered; the log ends there
-    answered [base=where it belongs]                                              the oldest in flight is appended
+    filled END                                                                    the fill got a response; the log ends there
+    responded [base=where it belongs]                                              the oldest in flight is appended
     refused no|refused|in_doubt                                                   the oldest in flight is not
     lost                                                                          the connection broke
     log_end N                                                                     a look at an idle log
@@ -165,7 +165,7 @@ class Teller:
             "log_start": lambda words: self._apply(self.partition.log_start_seen(int(words.bare[0]))),
             "decoded": lambda words: self._apply(self.partition.tail_decoded(int(words.bare[0]))),
             "seal": self._seal,
-            "answered": self._answered,
+            "responded": self._responded,
             "refused": self._refused,
             "lost": self._lost,
             "log_end": lambda words: self._apply(self.partition.log_end_seen(int(words.bare[0]))),
@@ -267,7 +267,7 @@ class Teller:
         self._waiting.append(self.partition.begin_seal())
         return f"the seal is a {_piece_told(self._waiting[-1])}"
 
-    def _answered(self, words: Words) -> str:
+    def _responded(self, words: Words) -> str:
         batch = self._sent.popleft()
         return self._apply(self.partition.acknowledged(None, words.number("base", batch.base_offset), ""))
 

@@ -111,7 +111,7 @@ class TooManyCallsError(ClusterlinkError):
 
 
 class UnfinishedError(ClusterlinkError):
-    """A change of many mirror topics was answered before this one was complete. The engine continues it."""
+    """A change of many mirror topics got its response before this one was complete. The engine continues it."""
 
     reason = "UNFINISHED"
 

@@ -115,9 +115,7 @@ def test_names_select_topics_and_groups(engine: FakeEngine, capsys: pytest.Captu
     assert (link.auto_create_mirror_topics.enable, link.consumer_offset_sync.enable) == (True, True)
 
 
-def test_wrong_filters_are_answered_with_an_example(
-    engine: FakeEngine, capsys: pytest.CaptureFixture[str], tmp_path: Path
-) -> None:
+def test_wrong_filters_get_an_example(engine: FakeEngine, capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     file = tmp_path / "filters.json"
     for text in ('[{"name": "shop."}]', "shop."):
         file.write_text(text)

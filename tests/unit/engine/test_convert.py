@@ -89,7 +89,7 @@ def secured(sasl: Sasl) -> Link:
 
 
 @pytest.mark.parametrize("sasl", [PASSWORD, TOKENS, KEY], ids=lambda sasl: sasl.mechanism)
-def test_how_to_authenticate_is_answered_without_secrets_and_can_be_given(sasl: Sasl) -> None:
+def test_how_to_authenticate_getsout_secrets_and_can_be_given(sasl: Sasl) -> None:
     message = convert.link(secured(sasl), None, None, 0, None)
     assert "hidden" not in str(message)
     assert convert.changed_link_spec(message, ["config"]).remote.sasl is None

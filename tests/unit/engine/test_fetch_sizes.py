@@ -24,14 +24,14 @@ def test_full_responses_that_are_long_in_coming_become_larger_up_to_a_bound() ->
     sizes = FetchSizes(_FREE)
     seen = []
     for _ in range(4):
-        sizes.answered([sizes.partition_bytes], sizes.response_bytes, 0.05, 0.02)
+        sizes.responded([sizes.partition_bytes], sizes.response_bytes, 0.05, 0.02)
         seen.append(asked(sizes))
     assert seen == [(10_000_000, _MAX), (_MAX, _MAX), (_MAX, _MAX), (_MAX, _MAX)]
 
 
 def test_responses_full_of_many_partitions_count_as_full() -> None:
     sizes = FetchSizes(_FREE)
-    sizes.answered([1_000_000] * 9, sizes.response_bytes, 0.05, 0.02)
+    sizes.responded([1_000_000] * 9, sizes.response_bytes, 0.05, 0.02)
     assert asked(sizes) == (10_000_000, _MAX)
 
 
@@ -46,7 +46,7 @@ def test_responses_full_of_many_partitions_count_as_full() -> None:
 )
 def test_they_do_not_where_that_would_not_help(found: list[int], delay: float, transfer: float) -> None:
     sizes = FetchSizes(_FREE)
-    sizes.answered(found, 10_000_000, delay, transfer)
+    sizes.responded(found, 10_000_000, delay, transfer)
     assert asked(sizes) == (5_000_000, 10_000_000)
 
 
@@ -54,16 +54,16 @@ def test_single_late_responses_do_not_make_a_broker_distant() -> None:
     """The sizes only grew while there was a backlog, so each pause of a busy machine doubled them for good."""
     sizes = FetchSizes(_FREE)
     for delay in (0.05, 0.001, 0.05, 0.001, 0.05, 0.05):
-        sizes.answered([sizes.partition_bytes], sizes.response_bytes, delay, 0.005)
+        sizes.responded([sizes.partition_bytes], sizes.response_bytes, delay, 0.005)
     assert asked(sizes) == (5_000_000, 10_000_000)
     for _ in range(8):  # The route has changed.
-        sizes.answered([sizes.partition_bytes], sizes.response_bytes, 0.05, 0.005)
+        sizes.responded([sizes.partition_bytes], sizes.response_bytes, 0.05, 0.005)
     assert asked(sizes) == (_MAX, _MAX)
 
 
 def test_a_size_that_a_user_has_set_is_requested() -> None:
     sizes = FetchSizes(_SET)
-    sizes.answered([5_000_000], 10_000_000, 0.05, 0.001)
+    sizes.responded([5_000_000], 10_000_000, 0.05, 0.001)
     assert asked(sizes) == (5_000_000, 10_000_000)
     one = FetchSizes(
         FetchLimits(
@@ -76,18 +76,18 @@ def test_a_size_that_a_user_has_set_is_requested() -> None:
         )
     )
     for _ in range(9):
-        one.answered([1000], 10_000_000, 0.05, 0.001)
+        one.responded([1000], 10_000_000, 0.05, 0.001)
     assert asked(one) == (1000, _MAX)
 
 
 def test_small_responses_make_them_small_again() -> None:
     sizes = FetchSizes(_FREE)
     for _ in range(4):
-        sizes.answered([sizes.partition_bytes], sizes.response_bytes, 0.05, 0.02)
-    sizes.answered([], sizes.response_bytes, 0.5, 0.001)  # nothing says nothing
+        sizes.responded([sizes.partition_bytes], sizes.response_bytes, 0.05, 0.02)
+    sizes.responded([], sizes.response_bytes, 0.5, 0.001)  # nothing says nothing
     assert asked(sizes) == (_MAX, _MAX)
     for _ in range(4):
-        sizes.answered([1000], sizes.response_bytes, 0.05, 0.001)
+        sizes.responded([1000], sizes.response_bytes, 0.05, 0.001)
     assert asked(sizes) == (5_000_000, 10_000_000)
 
 
@@ -100,7 +100,7 @@ def test_a_response_is_shared_by_those_that_have_more_but_not_in_crumbs() -> Non
     assert seen == [5_000_000, 5_000_000, 5_000_000, 2_500_000, 1_250_000, 1 << 20]
     sizes.share(4)
     for _ in range(2):  # a long way, and each as full as it may be: all become larger
-        sizes.answered([sizes.partition_bytes] * 2, sizes.response_bytes, 0.05, 0.02)
+        sizes.responded([sizes.partition_bytes] * 2, sizes.response_bytes, 0.05, 0.02)
     assert asked(sizes) == (4_000_000, _MAX)
     small = FetchSizes(FetchLimits(partition_bytes=1000, response_bytes=10_000_000, min_bytes=1, max_wait_ms=500))
     small.share(100_000)
@@ -114,9 +114,9 @@ def test_timeouts_reduce_the_size_until_responses_arrive_quickly_again() -> None
         sizes.timed_out()
         seen.append(sizes.response_bytes)
     assert seen == [2_500_000, 625_000, 156_250, 65_536, 65_536]
-    sizes.answered([65_536], 65_536, 0.05, 20.0)
-    sizes.answered([100], 65_536, 0.05, 0.0)  # This one says nothing about the network.
+    sizes.responded([65_536], 65_536, 0.05, 20.0)
+    sizes.responded([100], 65_536, 0.05, 0.0)  # This one says nothing about the network.
     assert sizes.response_bytes == 65_536
     for _ in range(12):
-        sizes.answered([sizes.response_bytes], sizes.response_bytes, 0.05, 1.0)
+        sizes.responded([sizes.response_bytes], sizes.response_bytes, 0.05, 1.0)
     assert asked(sizes) == (5_000_000, 10_000_000)

@@ -30,7 +30,7 @@ class _Cluster:
     """As much of a cluster as placing needs."""
 
     side = "remote"
-    answered_by = "one"
+    last_responder = "one"
     asked_another = 0
 
     def ask_another(self) -> None:
@@ -84,7 +84,7 @@ class _Replication(Replicator):
 
 
 def _refresh(cluster: _Cluster, replication: Replicator, metadata: Metadata, broker: str) -> None:
-    cluster.answered_by = broker
+    cluster.last_responder = broker
     replication._refreshed(metadata)
 
 
@@ -144,10 +144,10 @@ def test_a_former_leader_is_not_written_to_before_another_broker_names_it() -> N
         cluster = _Cluster()
         destination = _Destination(cluster, cast("Any", _Cursor()))
         for leader, epoch, broker in ((2, 6, "two"), (1, 5, "one"), (1, 5, "one"), (3, 7, "two"), (2, 6, "one")):
-            cluster.answered_by = broker
+            cluster.last_responder = broker
             destination._refreshed(described(leader, epoch))
         assert (destination.written_at, cluster.asked_another) == ([2, 3], 3)
-        cluster.answered_by = "three"
+        cluster.last_responder = "three"
         destination._refreshed(described(2, 6))
         assert destination.written_at == [2, 3, 2]
 

@@ -1,4 +1,4 @@
-"""What is answered over HTTP, and to whom: real requests, and a process that is none."""
+"""What is served over HTTP, and to whom: real requests, and a process that is none."""
 
 import asyncio
 import re

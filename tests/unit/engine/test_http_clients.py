@@ -19,6 +19,8 @@ from clusterlink_proto import v1
 from tests.support.waiting import PATIENCE, wait_until
 from tests.support.web import FakeProcess, place, serving
 
+pytestmark = pytest.mark.lengthy
+
 HEAD = b"POST /api/EngineService/GetEngine HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
 
 
@@ -212,7 +214,7 @@ _STARTS = tuple(
 )
 
 
-async def test_random_requests_are_answered_or_ended_without_a_trace(caplog: pytest.LogCaptureFixture) -> None:
+async def test_random_requests_get_a_response_or_are_ended_without_a_trace(caplog: pytest.LogCaptureFixture) -> None:
     """Neither the engine nor its libraries log what a client can cause at any rate."""
     randomness = random.Random(5)
     async with serving() as process:
@@ -246,7 +248,7 @@ async def test_silent_connections_do_not_keep_others_out() -> None:
 
 @pytest.mark.lengthy
 async def test_requests_that_never_end_do_not_keep_others_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A client needs no token to send more requests than are answered at once."""
+    """A client needs no token to send more requests than get a response at once."""
     monkeypatch.setattr(protection, "_MAX_PER_SECOND", 30)
     monkeypatch.setattr(protection, "_WAIT_SECONDS", 10 * PATIENCE)
     request = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n"
@@ -276,9 +278,9 @@ async def test_a_client_with_too_many_requests_waits(monkeypatch: pytest.MonkeyP
     async with serving() as process:
         assert (await process.get("/healthz")).status == 200
         client = await connected(process, b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n" * 5)
-        answering = asyncio.create_task(rest(client))
+        responding = asyncio.create_task(rest(client))
         await process.server.stop()
-        assert (await answering).count(b" 200 ") < 5
+        assert (await responding).count(b" 200 ") < 5
 
 
 async def test_a_connection_serves_many_requests() -> None:

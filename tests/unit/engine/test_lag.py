@@ -52,28 +52,28 @@ def test_many_ends_take_little_room_and_it_is_never_said_to_be_less(seed: int) -
 def test_a_response_confirms_the_log_ends_of_all_partitions_that_were_asked_for() -> None:
     """A broker names a partition in its response only if it has changed."""
     lag, idle, contact = Lag(), Lag(), Contact()
-    contact.answered(500)
+    contact.responded(500)
     for each in (lag, idle):
         each.follow(contact)
         assert each.heard_at == 0, "the response came before the partition was asked for"
     lag.seen(1000, 5)
-    contact.answered(1000)
-    contact.answered(1500)
+    contact.responded(1000)
+    contact.responded(1500)
     assert (lag.heard_at, idle.heard_at) == (1500, 1500)
 
 
 def test_a_partition_that_is_not_asked_for_is_not_heard() -> None:
     lag, contact, next_contact = Lag(), Contact(), Contact()
     lag.follow(contact)
-    contact.answered(1000)
+    contact.responded(1000)
     lag.unfollow(contact)
-    contact.answered(2000)
+    contact.responded(2000)
     assert lag.heard_at == 1000
-    next_contact.answered(2500)
+    next_contact.responded(2500)
     lag.follow(next_contact)
     assert lag.heard_at == 1000
     lag.unfollow(contact)  # The former leader forgets the partition later.
-    next_contact.answered(3000)
+    next_contact.responded(3000)
     assert lag.heard_at == 3000
 
 

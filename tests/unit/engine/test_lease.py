@@ -46,7 +46,7 @@ async def test_a_doubt_ends_only_with_a_later_heartbeat() -> None:
     lease.has_news = lambda: bool(news and news.pop())
     waiting = asyncio.create_task(lease.confirmed())
     await lease.doubted.wait()
-    lease.extend(before, 9.0)  # This heartbeat may have been answered before another process took over.
+    lease.extend(before, 9.0)  # This heartbeat may have got its response before another process took over.
     await asyncio.sleep(0)
     assert lease.is_in_doubt
     assert not waiting.done()

@@ -10,7 +10,7 @@ def test_batches_are_not_merged_for_a_while_after_a_merged_one_was_refused() -> 
     assert merging.pause_if_merged(0, 100)
     assert merging.pause_if_merged(0, 101)  # one that was on its way
     assert not merging.is_on(99 + RETRY_SECONDS)
-    merging.answered(102)
+    merging.responded(102)
     assert not merging.pause_if_merged(0, 103)  # the source's own batch
     assert merging.is_on(101 + RETRY_SECONDS)
 
@@ -18,7 +18,7 @@ def test_batches_are_not_merged_for_a_while_after_a_merged_one_was_refused() -> 
 def test_a_batch_behind_the_merged_ones_is_the_source_s_own() -> None:
     merging = Merging(is_wanted=True)
     merging.merged(9)
-    merging.answered(100)  # batches may still wait to be written
+    merging.responded(100)  # batches may still wait to be written
     assert not merging.pause_if_merged(9, 100)
     assert merging.pause_if_merged(8, 100)
 

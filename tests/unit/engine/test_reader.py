@@ -62,7 +62,7 @@ def test_aborted_transactions_beyond_what_can_be_are_refused() -> None:
 
 
 def test_partitions_behind_too_many_refused_records_are_left_out() -> None:
-    """The partition whose records were refused is answered, so that it is not tried again for ever."""
+    """The partition whose records were refused gets a response, so that it is not tried again for ever."""
     refused = struct.pack(">ihqqq", 0, 87, -1, -1, 0) + varint(30_001) + (bytes(4) + b"\1\0") * 30_000
     body = b"\0" + varint(2) + compact_string("orders") + varint(3) + refused + _ZEROS
     response = produce.decode(9, memoryview(body), 2)

@@ -384,11 +384,11 @@ async def test_a_check_that_waits_for_a_dead_cluster_holds_up_no_failover(monkey
 
 async def test_a_command_is_not_told_the_error_of_what_it_replaces() -> None:
     reconciler, state, topics = _make(_mirror(phase=Phase.CREATING))
-    asked, answered = asyncio.Event(), asyncio.Event()
+    asked, responded = asyncio.Event(), asyncio.Event()
 
     async def ask(_: MirrorTopic) -> str:
         asked.set()
-        await answered.wait()
+        await responded.wait()
         raise _AWAY
 
     _use(reconciler, Phase.CREATING, ask)
@@ -397,18 +397,18 @@ async def test_a_command_is_not_told_the_error_of_what_it_replaces() -> None:
     await state.change_mirror("t", {"phase": Phase.DELETING})
     deleted = asyncio.ensure_future(reconciler.wait_until_left("t", Phase.DELETING))
     await asyncio.sleep(0)
-    answered.set()
+    responded.set()
     await deleted
     assert topics.deleted == ["m"]
 
 
 async def test_a_link_may_be_deleted_while_something_is_left_to_do_for_its_stopped_topics() -> None:
     reconciler, state, _ = _make(_mirror(phase=Phase.STOPPED, unsealed=(0,)))
-    asked, answered = asyncio.Event(), asyncio.Event()
+    asked, responded = asyncio.Event(), asyncio.Event()
 
     async def seal(mirror: MirrorTopic) -> str:
         asked.set()
-        await answered.wait()
+        await responded.wait()
         return str(state.links[mirror.link])
 
     reconciler._side_steps = ((lambda mirror: bool(mirror.unsealed), seal),)
@@ -416,7 +416,7 @@ async def test_a_link_may_be_deleted_while_something_is_left_to_do_for_its_stopp
     await asked.wait()
     await state.write(gone=[key_of("mirror", "t")])
     (task,) = reconciler._tasks._tasks
-    answered.set()
+    responded.set()
     await asyncio.wait({task}, timeout=PATIENCE)
     await asyncio.sleep(0)  # the owner of the task is told
     assert not _FATAL
@@ -443,11 +443,11 @@ async def test_an_unexpected_error_of_a_step_is_told_and_the_step_is_repeated(ca
 
 async def test_a_partition_without_a_seal_is_named_while_the_engine_still_looks_at_it() -> None:
     reconciler, state, _ = _make(_mirror(phase=Phase.STOPPED, unsealed=(3,)))
-    looked, answered = asyncio.Event(), asyncio.Event()
+    looked, responded = asyncio.Event(), asyncio.Event()
 
     async def seal(_: MirrorTopic) -> str:
         looked.set()
-        await answered.wait()
+        await responded.wait()
         await state.change_mirror("t", {"unsealed": ()})
         return ""
 
@@ -455,7 +455,7 @@ async def test_a_partition_without_a_seal_is_named_while_the_engine_still_looks_
     reconciler.resume()
     await looked.wait()
     assert "partition 3 has no leader" in reconciler.waits_for("t")
-    answered.set()
+    responded.set()
     await until(lambda: not reconciler.waits_for("t"), "the seal")
 
 

@@ -35,7 +35,7 @@ class _Cluster:
         self.number = 0
 
     @property
-    def answered_by(self) -> str:
+    def last_responder(self) -> str:
         return f"broker-{self.number % 3}"
 
     def ask_another(self) -> None:

@@ -103,6 +103,11 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
             f"the program at {address} does not know this command; it is not an engine, or its version is not "
             f"{__version__}, as here"
         )
+    if code is grpc.StatusCode.RESOURCE_EXHAUSTED and "larger than max" in details:
+        return (
+            f"the request is too large for the engine ({details}); use a smaller CA file or fewer filters, or raise "
+            "api.max_message_bytes in the engine's settings"
+        )
     if code in (grpc.StatusCode.UNKNOWN, grpc.StatusCode.INTERNAL):
         return f"the engine at {address} failed unexpectedly ({details}); its log has the details"
     return str(details)

@@ -56,7 +56,11 @@ def add_properties(parser: argparse.ArgumentParser, what: str) -> None:
 
 def add_question(parser: argparse.ArgumentParser) -> None:
     """Add the option that skips the confirmation of `is_confirmed`."""
-    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation, which needs a terminal")
+    parser.add_argument(
+        "--yes",
+        action="store_true",
+        help="do not ask for confirmation; without a terminal, a command that would ask needs this",
+    )
 
 
 def properties(texts: Iterable[str]) -> dict[str, str]:

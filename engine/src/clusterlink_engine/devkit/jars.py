@@ -16,7 +16,7 @@ from clusterlink_engine.devkit import cache
 # which is the log file.
 _LOGGER = "org.slf4j:slf4j-simple:1.7.36"
 
-NOT_INSTALLED = 'embedded Kafka needs the extra `demo`; in a clone of the repository run: pip install ".[demo]"'
+NOT_INSTALLED = 'embedded Kafka needs the extra `demo`; install ".[demo]" instead of "." with pip, pipx or uv'
 
 BROKER = "kafka_2.13"
 MIRROR_MAKER = "connect-mirror"

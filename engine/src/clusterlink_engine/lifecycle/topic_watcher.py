@@ -67,7 +67,7 @@ class TopicWatcher:
         missing = value_of(stored.config, "cluster.link.retry.timeout.ms") / 1000
         longest_silence = _LONGEST_SILENCE_SECONDS + 2 * value_of(stored.config, "metadata.max.age.ms") / 1000
         cluster = runtime.flow(direction).source.cluster
-        broker, is_doubted = cluster.answered_by, False
+        broker, is_doubted = cluster.last_responder, False
         for mirror in self._watched(link, direction):
             found = metadata.topics.get(mirror.source_topic)
             if found is None:
@@ -100,7 +100,7 @@ class TopicWatcher:
             if found is None:
                 continue
             cluster = self._local_worker.flow(mirror).destination.cluster
-            broker = broker or cluster.answered_by
+            broker = broker or cluster.last_responder
             seen = _observation(found)
             claim = claim_about_mirror(mirror.topic_id, seen)
             brokers = len(metadata.brokers)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 SILENT_MS = 5_000
-"""The source counts as answering while its last response is not older. An idle source responds every half second."""
+"""The source counts as responding while its last response is not older. An idle source responds every half second."""
 
 MAX_RECORDS = 2**48
 """Largest lag of a partition, a mirror topic or a link. A remote broker can report any log end, and the sum of
@@ -114,7 +114,7 @@ class Heard(NamedTuple):
 
     Attributes:
         oldest: Time for the partition for which this is longest ago.
-        newest: Time for the partition for which it answered last.
+        newest: Time for the partition for which it responded last.
     """
 
     oldest: int

@@ -300,7 +300,7 @@ class Cursor:
         if len(batches) < cut.found:
             self._merging.merged(batches[-1].header.last_offset + 1)
         elif core.log_state is LogState.COPYING:  # If a merged batch was refused, its records were fetched again.
-            self._merging.answered(monotonic())
+            self._merging.responded(monotonic())
         headers = (
             [without_owner(batch) for batch in batches] if response.aborted else [batch.header for batch in batches]
         )

@@ -123,7 +123,7 @@ class FetchSizes:
         """Set the number of partitions with a backlog, which share the next response."""
         self._behind = behind
 
-    def answered(self, sizes: list[int], asked: int, delay: float, transfer: float) -> None:
+    def responded(self, sizes: list[int], asked: int, delay: float, transfer: float) -> None:
         """Adapt the sizes to the last response.
 
         Args:

@@ -142,7 +142,7 @@ class MarkerWriter(BrokerWriter):
             self._wake_if_needed()
 
     def _may_send(self, connection: Connection) -> bool:
-        # The connection is free one iteration of the event loop before `_answered` has processed the response.
+        # The connection is free one iteration of the event loop before `_responded` has processed the response.
         return not connection.pending and not self.pending and not self._expected
 
     def _send(self, connection: Connection) -> None:
@@ -167,9 +167,9 @@ class MarkerWriter(BrokerWriter):
         keys = [filling.cursor.key for filling in fillings]
         ends = logs.ask_log_ends(connection, keys, timeout=self._timeout)
         self.pending = keys
-        ends.add_done_callback(partial(self._answered, connection, fillings, marked))
+        ends.add_done_callback(partial(self._responded, connection, fillings, marked))
 
-    def _answered(
+    def _responded(
         self,
         connection: Connection,
         fillings: "list[_Filling]",

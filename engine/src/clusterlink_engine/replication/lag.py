@@ -17,7 +17,7 @@ class Contact:
         self.responses = 0
         self.heard_at = 0
 
-    def answered(self, now_ms: int) -> None:
+    def responded(self, now_ms: int) -> None:
         """Register a response."""
         self.responses += 1
         self.heard_at = now_ms

@@ -36,7 +36,7 @@ class Merging:
         """Register that batches before an offset were merged."""
         self._merged_until = until
 
-    def answered(self, now: float) -> None:
+    def responded(self, now: float) -> None:
         """Register that all batches that were fetched earlier have been written or discarded."""
         if not self.is_on(now):
             self._merged_until = 0

@@ -131,8 +131,8 @@ class FormerLeaders:
             self.forget(owner)
             return False
         witnesses = self._witnesses.setdefault(owner, set())
-        if self._watch.cluster.answered_by:
-            witnesses.add(self._watch.cluster.answered_by)
+        if self._watch.cluster.last_responder:
+            witnesses.add(self._watch.cluster.last_responder)
         return len(witnesses) < min(_WITNESSES, len(metadata.brokers))
 
     def forget(self, owner: Hashable) -> None:

@@ -35,7 +35,7 @@ class Prober:
 
     Attributes:
         node: Node id of the broker.
-        is_reachable: Whether the last request was answered.
+        is_reachable: Whether the last request got a response.
     """
 
     def __init__(

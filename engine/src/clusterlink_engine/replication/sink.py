@@ -152,11 +152,13 @@ class _ProduceLoop(BrokerWriter):
         future = connection.send(
             produce.API_KEY, version, body, flexible=True, most=_MAX_RESPONSE_BYTES, timeout=timeout
         )
-        future.add_done_callback(partial(self._answered, connection, version, sent))
+        future.add_done_callback(partial(self._responded, connection, version, sent))
         for cursor, _ in sent:
             cursor.offer()
 
-    def _answered(self, connection: Connection, version: int, sent: Sent, future: "asyncio.Future[memoryview]") -> None:
+    def _responded(
+        self, connection: Connection, version: int, sent: Sent, future: "asyncio.Future[memoryview]"
+    ) -> None:
         """Pass the results in a response to the cursors."""
         self._wake_if_needed()
         if future.cancelled() or future.exception() is not None:
@@ -175,15 +177,15 @@ class _ProduceLoop(BrokerWriter):
             self._lose(sent)
             return
         self._pause(pause(throttle_ms))
-        unanswered = [(cursor, generation) for cursor, generation, response in matched if response is None]
-        if unanswered:
+        missing = [(cursor, generation) for cursor, generation, response in matched if response is None]
+        if missing:
             log.warning(
                 "%s",
-                connection.violated(f"sent a Produce response without {len(unanswered)} of {len(sent)} partitions"),
+                connection.violated(f"sent a Produce response without {len(missing)} of {len(sent)} partitions"),
             )
         else:
             self._backoff.reset()
         for cursor, generation, response in matched:
             if response is not None and cursor.generation == generation:
                 cursor.acknowledged(response)
-        self._lose(unanswered)
+        self._lose(missing)

@@ -241,16 +241,16 @@ class Source:
         view = await connection.send(fetch.API_KEY, self._version, [body], flexible=True, most=most)
         response = await self._decoded(connection, view, max_bytes)
         came_at = monotonic()
-        answered_at = time_ns() // 1_000_000
+        responded_at = time_ns() // 1_000_000
         sizes = [len(entry.records) for entry in response.partitions if entry.records]
         self._throttle.consume(sum(sizes))
-        self._sizes.answered(
+        self._sizes.responded(
             sizes, max_bytes, connection.response_began_at - asked_at, came_at - connection.response_began_at
         )
         extra = extra_bytes(response.partitions)
         if self._budget.used + len(view) + extra > self._budget.limit + _MAX_EXCESS:
             if not response.error:
-                session.answered(response.session_id)
+                session.responded(response.session_id)
             self._begin_session()  # The records are fetched again when there is memory for them.
             return _Pause(response.throttle_ms, came_at)
         frame = Frame(self._budget, view)
@@ -261,10 +261,10 @@ class Source:
                     raise connection.violated(f"refused a Fetch request for all partitions: {name_of(response.error)}")
                 has_moved = False
             else:
-                session.answered(response.session_id)
+                session.responded(response.session_id)
                 has_moved = await self._process_response(response, frame)
                 # Afterwards, because a partition with an error has not been heard.
-                self._contact.answered(answered_at)
+                self._contact.responded(responded_at)
         finally:
             frame.count(-extra)
             frame.finish()

@@ -92,7 +92,7 @@ def client_context(pems: Pems, *, accept_any_server_name: bool) -> ssl.SSLContex
         else:
             context.load_default_certs()
     except (ssl.SSLError, ValueError) as error:
-        raise ValueError(f"cannot read the certificates of the CAs: {_reason(error)}") from error
+        raise ValueError(f"cannot read the CA certificates: {_reason(error)}") from error
     if pems.certificate:
         try:
             with _as_file(pems.certificate + pems.key) as path:

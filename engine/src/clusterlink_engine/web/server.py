@@ -310,7 +310,7 @@ class _Connection(H11Protocol):
             self.transport.abort()
 
     def on_response_complete(self) -> None:
-        """Wait for the next request. The rest of a request that was answered early still has its deadline."""
+        """Wait for the next request. The rest of a request that got a response early still has its deadline."""
         self.waits_since = self.loop.time()
         if self.conn.their_state is not h11.SEND_BODY:
             self._stop_reading()

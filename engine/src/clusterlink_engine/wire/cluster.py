@@ -65,7 +65,7 @@ class Cluster:
     Attributes:
         side: Side of the link that the cluster is on.
         cluster_id: Expected cluster id. If it is empty, it is set by the first metadata response.
-        answered_by: Advertised address of the broker that returned the last metadata. Empty if it is
+        last_responder: Advertised address of the broker that returned the last metadata. Empty if it is
             unknown, because a bootstrap server can be a second name of a broker, or lead to any.
         timeout: Timeout of a request in seconds.
         turns: Share of the event loop for processing the records of all brokers together.
@@ -82,7 +82,7 @@ class Cluster:
     ) -> None:
         self.side = side
         self.cluster_id = cluster_id
-        self.answered_by = ""
+        self.last_responder = ""
         self.turns = Turns()
         self._bootstrap = _bootstrap(bootstrap_servers, security.security_protocol)
         self._authenticator = Authenticator(security.sasl, side) if security.sasl is not None else None
@@ -128,7 +128,7 @@ class Cluster:
         self._forget_brokers()
         advertised = [format_address(*address) for address in self._brokers.values()]
         is_known = connection.address in advertised
-        self.answered_by = connection.address if is_known else advertised[0] if len(advertised) == 1 else ""
+        self.last_responder = connection.address if is_known else advertised[0] if len(advertised) == 1 else ""
         return found
 
     async def topics(self, names: Collection[str]) -> dict[str, TopicInfo]:

@@ -112,8 +112,8 @@ async def test_reflection_is_offered_on_this_machine_only(directory: Path, remot
     # Of the loopback network, but not the address that counts as this machine's own.
     settings = {"listen": "127.0.0.2:0", "tls": pki.files(clients=False), "tokens": known(Role.ADMIN)} if remote else {}
     async with serving(directory, **settings) as server:
-        answered = await asyncio.to_thread(reflect, server.address)
-        assert (answered is grpc.StatusCode.UNIMPLEMENTED) is remote
+        responded = await asyncio.to_thread(reflect, server.address)
+        assert (responded is grpc.StatusCode.UNIMPLEMENTED) is remote
 
 
 async def test_reflection_has_the_limits_of_a_caller(directory: Path) -> None:

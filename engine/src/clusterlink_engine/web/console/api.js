@@ -100,7 +100,7 @@ async function parse(method, response) {
       code: "UNIMPLEMENTED",
     });
   }
-  throw new ApiError(content?.message || `The engine answered ${method} with the HTTP status ${response.status}.`, {
+  throw new ApiError(content?.message || `The engine responded to ${method} with the HTTP status ${response.status}.`, {
     code: content?.code,
     reason: content?.reason,
     field: content?.field,

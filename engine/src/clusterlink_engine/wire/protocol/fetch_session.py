@@ -161,7 +161,7 @@ class FetchSession(Generic[Owner]):
         self._first = (self._first + 1) % len(asks)
         return asks[self._first :] + asks[: self._first]
 
-    def answered(self, session_id: int) -> None:
+    def responded(self, session_id: int) -> None:
         """Process a response without a top-level error.
 
         Args:

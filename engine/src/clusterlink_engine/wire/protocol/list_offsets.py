@@ -16,7 +16,7 @@ FLEXIBLE = 6  # Versions from this one on have tagged fields.
 
 _HEAD = struct.Struct(">ib")  # Replica id, isolation level.
 _ASKED = struct.Struct(">iiq")  # Index, leader epoch, timestamp.
-_ANSWERED = struct.Struct(">ihqqi")  # Index, error code, timestamp, offset, leader epoch.
+_PARTITION_RESPONSE = struct.Struct(">ihqqi")  # Index, error code, timestamp, offset, leader epoch.
 _INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
 
 
@@ -83,7 +83,7 @@ def decode(version: int, body: memoryview, asked: int) -> list[ListedOffset]:
     for _ in range(read_array(asked)):
         topic = read_text()
         for _ in range(read_array(asked - len(found))):
-            index, error, _, offset, _ = reader.fixed(_ANSWERED)
+            index, error, _, offset, _ = reader.fixed(_PARTITION_RESPONSE)
             found.append(ListedOffset(topic, index, offset, error))
             if flexible:
                 reader.tags()

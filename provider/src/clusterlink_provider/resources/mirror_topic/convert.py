@@ -25,7 +25,7 @@ FAILED: Final = "FAILED"
 FINAL: Final = tuple(STOPS.values())
 
 # States during a reverse or a restore. The result is a mirror topic again.
-_TURNING: Final = frozenset(
+_REVERSING: Final = frozenset(
     {
         v1.MIRROR_TOPIC_STATE_PENDING_SYNCHRONIZE,
         v1.MIRROR_TOPIC_STATE_PENDING_MIRROR,
@@ -96,7 +96,7 @@ def status(topic: v1.MirrorTopic) -> str:
     Temporary states, such as an unavailable source, are not visible here. Otherwise they would
     appear as drift.
     """
-    if topic.state in _TURNING:
+    if topic.state in _REVERSING:
         return "ACTIVE"
     if topic.stop in STOPS:
         return STOPS[topic.stop]
