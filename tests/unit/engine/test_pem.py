@@ -84,7 +84,7 @@ def test_a_context_verifies_and_is_not_old() -> None:
     ("pems", "words"),
     [
         (pem.Pems(AUTHORITY.pem, CLIENT.certificate, OTHER.key), "the key belongs to a different certificate"),
-        (pem.Pems(AUTHORITY.pem.replace("M", "!", 1)), "cannot read the certificates of the CAs"),
+        (pem.Pems(AUTHORITY.pem.replace("M", "!", 1)), "cannot read the CA certificates"),
         (
             pem.Pems(AUTHORITY.pem, CLIENT.certificate, CLIENT.key.replace("M", "!", 1)),
             "cannot use the certificate with its key",
