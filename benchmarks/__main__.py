@@ -8,6 +8,7 @@ from dataclasses import fields
 
 from benchmarks import report
 from benchmarks.cases.alone import alone
+from benchmarks.cases.cutover import cutover
 from benchmarks.cases.gaps import gaps
 from benchmarks.cases.live import commits, latency, many
 from benchmarks.cases.provider import provider
@@ -30,6 +31,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "alone": alone,
     "gaps": gaps,
     "syncs": syncs,
+    "cutover": cutover,
     "provider": provider,
 }
 

@@ -8,7 +8,7 @@ from types import ModuleType
 
 from clusterlink_engine import errors
 from clusterlink_engine.api.errors import code_of
-from clusterlink_engine.model import states
+from clusterlink_engine.model import states, transitions
 from clusterlink_engine.sync import task
 from generator.markdown import paragraph, table_head, table_row
 from generator.sources import ENGINE
@@ -103,6 +103,9 @@ def _refusals() -> dict[str, tuple[str, str]]:
                         codes.setdefault(reason, _code(kinds[node.func.id]))
                         if message not in messages.setdefault(reason, []):
                             messages[reason].append(message)
+    for refusal in (value for value in vars(transitions).values() if isinstance(value, transitions.Refusal)):
+        codes.setdefault(refusal.reason, _code(errors.FailedPreconditionError))
+        messages.setdefault(refusal.reason, []).append(re.sub(r"\{[^}]*\}", "…", refusal.text))
     return {reason: (code, "<br>".join(messages[reason])) for reason, code in codes.items()}
 
 

@@ -19,6 +19,7 @@ _SAMPLES = {
 _SUCCESS = {
     "MirrorTopic.state": v1.MIRROR_TOPIC_STATE_ACTIVE,
     "MirrorTopic.error": "",
+    "MirrorTopic.note": "",
     "MirrorTopicResult.reason": "",
     "MirrorTopicResult.message": "",
     "Verification.state": 3,
@@ -35,6 +36,7 @@ def filled(kind, values=None):
 def _fill(message, values):
     for field in message.DESCRIPTOR.fields:
         sample = values.get(f"{message.DESCRIPTOR.name}.{field.name}", _SAMPLES.get(field.cpp_type, 1))
+        sample = sample.encode() if field.type == field.TYPE_BYTES else sample
         target = getattr(message, field.name)
         if field.message_type is None:
             target.append(sample) if field.is_repeated else setattr(message, field.name, sample)

@@ -1,5 +1,6 @@
 """A program that works with a released commit works with this one: facts may be added, and none may change."""
 
+from ast import literal_eval
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,10 @@ def test_nothing_has_disappeared_or_changed(file, monkeypatch):
 
 
 def _is_wider(promised, facts):
+    what, requires, names = promised.partition(" requires ")
+    if requires:
+        now = (fact.partition(requires)[2] for fact in facts if fact.startswith(f"{what}{requires}"))
+        return any(set(literal_eval(found)) <= set(literal_eval(names)) for found in now)
     what, _, bound = promised.rpartition(" ")
     is_range = what.endswith((surface.UP_TO, surface.DOWN_TO))
     now = [float(fact.rpartition(" ")[2]) for fact in facts if fact.startswith(f"{what} ") and is_range]

@@ -223,7 +223,14 @@ def test_least_rights_of_failback(
     with pytest.raises(grpc.RpcError) as refused:
         engine.reverse(topic_name)
     assert "Grant ALTER on the cluster" in (refused.value.details() or "")
-    rights.grant(secured.bootstrap_servers, "turner", rights.failback(topic_name, group))
+    needed = rights.failback(topic_name, group)
+    rights.grant(secured.bootstrap_servers, "turner", [right for right in needed if right[1] != "*"])
+    reverse = ["mirror", "reverse-and-start", topic_name, "--dry-run"]
+    wait_until(
+        lambda: "cannot see open transactions" in " ".join(engine.run(*reverse, code=1).stdout.split()), 30, "a refusal"
+    )
+    engine.run(*reverse, "--ignore-transactions")
+    rights.grant(secured.bootstrap_servers, "turner", needed)
     for direction in (v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL):
         wait_until(lambda: engine.reverse(topic_name), 30, "the rights to be known")
         wait_until(

@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-from collections.abc import Coroutine
 from types import SimpleNamespace
 from typing import Any
 
@@ -40,9 +39,13 @@ def _link(**fields: Any) -> Link:
     return Link(name="link", link_id="id", remote=remote, producer_id=0, **fields)
 
 
-def _read(cluster: Cluster, errors: list[TaskError]) -> Coroutine[Any, Any, dict[str, Offsets]]:
+async def _read(cluster: Cluster, errors: list[TaskError]) -> dict[str, Offsets]:
     link = _link(consumer_offset_sync=ConsumerOffsetSync(enable=True, group_filters=_FILTERS))
-    return source_offsets.read_source(cluster, link, [_mirror()], errors)
+    source = source_offsets.SourceOffsets(cluster)
+    (node,) = await source.coordinators()
+    snapshot = await source.read(node, link, [_mirror()], is_last=False)
+    errors += snapshot.errors
+    return snapshot.offsets
 
 
 def _mirror() -> MirrorTopic:

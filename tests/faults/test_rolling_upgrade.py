@@ -134,9 +134,9 @@ def _constant(wheels: Sequence[Path], module: str, name: str) -> Iterator[str]:
 
 
 def test_the_previous_release_can_read_the_state() -> None:
-    """Otherwise there is no rollback after an upgrade.
+    """Otherwise there is no rollback after an upgrade, not even for users of nothing new.
 
     If that cannot be avoided, write "no rollback" into its section of CHANGELOG.md, and let the test above expect it. Before
     the first release, replace the snapshot by a new one.
     """
-    assert list(_constant(_WHEELS, "clusterlink_engine/state/records.py", "VERSION")) == [str(records.VERSION)]
+    assert list(_constant(_WHEELS, "clusterlink_engine/state/records.py", "VERSION")) == [str(records.PLAIN_VERSION)]

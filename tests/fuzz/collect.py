@@ -82,7 +82,7 @@ async def _record(kafka: KafkaCluster, scenario: str, topic_id: str, oldest: boo
     raise AssertionError("unreachable")
 
 
-async def _collect(kafka: KafkaCluster) -> list[dict[str, object]]:
+async def _collect(kafka: KafkaCluster, scenarios: Sequence[str]) -> list[dict[str, object]]:
     local = Cluster(Side.LOCAL, [kafka.bootstrap_servers], Security(), timeout=15.0)
     topic_id = (await local.metadata([TOPIC])).topics[TOPIC].topic_id
     everything = [("TOPIC", "*"), ("GROUP", "*"), ("CLUSTER", "kafka-cluster"), ("TRANSACTIONAL_ID", "*")]
@@ -100,18 +100,23 @@ async def _collect(kafka: KafkaCluster) -> list[dict[str, object]]:
     ]
     await acls.create_acls(local, rights)
     local.close()
-    return [await _record(kafka, scenario, topic_id, oldest) for scenario in SCENARIOS for oldest in (False, True)]
+    return [await _record(kafka, scenario, topic_id, oldest) for scenario in scenarios for oldest in (False, True)]
+
+
+def _lines(kafka: KafkaCluster, scenarios: Sequence[str]) -> list[str]:
+    with patch.object(cluster_module, "Connection", _RecordingConnection), kafka:
+        here = kafka.bootstrap_servers
+        topics.create(here, TOPIC, partitions=2)
+        produce.write(here, TOPIC, produce.varied(12, 2))
+        newer = {"group.protocol": "consumer"}
+        with groups.member(here, "classic-group", TOPIC), groups.member(here, "newer-group", TOPIC, **newer):
+            return [json.dumps(entry) for entry in asyncio.run(_collect(kafka, scenarios))]
 
 
 def main() -> None:
-    """Start a broker and records."""
-    with patch.object(cluster_module, "Connection", _RecordingConnection), KafkaCluster(users=USERS) as kafka:
-        topics.create(kafka.bootstrap_servers, TOPIC, partitions=2)
-        produce.write(kafka.bootstrap_servers, TOPIC, produce.varied(12, 2))
-        here = kafka.bootstrap_servers
-        newer = {"group.protocol": "consumer"}
-        with groups.member(here, "classic-group", TOPIC), groups.member(here, "newer-group", TOPIC, **newer):
-            lines = [json.dumps(entry) for entry in asyncio.run(_collect(kafka))]
+    """Start brokers and record."""
+    lines = _lines(KafkaCluster(users=USERS), [scenario for scenario in SCENARIOS if scenario != "share groups"])
+    lines += _lines(KafkaCluster(groups.SHARE_VERSION, users=USERS, settings=groups.SHARE_GROUPS), ["share groups"])
     RECORDED.write_text("\n".join(lines) + "\n")
 
 

@@ -10,11 +10,13 @@ from clusterlink_engine.admin import (
     consumer_groups,
     group_membership,
     group_offsets,
+    group_settings,
     log_dirs,
     open_transactions,
     partitions,
     permission_probe,
     reassignments,
+    share_offsets,
     transactions,
 )
 from clusterlink_engine.admin.group_membership import GROUP, GroupConnection
@@ -115,6 +117,20 @@ async def _offsets(cluster: AskedCluster) -> None:
     assert {*found, *errors} <= {GROUP_ID}
 
 
+async def _share_groups(cluster: AskedCluster) -> None:
+    connection = await cluster.open(NODE)
+    wanted = dict.fromkeys(_PARTITIONS, group_offsets.Committed(1, ""))
+    codes = await share_offsets.alter_start_offsets(connection, "shared", wanted)
+    assert codes.keys() == wanted.keys()
+    found, errors = await share_offsets.fetch_start_offsets(cluster, NODE, ["shared"])
+    assert {*found, *errors} <= {"shared"}
+    assert (
+        await group_settings.alter_settings(cluster, {"shared": {"share.auto.offset.reset": "earliest"}})
+    ).keys() <= {"shared"}
+    settings, errors = await group_settings.own_settings(cluster, ["shared"])
+    assert {*settings, *errors} <= {"shared"}
+
+
 async def _members(cluster: AskedCluster) -> None:
     found = await consumer_groups.groups_with_members(cluster, TOPIC)
     assert all(has_partitions in (False, True) for has_partitions in found.values())
@@ -169,8 +185,8 @@ async def _replicas(cluster: AskedCluster) -> None:
 async def _transactions(cluster: AskedCluster) -> None:
     producer = await transactions.init_producer(cluster, "fuzzed-id")
     await transactions.add_partitions(cluster, producer, _PARTITIONS)
-    found = await open_transactions.open_transactions(cluster, TOPIC)
-    assert all(isinstance(name, str) for name in found)
+    found = await open_transactions.open_transactions(cluster)
+    assert all(isinstance(name, str) for names in found.values() for name in names)
     await transactions.end_transaction(cluster, producer)
 
 
@@ -194,6 +210,7 @@ SCENARIOS: Mapping[str, Scenario] = {
     "fetch": _fetch,
     "groups": _groups,
     "offsets": _offsets,
+    "share groups": _share_groups,
     "members": _members,
     "acls": _acls,
     "markers": _markers,

@@ -112,7 +112,7 @@ def test_making_changing_and_deleting(
     assert values["topic.config.sync.include"] == "retention.ms,segment.bytes"
     assert (values["topic.config.sync.ms"], values["acl.sync.ms"]) == ("9000", "7000")
     assert (values["request.timeout.ms"], values["cluster.link.prefix"]) == ("30000", "p.")
-    assert {entry["name"] for entry in listed if entry["read_only"]} >= {"cluster.link.prefix", "link.mode"}
+    assert {entry["name"] for entry in listed if entry["read_only"]} >= {"cluster.link.prefix"}
     refused = engine.run("link", "configuration", "update", "link", "--config", "cluster.link.prefix=q.", code=1)
     assert "cannot be changed" in refused.stderr
 

@@ -107,7 +107,9 @@ def test_selected_groups_follow_the_source_on_mirrored_topics_only(
     log_ends = topics.log_ends(there, topic_name)
     assert [offset.lag for offset in listed[follower]] == [log_ends[0] - 40, log_ends[1] - 7]
     printed = engine.run("link", "group", "list", "link", "--topic", topic_name).stdout
-    assert [follower, topic_name, "0", "40", str(log_ends[0] - 40)] in [line.split() for line in printed.splitlines()]
+    assert [follower, topic_name, "0", "40", str(log_ends[0] - 40)] in [
+        line.split()[:5] for line in printed.splitlines()
+    ]
     left = "left by its owner"
     assert groups.metadata(here, follower, topic_name, PARTITIONS) == {0: (left, 0), 1: (left, 0)}
     assert groups.metadata(there, follower, topic_name, PARTITIONS) == {0: (left, None), 1: (left, None)}

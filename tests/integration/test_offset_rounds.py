@@ -16,8 +16,9 @@ from clusterlink_engine.model.resources import ConsumerOffsetSync as Settings
 from clusterlink_engine.model.resources import Link, MirrorTopic, RemoteCluster, SyncedGroup
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.sync import consumer_offsets, group_offsets
-from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync, Mirrors
+from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync
 from clusterlink_engine.sync.group_offsets import Plan
+from clusterlink_engine.sync.offset_writer import Mirrors
 from clusterlink_engine.sync.task import (
     CONSUMER_GROUP_IN_USE_ERROR,
     NOTHING_SELECTED,
@@ -90,7 +91,9 @@ class Rounds:
         )
         mirrors = Mirrors(
             all=lambda: [mirror],
+            following=lambda: {mirror.name},
             is_synced=lambda _: True,
+            copying=lambda _: [0],
             logs=lambda _: {0: (LOG_START, LOG_END)},
             group=lambda topic, group: self.stored.get(f"{topic}/{group}"),
             store=self._store,
@@ -149,7 +152,7 @@ async def test_what_was_read_before_is_not_written_after_what_was_read_later(
     local.gate = asyncio.Event()
     local.gate.set()  # for who comes later
     last = asyncio.create_task(task.sync(mirrors))
-    await asyncio.wait({last}, timeout=3)  # it should not end now; if it could, it would
+    await asyncio.wait({last}, timeout=30)
     first_gate.set()
     assert (await round_, await last) == ([], [])
     assert groups.committed(there, topic_name, topic_name, 1) == {0: 25}
@@ -236,6 +239,7 @@ async def test_a_promote_waits_for_offsets_that_a_transaction_is_about_to_change
         offsets = [TopicPartition(topic_name, 0, 70)]
         producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 60)
         assert await rounds.task.work() == []
+        assert groups.committed(there, topic_name, topic_name, 1) == {0: 20}, "the last committed offset"
         assert [error.code for error in await rounds.task.sync_last(rounds.mirror)] == [OFFSETS_UNDECIDED]
         producer.commit_transaction(60)
 

@@ -69,9 +69,9 @@ def test_a_promoted_topic_has_everything_and_is_a_topic_like_any_other(
     assert settings["message.timestamp.before.max.ms"] == "9223372036854775807"
     write(destination_cluster, topic_name, 5)  # it is the users' now
     write(source_cluster, topic_name, 6)
-    for again in (engine.promote, engine.failover):
-        with refused("MIRROR_TOPIC_STOPPED"):
-            again(topic_name)
+    assert engine.promote(topic_name).note == "it was a normal topic already"
+    with refused("MIRROR_TOPIC_STOPPED"):
+        engine.failover(topic_name)
     with refused("MIRROR_TOPIC_STOPPED"):
         engine.pause(topic_name)
     with refused("MIRROR_TOPIC_STOPPED"):
@@ -108,8 +108,7 @@ def test_a_promote_waits_while_producers_write_and_can_be_cancelled(
 ) -> None:
     """The link is slower than the producers: on a busy machine they may pause for long enough to let a promote complete."""
     engine = mirrored(source_cluster, destination_cluster, start_engine(), topic_name)
-    with refused("NOT_PROMOTING"):
-        engine.cancel_promote(topic_name)
+    assert engine.cancel_promote(topic_name).note == "it was not being promoted or reversed"
     _limit(engine, 10_000)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.random_bytes(3000, partitions=PARTITIONS))
     engine.promote(topic_name)

@@ -28,10 +28,10 @@ VERBS: dict[str, Callable[[EngineProcess, str], object]] = {
 
 # A verb that is asked for again while it is under way is no refusal, and what a state is there for is done elsewhere.
 REFUSED: dict[str, set[str]] = {
-    "ACTIVE": {"cancel", "truncate-and-restore", "create"},
-    "PAUSED": {"cancel", "truncate-and-restore", "create"},
-    "LINK_PAUSED": {"cancel", "truncate-and-restore", "create"},
-    "FAILED": {"cancel", "promote", "reverse-and-start", "reverse-and-pause", "truncate-and-restore", "create"},
+    "ACTIVE": {"truncate-and-restore", "create"},
+    "PAUSED": {"truncate-and-restore", "create"},
+    "LINK_PAUSED": {"truncate-and-restore", "create"},
+    "FAILED": {"promote", "reverse-and-start", "reverse-and-pause", "truncate-and-restore", "create"},
     "PENDING_STOPPED": {
         "pause",
         "resume",
@@ -46,7 +46,6 @@ REFUSED: dict[str, set[str]] = {
         "resume",
         "promote",
         "cancel",
-        "failover",
         "reverse-and-start",
         "reverse-and-pause",
         "delete with its topic",

@@ -117,3 +117,12 @@ class MovingGroup:
     def places(self, bootstrap: str) -> dict[int, int]:
         """Where it is on a cluster; partitions without a commit are left out."""
         return committed(bootstrap, self._group, self._topic, self._partitions)
+
+
+# A version of Kafka that can set the start offsets of share groups, and the settings that a single broker needs for them.
+SHARE_VERSION = "4.4.0"
+SHARE_GROUPS = {
+    "share.coordinator.state.topic.replication.factor": 1,
+    "share.coordinator.state.topic.min.isr": 1,
+    "share.coordinator.state.topic.num.partitions": 2,
+}

@@ -4,14 +4,16 @@ import asyncio
 import logging
 import random
 from collections import deque
-from collections.abc import Callable, Coroutine, Iterable
-from typing import Any, Self
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from typing import Any, Self, TypeVar, cast
 from weakref import WeakValueDictionary
 
 log = logging.getLogger(__name__)
 
 # Length of a turn in seconds. After it, long work lets other tasks use the event loop.
 _TURN_SECONDS = 0.01
+
+Result = TypeVar("Result")
 
 FatalHandler = Callable[[BaseException], None]
 
@@ -34,6 +36,15 @@ async def run_all(coroutines: Iterable[Coroutine[Any, Any, None]]) -> None:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def all_of(awaitables: Iterable[Awaitable[Result]]) -> list[Result]:
+    """Run work concurrently and return its results. If a part fails, the others finish before its error is raised."""
+    results = await asyncio.gather(*awaitables, return_exceptions=True)
+    for result in results:
+        if isinstance(result, BaseException):
+            raise result
+    return cast("list[Result]", results)
 
 
 class Tasks:

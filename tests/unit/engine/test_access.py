@@ -33,6 +33,7 @@ _OPERATE = {
         "ResumeMirrorTopic",
         "PromoteMirrorTopic",
         "CancelPromoteMirrorTopic",
+        "UnblockProducers",
         "ClearMirrorTopicWarnings",
     ),
     *("FailoverMirrorTopic", "ReverseMirrorTopic", "TruncateAndRestoreMirrorTopic", "ChangeMirrorTopics"),

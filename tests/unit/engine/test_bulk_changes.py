@@ -10,7 +10,8 @@ from clusterlink_engine.aio import CallerTurns, Tasks
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
 from clusterlink_engine.lifecycle.commands import bulk_changes
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, BulkChanges, Change
-from clusterlink_engine.model.resources import Link, MirrorTopic, Phase, RemoteCluster, TopicDisposal
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.model.resources import Link, MirrorTopic, Phase, RemoteCluster, Terms, TopicDisposal
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.state.view import View
 from tests.unit.engine.test_convert import MIRROR
@@ -32,7 +33,7 @@ class Commands:
     def list(self, link: str) -> list[MirrorTopic]:
         return [mirror for _, mirror in sorted(self.state.mirrors.items()) if mirror.link == link]
 
-    async def pause(self, name: str, _link: str, *, validate_only: bool) -> None:
+    async def pause(self, name: str, _link: str, *, validate_only: bool) -> Outcome:
         if name == "refused":
             raise FailedPreconditionError("It is being stopped.", reason="STOPPING")
         if name == "broken":
@@ -41,6 +42,7 @@ class Commands:
             await asyncio.Event().wait()
         if not validate_only:
             self.paused.append(name)
+        return Outcome(name, None)
 
 
 def commands(*names: str) -> tuple[BulkChanges, Commands]:
@@ -90,6 +92,9 @@ async def test_all_of_a_link_are_those_to_which_the_action_applies() -> None:
         (Change(Action.PAUSE, is_for_all=True), "all"),
         (Change(Action.PAUSE, "eu", ["a"], is_for_all=True), "all"),
         (Change(Action.DELETE, names=["a"]), "topic_disposal"),
+        (Change(Action.FAILOVER, names=["a"], is_together=True), "together"),
+        (Change(Action.PAUSE, names=["a"], terms=Terms(quiet_ms=1)), "options"),
+        (Change(Action.PROMOTE, names=["a"], ignores_transactions=True), "ignore_transactions"),
         (Change(Action.PAUSE, names=["a"], disposal=TopicDisposal.KEEP_TOPIC), "topic_disposal"),
     ],
 )

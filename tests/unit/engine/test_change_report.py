@@ -67,9 +67,10 @@ def test_a_command_can_be_repeated_for_topics_that_are_stopped_already() -> None
         change_report.accept_what_is_done(verb, [result])
         return not result.reason
 
-    assert accepted(FAILOVER, v1.MIRROR_TOPIC_STOP_FAILOVER)
+    repeated = [done(mirror(state=state, note="nothing to do")) for state in ("STOPPED", "PENDING_STOPPED")]
+    change_report.accept_what_is_done(PROMOTE, repeated)
+    assert [result.message for result in repeated] == ["nothing to do", ""], "one that is in progress is waited for"
     assert accepted(FAILOVER, v1.MIRROR_TOPIC_STOP_PROMOTE)
-    assert accepted(PROMOTE, v1.MIRROR_TOPIC_STOP_PROMOTE)
     assert not accepted(PROMOTE, v1.MIRROR_TOPIC_STOP_FAILOVER), "records may be missing"
     assert not accepted(change_report.PAUSE, v1.MIRROR_TOPIC_STOP_FAILOVER)
 

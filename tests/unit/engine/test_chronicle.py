@@ -23,6 +23,7 @@ from clusterlink_engine.model.resources import (
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState, MirrorWarning
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import TaskError
+from tests.support.stored import mirror_topic
 
 LINK = Link(name="dr", link_id="1", remote=RemoteCluster(bootstrap_servers=("a:1",)), producer_id=1)
 AWAY = ClusterUnavailableError("No broker responds.", side=Side.REMOTE)
@@ -31,7 +32,7 @@ LONG_AGO = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 def mirror(name: str, **values: Any) -> MirrorTopic:
     fields = {"source_topic_id": "s", "topic_id": "t", "partition_count": 2, "replication_factor": 1}
-    return MirrorTopic(**{"name": name, "link": "dr", "source_topic": name, "phase": Phase.ACTIVE, **fields, **values})
+    return mirror_topic(**{"name": name, "link": "dr", "source_topic": name, "phase": Phase.ACTIVE, **fields, **values})
 
 
 class Scene:

@@ -9,8 +9,7 @@ import pytest
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed, Offsets
 from clusterlink_engine.model.filters import Filter, select
 from clusterlink_engine.model.resources import Mark, MirrorTopic, SyncedGroup
-from clusterlink_engine.sync import consumer_offsets, source_offsets, unused_groups
-from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync, _Group
+from clusterlink_engine.sync import offset_writer, unused_groups
 from clusterlink_engine.sync.group_offsets import (
     Plan,
     known_commits,
@@ -20,7 +19,10 @@ from clusterlink_engine.sync.group_offsets import (
     with_changes,
     with_restored,
 )
+from clusterlink_engine.sync.offset_ages import OffsetAges
+from clusterlink_engine.sync.offset_writer import OffsetWriter, _Group
 from clusterlink_engine.wire.error_codes import Code
+from tests.support.stored import with_fields
 
 KEY = ("orders", 0)
 MIRROR = MirrorTopic(
@@ -131,7 +133,7 @@ def test_a_group_follows_in_the_other_direction_from_where_it_was_when_that_turn
     source = {0: Committed(300, "")}
     before = SyncedGroup(name="orders/app", topic_id=MIRROR.topic_id)
     record = with_changes(before, source, {}, source, is_settled=True, may_turn=True)
-    turned = MIRROR.turned(own_until={0: 500})
+    turned = with_fields(MIRROR, topic_id=MIRROR.source_topic_id, source_topic_id=MIRROR.topic_id, own_until={0: 500})
     assert [offset for offset in (200, 300, 400, 500, 501, 502) if _known(turned, record, offset)] == [300, 500, 501]
 
 
@@ -173,10 +175,10 @@ async def test_a_group_that_commits_while_the_lease_is_in_doubt_is_left_alone(mo
         commits.append(offsets)
         return dict.fromkeys(offsets, 0)
 
-    monkeypatch.setattr(consumer_offsets, "read_offsets", read)
-    monkeypatch.setattr(consumer_offsets, "commit_offsets", commit)
+    monkeypatch.setattr(offset_writer, "read_offsets", read)
+    monkeypatch.setattr(offset_writer, "commit_offsets", commit)
     mirrors: Any = SimpleNamespace(is_synced=lambda _: True)
-    sync = ConsumerOffsetSync(cast("Any", None), cast("Any", Mock()), Mock(), mirrors, confirm)
+    sync = OffsetWriter(Mock(), Mock(), mirrors, OffsetAges(), confirm)
     record = SyncedGroup(name="orders/g", topic_id="d", written={0: (mark_of(Committed(30, "")),)})
     group = _Group("g", {"orders": {0: Committed(50, "")}}, {"orders": record}, Plan(changes=_at(50)))
     (error,) = await sync._commit(cast("Any", None), group, {KEY: (10, 100)})
@@ -184,33 +186,13 @@ async def test_a_group_that_commits_while_the_lease_is_in_doubt_is_left_alone(mo
     assert not commits
 
 
-async def test_only_the_last_sync_reports_offsets_that_a_transaction_is_about_to_change(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Without an error, a promote would end with the offsets of an earlier run."""
-
-    async def fetch(*_: object, with_undecided: bool = False) -> tuple[dict[str, Offsets], dict[str, int]]:
-        return {"g": {KEY: UNDECIDED} if with_undecided else {}}, {}
-
-    monkeypatch.setattr(source_offsets, "list_groups", AsyncMock(return_value=["g"]))
-    monkeypatch.setattr(source_offsets, "fetch_offsets", fetch)
-    source = Mock(metadata=AsyncMock(return_value=SimpleNamespace(brokers={1: None})), unchanged=AsyncMock())
-    mirrors: Any = SimpleNamespace(all=lambda: [MIRROR], groups=list)
-    settings = SimpleNamespace(group_filters=[Filter(name="*")], group_prefix=False)
-    link: Any = SimpleNamespace(consumer_offset_sync=settings, topic_prefix="")
-    sync = ConsumerOffsetSync(source, cast("Any", None), lambda: link, mirrors, AsyncMock())
-    assert await sync.work() == []
-    (error,) = await sync.sync_last(MIRROR)
-    assert (error.code, error.is_retriable) == ("OFFSETS_UNDECIDED", True)
-
-
 async def test_metadata_that_was_too_long_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
     """The operator has done what the error said, and raised the limit of the destination."""
-    sync = ConsumerOffsetSync(*cast("Any", [Mock()] * 5))
+    sync = OffsetWriter(*cast("Any", [Mock()] * 5))
     code = Code.OFFSET_METADATA_TOO_LARGE
     assert [error.code for error in sync._refused("g", _at(5, "long"), {KEY: code})] == [code.name]
     assert sync._acceptable("g", _at(6, "long"), []) == _at(6)
-    monkeypatch.setattr(consumer_offsets, "_LONG_AGAIN_SECONDS", 0.0)
+    monkeypatch.setattr(offset_writer, "_LONG_AGAIN_SECONDS", 0.0)
     assert list(sync._refused("g", _at(6, "long"), {KEY: code}))
     assert sync._acceptable("g", _at(7, "long"), []) == _at(7, "long")
 
@@ -236,10 +218,39 @@ async def test_groups_that_were_used_once_are_forgotten_when_kafka_has_deleted_t
     monkeypatch.setattr(unused_groups, "fetch_offsets", fetch)
     monkeypatch.setattr(unused_groups, "_INTERVAL_SECONDS", 0.0)
     mirrors: Any = SimpleNamespace(all=lambda: [MIRROR], groups=lambda: stored, forget=forget)
-    sync = ConsumerOffsetSync(cast("Any", None), cast("Any", None), Mock(), mirrors, AsyncMock())
-    monkeypatch.setattr(sync, "sync", AsyncMock(return_value=[]))
-    await sync.work()
+    sync = OffsetWriter(Mock(), Mock(), mirrors, OffsetAges(), AsyncMock())
+    await sync.forget_unused({"orders"})
     assert len(stored) == 6
     committed["new"] = _at(7)
-    await sync.work()
+    await sync.forget_unused({"orders"})
     assert set(stored) == {"orders/new", "orders/used", "orders/moving", "orders/refused", "another/old"}
+
+
+def test_the_age_of_offsets_is_the_time_since_the_source_was_known_to_have_them():
+    ages = OffsetAges()
+    assert not ages.seen("g", _at(5), 10)
+    assert ages.true_at("g") == 10, "nothing is copied, since at least then"
+    ages.copied("g", "orders", {0: Committed(5, "")}, 10, is_ahead=False)
+    assert ages.seen("g", _at(5), 20)
+    assert not ages.seen("g", _at(9), 30)
+    assert (ages.true_at("g"), ages.offsets("g", "orders")) == (20, {0: 5})
+    ages.copied("g", "orders", None, 30, is_ahead=False)  # The mirror ends before 9.
+    assert ages.true_at() == 20
+    ages.left_alone("g", "orders")
+    assert ages.true_at() is None
+
+
+def test_offsets_that_were_copied_too_early_are_checked_again():
+    ages = OffsetAges()
+    ages.copied("g", "orders", {0: Committed(5, "")}, 10, is_ahead=True)
+    assert (ages.seen("g", _at(5), 20), ages.is_ahead("g")) == (False, True)
+
+
+def test_a_group_is_forgotten_only_when_all_coordinators_have_responded():
+    ages = OffsetAges()
+    ages.seen("g", _at(5), 10)
+    ages.keep({"orders"}, None, {"orders"})
+    ages.keep({"orders"}, {}, ())  # The mirror topic is paused, so it was not read.
+    assert ages.true_at("g") == 10
+    ages.keep({"orders"}, {}, {"orders"})
+    assert ages.true_at("g") is None

@@ -12,25 +12,14 @@ from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableErro
 from clusterlink_engine.lifecycle.commands.restore import Restores, _check_decided
 from clusterlink_engine.lifecycle.steps import group_restore
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore, committed_offsets
-from clusterlink_engine.model.resources import MirrorTopic, Phase, SavedOffsets
+from clusterlink_engine.model.resources import Phase, SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
+from tests.support.stored import mirror_topic, with_fields
 
-_MIRROR = MirrorTopic.model_validate(
-    {
-        "name": "t",
-        "link": "l",
-        "source_topic": "t",
-        "source_topic_id": "s",
-        "topic_id": "m",
-        "phase": "ACTIVE",
-        "partition_count": 1,
-        "replication_factor": 1,
-        "restoring": True,
-    }
-)
+_MIRROR = mirror_topic(phase="ACTIVE", restoring=True)
 
 
 class _Store:
@@ -103,11 +92,11 @@ async def test_a_coordinator_that_is_away_loses_no_offsets_and_holds_up_no_other
     for _ in range(5):
         with pytest.raises(BrokerRefusedError):
             await restore.restore_offsets(_MIRROR)
-        assert state.mirrors["t"].restoring
+        assert state.mirrors["t"].is_restoring
         assert groups.committed == {"g": {}, "h": {("t", 0): Committed(7, "")}}
     await restore.restore_offsets(_MIRROR)
     assert groups.committed["g"] == {("t", 0): Committed(12, "here")}
-    assert not state.mirrors["t"].restoring
+    assert not state.mirrors["t"].is_restoring
     assert not state.offsets
     assert [len(state.groups[f"t/{group}"].written[0]) for group in "gh"] == [1, 1]
 
@@ -119,23 +108,25 @@ async def test_a_partition_whose_end_is_unknown_gets_its_offsets_when_it_has_a_l
     groups = _Groups(monkeypatch)
     state, restore = _restore({"g": {0: (12, "here"), 1: (7, "there")}, "h": {}})
     stopped = {"phase": Phase.STOPPED, "partition_count": 2, "unsealed": (1,), "end_offsets": {0: 20}}
-    mirror = await state.change_mirror("t", stopped)
+    mirror = with_fields(_MIRROR, **stopped)
+    await state.write(mirror)
     await restore.restore_offsets(mirror)
     assert groups.committed["g"] == {("t", 0): Committed(12, "here")}
-    assert state.mirrors["t"].restoring
-    mirror = await state.change_mirror("t", {"unsealed": (), "end_offsets": {0: 20, 1: 5}})
+    assert state.mirrors["t"].is_restoring
+    mirror = with_fields(mirror, unsealed=(), end_offsets={0: 20, 1: 5})
+    await state.write(mirror)
     await restore.restore_offsets(mirror)
     assert groups.committed["g"] == {("t", 0): Committed(12, "here"), ("t", 1): Committed(5, "")}
-    assert not state.mirrors["t"].restoring
+    assert not state.mirrors["t"].is_restoring
 
 
 async def test_a_restore_waits_until_the_end_of_each_partition_is_known() -> None:
     """Otherwise groups would get the offset 0 there, and read everything again."""
     state, _ = _restore({})
-    await state.change_mirror("t", {"phase": Phase.STOPPED, "unsealed": (0,), "restoring": False})
-    restores = Restores(*cast("Any", (state, None, None)))
+    await state.write(mirror_topic(phase=Phase.STOPPED, unsealed=(0,)))
+    restores = Restores(*cast("Any", (state, None)))
     with pytest.raises(FailedPreconditionError, match="partition 0 has no leader that accepts writes"):
-        await restores.truncate_and_restore("t", "", "", validate_only=False)
+        await restores.truncate_and_restore("t", "", "", ignores_transactions=False, validate_only=False)
 
 
 async def test_groups_are_not_read_while_some_of_them_have_no_coordinator() -> None:

@@ -13,6 +13,7 @@ from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.model.resources import MirrorTopic, Phase, SourceAtFailover, Stop
 from clusterlink_engine.model.states import Entered, MirrorTopicState
 from clusterlink_proto import v1
+from tests.support.stored import with_fields
 
 _AS_OF = Timestamp(seconds=1_800_000_000)
 _TIME = "2027-01-15 08:00:00 UTC"
@@ -74,7 +75,7 @@ def test_the_missing_records_of_a_failover_are_kept() -> None:
         "end_offsets": {0: 5, 1: 5, 2: 7},
         "source_at_failover": source,
     }
-    stored = MirrorTopic.model_validate_json(_MIRROR.model_copy(update=stopped).model_dump_json())
+    stored = MirrorTopic.model_validate_json(with_fields(_MIRROR, **stopped).model_dump_json())
     found = convert_mirrors.mirror_topic(stored, _now(MirrorTopicState.STOPPED, {})).missing_at_failover
     assert (found.records, found.partitions, found.unknown_partitions) == (4, 1, 1)
     assert (found.as_of.ToMilliseconds(), found.age_ms, found.lag_ms) == (2000, 62_000, 70_000)

@@ -11,6 +11,7 @@ from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals, _end_of_writers, _Partition
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from tests.support.stored import mirror_topic
 
 
 @pytest.mark.parametrize(
@@ -49,7 +50,7 @@ async def test_exactly_the_fillers_that_were_written_are_deleted(
     for function in (log_starts, find_key, delete_records):
         monkeypatch.setattr(partitions, function.__name__, function)
     state = SimpleNamespace(progress=lambda *_: SimpleNamespace(fillers=(100, 150), trimmed_to=trimmed_to))
-    mirror = SimpleNamespace(name="t", topic_id="m", first_offsets={})
+    mirror = mirror_topic()
     seals = LateSeals(*cast("Any", (state, None, None)))
     await seals._delete_fillers(*cast("Any", (mirror, None, _Partition("t", 0, 1), log_end)))
     assert found == ([] if deleted is None else [deleted])

@@ -61,7 +61,7 @@ def test_every_property_comes_out_as_it_went_in() -> None:
     found = {entry.name: entry.value for entry in read(link)}
     assert found == {**{name: str(entry.default) for name, entry in PROPERTIES.items()}, **VALUES}
     read_only = {entry.name for entry in read(link) if entry.is_read_only}
-    assert read_only == {"link.mode", "cluster.link.prefix", "mirror.start.offset.spec"}
+    assert read_only == {"cluster.link.prefix", "mirror.start.offset.spec"}
     assert link.remote_cluster.tls.ca_pem == "-----BEGIN\nCA"
     # What is taken out again leaves nothing.
     put(link, dict.fromkeys(VALUES, ""))

@@ -18,6 +18,7 @@ from clusterlink_engine.model.states import Entered, LinkState, MirrorError, Mir
 from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Status
 from clusterlink_engine.sync.task import TaskError
 from clusterlink_proto import v1
+from tests.support.stored import mirror_topic
 
 NOW = datetime(2027, 1, 15, 8, tzinfo=UTC)
 NOW_MS = int(NOW.timestamp() * 1000)
@@ -40,7 +41,7 @@ def topic(
     """Return a mirror topic that has been in its state for some minutes."""
     heard_at = 0 if unknown else NOW_MS - silent_ms
     values = {"partition_count": 1, "replication_factor": 1, "phase": Phase.ACTIVE, "source_topic_id": "1" * 32}
-    mirror = MirrorTopic(**{"name": name, "link": "a", "source_topic": name, **values, **stored})
+    mirror = mirror_topic(**{"name": name, "link": "a", "source_topic": name, **values, **stored})
     return TopicNow(
         mirror,
         Entered(MirrorTopicState(state), NOW - timedelta(minutes=minutes)),

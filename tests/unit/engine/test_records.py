@@ -25,6 +25,7 @@ from clusterlink_engine.model.resources import (
 from clusterlink_engine.model.shards import Grant, ShardAssignment, Worker
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.state import records
+from tests.support.stored import mirror_topic
 
 LINK = Link(
     name="eu",
@@ -37,7 +38,7 @@ LINK = Link(
     client_token="token",  # noqa: S106 - no password
     producer_id=2**62,
 )
-MIRROR = MirrorTopic(
+MIRROR = mirror_topic(
     name="eu.orders",
     link="eu",
     source_topic="orders",
@@ -185,7 +186,7 @@ def test_what_the_first_version_could_not_mirror_goes_on() -> None:
     mirror = MirrorTopic(
         name="m", link="l", source_topic="m", source_topic_id="0" * 32, partition_count=2, replication_factor=1
     )
-    value = mirror.model_dump(mode="json")
+    value = json.loads(records.encode("mirror/m", mirror))["value"]
     value["failures"] = {
         "0": {"error": "OFFSET_GAP", "message": "compaction"},
         "1": {"error": "FOREIGN_WRITE", "message": "another client"},
@@ -195,3 +196,34 @@ def test_what_the_first_version_could_not_mirror_goes_on() -> None:
     decoded = records.decode("mirror/m", json.dumps({"version": 1, "value": value}).encode())
     failure = Failure(error=MirrorError.FOREIGN_WRITE, message="another client")
     assert decoded == mirror.model_copy(update={"failures": {1: failure}})
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "version"),
+    [
+        ("mirror/t", mirror_topic(phase="PROMOTING", stop="PROMOTE"), 9),
+        ("mirror/t", mirror_topic(phase="PROMOTING", stop="PROMOTE", terms={"quiet_ms": 5}), 10),
+        ("mirror/t", mirror_topic(phase="SEALING", cohort={"id": "c", "size": 2}), 10),
+        ("mirror/t", mirror_topic(warnings={"GROUPS_STILL_ACTIVE": "x"}), 10),
+        ("mirror/t", MIRROR.model_copy(update={"before": mirror_topic(terms={"ignores_groups": True})}), 10),
+        ("link/eu", LINK, 9),
+        ("link/eu", LINK.model_copy(update={"config": {"promote.group.wait.ms": "5"}}), 10),
+    ],
+)
+def test_only_what_is_new_prevents_a_rollback(key, value, version):
+    data = records.encode(key, value)
+    assert json.loads(data)["version"] == version
+    assert records.decode(key, data) == value
+
+
+def test_a_mirror_topic_is_stored_with_the_fields_of_version_9():
+    before = mirror_topic(phase="SEEDING", has_head=True)
+    stored = json.loads(records.encode("mirror/t", before.model_copy(update={"before": before})))["value"]
+    assert stored.keys() == stored["before"].keys()
+    assert " ".join(sorted(stored)) == (
+        "automatic before client_token config desired direction end_offsets failures first_offsets has_head "
+        "held_off "  # words: stored name
+        "knows_groups link name own_until partition_count paused phase remote_config replaces "
+        "replication_factor restoring seed_until seeded_settings source_at_failover source_topic source_topic_id start "
+        "start_offsets stop topic_id unsealed warnings was_paused"
+    )

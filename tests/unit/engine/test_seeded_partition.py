@@ -18,6 +18,7 @@ from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
 from tests.fake_broker.mirroring import batch, cursor
 from tests.support.fetches import response
+from tests.support.stored import with_fields
 from tests.unit.engine.test_convert import LINK, MIRROR
 
 _END = 3_000_000
@@ -132,14 +133,8 @@ def test_a_tombstone_that_the_source_removes_between_two_fetches_is_sought() -> 
 # The mirror topic's record says up to which offset a process may write. So it does not matter which process had the
 # partition when the head was deleted.
 
-_SEEDED = MIRROR.model_copy(
-    update={
-        "paused": False,
-        "phase": Phase.SEEDING,
-        "has_head": True,
-        "first_offsets": {0: _FIRST},
-        "seed_until": {0: _END - 10_000},
-    }
+_SEEDED = with_fields(
+    MIRROR, paused=False, phase=Phase.SEEDING, has_head=True, first_offsets={0: _FIRST}, seed_until={0: _END - 10_000}
 )
 
 
@@ -160,7 +155,7 @@ def _apply(mirror: MirrorTopic, mirrored: Cursor) -> None:
 )
 async def test_a_process_continues_when_the_record_says_so(changes: dict[str, object], hold_at: int | None) -> None:
     mirrored = _with_head()
-    _apply(_SEEDED.model_copy(update=changes), mirrored)
+    _apply(with_fields(_SEEDED, **changes), mirrored)
     assert mirrored.core.hold_at == hold_at
 
 

@@ -242,7 +242,9 @@ async def test_what_is_decided_sees_what_was_decided_a_moment_before() -> None:
     state, store, _ = _make()
     await state.write(_mirror("topic"))
     store.may_go_on.clear()
-    stopped = asyncio.create_task(state.change_mirror("topic", {"phase": Phase.STOPPED}))
+    stopped = asyncio.create_task(
+        state.change(state.mirrors, "topic", lambda at: at.model_copy(update={"phase": Phase.STOPPED}))
+    )
     gone = asyncio.create_task(
         state.transact(
             lambda: {f"mirror/{name}": None for name, at in state.mirrors.items() if at.phase is Phase.STOPPED}

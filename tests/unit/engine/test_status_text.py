@@ -16,6 +16,7 @@ from clusterlink_engine.replication.lease import Lease, WriteGrant
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.replication.status import status_of
 from tests.support.fetches import response
+from tests.support.stored import with_fields
 
 MIRROR = MirrorTopic(
     name="orders",
@@ -27,7 +28,7 @@ MIRROR = MirrorTopic(
     replication_factor=1,
     phase=Phase.ACTIVE,
 )
-SEEDING = MIRROR.model_copy(update={"phase": Phase.SEEDING, "first_offsets": {0: 1_000_000, 1: 200_000}})
+SEEDING = with_fields(MIRROR, phase=Phase.SEEDING, first_offsets={0: 1_000_000, 1: 200_000})
 SOMEWHERE: Any = object()
 
 
@@ -131,7 +132,7 @@ def failed(*indexes: int) -> MirrorTopic:
         ),
         (
             MirrorTopicState.SEEDING,
-            SEEDING.model_copy(update={"seed_until": {1: 800_000}}),
+            with_fields(SEEDING, seed_until={1: 800_000}),
             [cursor(0, 1_000_000), cursor(1, 300_000)],
             "seeding: 1,300,000 of 1,800,000 offsets",
         ),
@@ -181,7 +182,7 @@ def test_what_the_sources_retention_overtook_is_seeded_to_where_it_begins_now() 
 )
 def test_how_long_seeding_may_take(log_end: int, seconds: float, said: str) -> None:
     """Counted from where this process began."""
-    mirror = SEEDING.model_copy(update={"first_offsets": {0: 1_000_000}})
+    mirror = with_fields(SEEDING, first_offsets={0: 1_000_000})
     seeded = cursor(0, 100_000)
     seeded.core.log_end = log_end
     sentence = detail(MirrorTopicState.SEEDING, mirror, [seeded], seconds)

@@ -372,12 +372,14 @@ async def test_a_promote_counts_only_what_the_normal_topic_will_lack(
         ours.topics["a"]["retention.ms"] = "604800000"
     offsets = SimpleNamespace(is_enabled=False)
     local_worker = SimpleNamespace(flow=lambda _: SimpleNamespace(config_sync=task, offset_sync=offsets))
-    promotion = Promotion(*cast("Any", (None, local_worker, None, None, None)))
+    promotion = Promotion(*cast("Any", (SimpleNamespace(listeners=[]), local_worker, None, None)))
     assert len(await _round(task)) == 3
-    assert await promotion._last_syncs(mirrors.mirrors["a"]) == ({}, False)
+    assert await promotion._last_syncs(mirrors.mirrors["a"]) == ""
+    assert not promotion._progress["a"].warnings
     theirs.topics["a"]["cleanup.policy"] = "compact"
     ours.refused["cleanup.policy"] = "compact"
-    refusals, may_pass = await promotion._last_syncs(mirrors.mirrors["a"])
+    may_pass = await promotion._last_syncs(mirrors.mirrors["a"])
+    refusals = promotion._progress["a"].warnings
     assert "Cannot set cleanup.policy=compact" in refusals[MirrorWarning.SETTINGS_REFUSED]
     assert "segment.bytes" not in refusals[MirrorWarning.SETTINGS_REFUSED]
     assert may_pass

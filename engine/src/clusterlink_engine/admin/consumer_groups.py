@@ -20,10 +20,13 @@ _CONSUMER_GROUP_DESCRIBE = (0, 1)  # API key 69; for groups of the new protocol 
 # thousands of partitions, and the response must not become too large.
 _GROUPS_AT_ONCE = 100
 
-_CONSUMER, _SHARE = "consumer", "share"  # Types of groups. Older brokers report no type, and have only classic groups.
+# Types of groups. Older brokers report no type, and have only classic groups.
+CONSUMER, SHARE, STREAMS = "consumer", "share", "streams"
+
 _PROTOCOL_TYPE = "consumer"  # Protocol type of classic groups whose members are consumers.
 _GONE = "Dead"  # The group was deleted, or uses the other protocol.
 _AT_REST = ("Empty", _GONE)
+_REBALANCING = ("PreparingRebalance", "CompletingRebalance")
 
 _INT32 = struct.Struct(">i")
 _VERSION_BYTES = 2
@@ -38,7 +41,7 @@ class ListedGroup(NamedTuple):
     Attributes:
         group_id: Id of the group.
         state: State of the group, such as "Stable". Empty before Kafka 2.6.
-        type: "classic", "consumer" or "share". Empty before Kafka 3.8.
+        type: "classic", "consumer", "share" or "streams". Empty before Kafka 3.8.
         protocol_type: Empty for a group that never had a member, because other clients committed
             all of its offsets.
     """
@@ -55,16 +58,16 @@ class ListedGroup(NamedTuple):
 
 
 async def list_groups(cluster: Cluster, node: int) -> list[str]:
-    """Return the ids of the groups that a broker coordinates. Share groups (KIP-932) have no offsets and are omitted.
+    """Return the ids of the groups that a broker coordinates. Share groups are omitted, because they commit no offsets.
 
     Raises:
         KafkaError: The request failed.
     """
-    return [group.group_id for group in await describe_listed(cluster, node)]
+    return [group.group_id for group in await describe_listed(cluster, node) if group.type != SHARE]
 
 
 async def describe_listed(cluster: Cluster, node: int) -> list[ListedGroup]:
-    """Return the groups that a broker coordinates, without share groups.
+    """Return the groups that a broker coordinates.
 
     Raises:
         KafkaError: The request failed.
@@ -78,57 +81,75 @@ async def describe_listed(cluster: Cluster, node: int) -> list[ListedGroup]:
 
 
 def _listed(response: Any) -> tuple[int, list[ListedGroup]]:
-    """Return the error code and the groups of a ListGroups response, without share groups."""
+    """Return the error code and the groups of a ListGroups response."""
     groups = [
         ListedGroup(
             group.group_id, group.group_state or "", (group.group_type or "").lower(), group.protocol_type or ""
         )
         for group in response.groups
     ]
-    return response.error_code, [group for group in groups if group.type != _SHARE]
+    return response.error_code, groups
+
+
+Assigned = frozenset[str] | None
+"""Topics of which the members of a group have partitions. None if that is unknown, for example during a rebalance."""
 
 
 async def groups_with_members(cluster: Cluster, topic: str) -> dict[str, bool]:
-    """Return the groups that have members, and for each whether a member certainly has partitions of a topic.
+    """Return the groups that have members and commit offsets, and whether a member certainly has partitions of a topic.
 
-    This is unknown for a classic group during a rebalance, and for a group whose members are not
-    consumers (Kafka Streams, KIP-1071).
+    Raises:
+        KafkaError: See `assigned_topics`.
+    """
+    found: dict[str, bool] = {}
+    for node in sorted((await cluster.metadata([])).brokers):
+        groups = [group for group in await describe_listed(cluster, node) if group.type != SHARE]
+        found |= {
+            name: topic in (topics or ()) for name, topics in (await assigned_topics(cluster, node, groups)).items()
+        }
+    return found
+
+
+async def assigned_topics(cluster: Cluster, node: int, groups: Collection[ListedGroup]) -> dict[str, Assigned]:
+    """Return the topics that the members of some groups of a coordinator read. Groups without members are omitted.
 
     Raises:
         BrokerRefusedError: For example GROUP_ID_NOT_FOUND for a group that has just changed its
             protocol.
-        KafkaError: A request failed, so the groups of that broker are unknown.
+        KafkaError: A request failed.
     """
-    found: dict[str, bool] = {}
-    for node in sorted((await cluster.metadata([])).brokers):
-        working = [group for group in await describe_listed(cluster, node) if group.has_members]
-        for some in chunks([group.group_id for group in working if group.type == _CONSUMER]):
-            found |= await _described_consumers(cluster, node, some, topic)
-        for some in chunks([group.group_id for group in working if group.type != _CONSUMER]):
-            found |= await _described(cluster, node, some, topic)
+    types = {group.group_id: group.type for group in groups if group.has_members}
+    found: dict[str, Assigned] = {name: None for name, kind in types.items() if kind in (SHARE, STREAMS)}
+    for some in chunks([name for name, kind in types.items() if kind == CONSUMER]):
+        found |= await _described_consumers(cluster, node, some)
+    for some in chunks([name for name, kind in types.items() if kind not in (CONSUMER, SHARE, STREAMS)]):
+        found |= await _described(cluster, node, some)
     return found
 
 
-async def _described(cluster: Cluster, node: int, groups: Sequence[str], topic: str) -> dict[str, bool]:
+async def _described(cluster: Cluster, node: int, groups: Sequence[str]) -> dict[str, Assigned]:
     request = DescribeGroupsRequest(groups=list(groups), include_authorized_operations=False)
     response = await cluster.call(node, request, DescribeGroupsResponse, _DESCRIBE_GROUPS)
     for group in _each_once(cluster, groups, response.groups):
         if group.group_state == _GONE:
             raise broker_error(Code.GROUP_ID_NOT_FOUND, _looking_at(group.group_id), cluster.side)
-    return {
-        group.group_id: group.protocol_type == _PROTOCOL_TYPE
-        and any(topic in _assigned_topics(bytes(member.member_assignment or b"")) for member in group.members)
-        for group in response.groups
-        if group.members
-    }
+    return {group.group_id: _assigned_to_classic(group) for group in response.groups if group.members}
 
 
-async def _described_consumers(cluster: Cluster, node: int, groups: Sequence[str], topic: str) -> dict[str, bool]:
+def _assigned_to_classic(group: Any) -> Assigned:
+    if group.protocol_type != _PROTOCOL_TYPE:
+        return frozenset()  # For example the workers of Kafka Connect.
+    if group.group_state in _REBALANCING:
+        return None
+    return frozenset().union(*(_assigned_topics(bytes(member.member_assignment or b"")) for member in group.members))
+
+
+async def _described_consumers(cluster: Cluster, node: int, groups: Sequence[str]) -> dict[str, Assigned]:
     request = ConsumerGroupDescribeRequest(group_ids=list(groups), include_authorized_operations=False)
     response = await cluster.call(node, request, ConsumerGroupDescribeResponse, _CONSUMER_GROUP_DESCRIBE)
     return {
-        group.group_id: any(
-            partitions.topic_name == topic
+        group.group_id: frozenset(
+            partitions.topic_name
             for member in group.members
             for assignment in (member.assignment, member.target_assignment)
             for partitions in assignment.topic_partitions

@@ -42,6 +42,7 @@ async def fetch_offsets(
     topics: Container[str] | None = None,
     *,
     with_undecided: bool = False,
+    stable: bool = True,
 ) -> tuple[dict[str, Offsets], dict[str, int]]:
     """Read committed offsets of groups from their coordinator.
 
@@ -52,6 +53,7 @@ async def fetch_offsets(
         topics: Topics to return offsets for. None for all.
         with_undecided: Whether to return UNDECIDED for an offset that an open transaction is about
             to change. By default such offsets are omitted.
+        stable: False to get the last committed value of such an offset instead.
 
     Returns:
         Offsets by group and partition, and Kafka's error code for each rejected group.
@@ -63,7 +65,9 @@ async def fetch_offsets(
     errors: dict[str, int] = {}
     for some in chunks(groups):
         use = partial(_fetched, asked=frozenset(some), topics=topics, with_undecided=with_undecided)
-        offsets, refusals = await cluster.call(node, _fetch(some), OffsetFetchResponse, _OFFSET_FETCH, use=use)
+        offsets, refusals = await cluster.call(
+            node, _fetch(some, stable=stable), OffsetFetchResponse, _OFFSET_FETCH, use=use
+        )
         found.update(offsets)
         errors.update(refusals)
     return found, errors
@@ -102,9 +106,9 @@ async def read_offsets(connection: Connection, group: str) -> Offsets | None:
     return None
 
 
-def _fetch(groups: Collection[str]) -> Any:
+def _fetch(groups: Collection[str], *, stable: bool = True) -> Any:
     wanted = [OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group, topics=None) for group in groups]
-    return OffsetFetchRequest(groups=wanted, require_stable=True)
+    return OffsetFetchRequest(groups=wanted, require_stable=stable)
 
 
 def _offsets_of(group: Any, topics: Container[str] | None = None, *, with_undecided: bool) -> Offsets:
@@ -178,5 +182,5 @@ async def commit_offsets(connection: Connection, group: str, offsets: Offsets) -
 
 
 def is_in_use(code: int) -> bool:
-    """Return whether an error code of `commit_offsets` means that the group has members."""
-    return code in (Code.UNKNOWN_MEMBER_ID, Code.ILLEGAL_GENERATION, Code.REBALANCE_IN_PROGRESS)
+    """Return whether the error code of a commit means that the group has members."""
+    return code in (Code.UNKNOWN_MEMBER_ID, Code.ILLEGAL_GENERATION, Code.REBALANCE_IN_PROGRESS, Code.NON_EMPTY_GROUP)

@@ -1,7 +1,7 @@
 """Read the log of a partition from one offset to another, independently of the data path."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from itertools import chain
 
 from clusterlink_engine.admin.partitions import LogOffset
@@ -28,7 +28,7 @@ _PATIENCE_SECONDS = 30.0
 
 async def committed_batches(
     cluster: Cluster, node: int, at: LogOffset, end: int, obey: Callable[[int, int], Awaitable[None]]
-) -> AsyncIterator[list[batch.Batch]]:
+) -> AsyncGenerator[list[batch.Batch], None]:
     """Yield the batches that a `read_committed` consumer sees, several at a time.
 
     Args:

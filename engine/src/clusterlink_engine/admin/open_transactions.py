@@ -15,6 +15,8 @@ from kafka.protocol.admin.transactions import (
     ListTransactionsResponse,
 )
 
+from clusterlink_engine.admin.permission_probe import attempt, verdict
+from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -29,8 +31,18 @@ _UNFINISHED = ("Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
 _TOGETHER = 500
 
 
-async def open_transactions(cluster: Cluster, topic: str) -> list[str]:
-    """Return the sorted transactional ids of unfinished transactions that include a topic.
+async def sees_all_transactions(cluster: Cluster) -> bool:
+    """Return whether the engine may describe all transactional ids, as far as a test can show that.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    codes = await attempt(cluster, AclResourceType.TRANSACTIONAL_ID, AclOperation.DESCRIBE, ["*"])
+    return all(verdict(code) is not False for code in codes.values())
+
+
+async def open_transactions(cluster: Cluster) -> dict[str, list[str]]:
+    """Return the sorted transactional ids of unfinished transactions, by the topics that they include.
 
     Kafka omits transactional ids for which the engine has no DESCRIBE permission.
 
@@ -38,7 +50,7 @@ async def open_transactions(cluster: Cluster, topic: str) -> list[str]:
         KafkaError: The request failed, for example with COORDINATOR_LOAD_IN_PROGRESS soon after a
             broker has started.
     """
-    found: set[str] = set()
+    found: dict[str, list[str]] = {}
     for node in (await cluster.metadata([])).brokers:
         request = ListTransactionsRequest(state_filters=list(_UNFINISHED), producer_id_filters=[])
         response = await cluster.call(node, request, ListTransactionsResponse, _LIST_TRANSACTIONS)
@@ -46,23 +58,23 @@ async def open_transactions(cluster: Cluster, topic: str) -> list[str]:
             raise broker_error(response.error_code, f"ListTransactions of broker {node}", cluster.side)
         names = [state.transactional_id for state in response.transaction_states]
         for start in range(0, len(names), _TOGETHER):
-            found |= await _with_topic(cluster, node, names[start : start + _TOGETHER], topic)
-    return sorted(found)
+            for topic, name in await _topics(cluster, node, names[start : start + _TOGETHER]):
+                found.setdefault(topic, []).append(name)
+    return {topic: sorted(names) for topic, names in found.items()}
 
 
-async def _with_topic(cluster: Cluster, node: int, names: Collection[str], topic: str) -> set[str]:
-    """Return the transactional ids of a coordinator whose transactions include a topic."""
+async def _topics(cluster: Cluster, node: int, names: Collection[str]) -> set[tuple[str, str]]:
+    """Return the topics in the unfinished transactions of a coordinator, each with the transactional id."""
     request = DescribeTransactionsRequest(transactional_ids=list(names))
     response = await cluster.call(node, request, DescribeTransactionsResponse, _DESCRIBE_TRANSACTIONS)
     for state in response.transaction_states:
         if state.error_code in (Code.NOT_COORDINATOR, Code.COORDINATOR_LOAD_IN_PROGRESS):
             raise broker_error(state.error_code, f'DescribeTransactions of "{state.transactional_id}"', cluster.side)
     return {
-        state.transactional_id
+        (entry.topic, state.transactional_id)
         for state in response.transaction_states
-        if not state.error_code  # It may have expired since it was listed.
-        and state.transaction_state in _UNFINISHED
-        and any(entry.topic == topic for entry in state.topics)
+        if not state.error_code and state.transaction_state in _UNFINISHED  # It may have expired since it was listed.
+        for entry in state.topics
     }
 
 

@@ -8,14 +8,16 @@ The batch is never written.
 
 import asyncio
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 
+from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.connection import choose_version
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.protocol import produce
+from clusterlink_engine.wire.protocol.types import TopicPartition
 from clusterlink_engine.wire.records.batch import crc32c
 
 # Fields before the part that the checksum covers: base offset, length, leader epoch, magic and
@@ -29,32 +31,40 @@ _LENGTH_FROM = 12  # The length field does not count the fields up to itself.
 _TIMEOUT_MS = 10_000
 
 
-async def refuses_size(cluster: Cluster, topic: TopicInfo, size: int) -> Mapping[int, bool]:
-    """Return for each partition whether its leader rejects batches of a size.
+async def refuses_size(
+    cluster: Cluster, tests: Mapping[str, tuple[TopicInfo, int]]
+) -> dict[str, Mapping[int, bool] | KafkaError]:
+    """Return for each partition of some topics whether its leader rejects batches of a size, or the error of a topic.
 
     Args:
-        cluster: Cluster to test. The engine needs the WRITE permission on the topic.
-        topic: Current metadata of the topic.
-        size: Size of the batch in bytes, at least 61.
+        cluster: Cluster to test. The engine needs the WRITE permission on the topics.
+        tests: By name, the current metadata of a topic and the size of the batch in bytes, at least 61.
 
     Raises:
-        BrokerRefusedError: A partition has no leader, or the leader returned a different error.
         KafkaError: A request failed.
     """
-    by_leader: dict[int, list[int]] = {}
-    for index, partition in topic.partitions.items():
-        if partition.leader < 0:
-            raise broker_error(
-                Code.LEADER_NOT_AVAILABLE, f"Testing the size limit of {topic.name}-{index}", cluster.side
-            )
-        by_leader.setdefault(partition.leader, []).append(index)
-    responses = await asyncio.gather(*(_ask(cluster, node, topic, found, size) for node, found in by_leader.items()))
-    return {index: is_refused for response in responses for index, is_refused in response.items()}
+    by_leader: dict[int, list[produce.ProducePartition]] = {}
+    codes: dict[TopicPartition, int] = {}
+    for topic, size in tests.values():
+        batch = memoryview(_damaged(size))
+        for index, partition in topic.partitions.items():
+            codes[topic.name, index] = Code.LEADER_NOT_AVAILABLE
+            if partition.leader >= 0:
+                wanted = produce.ProducePartition(topic.name, topic.topic_id, index, batch)
+                by_leader.setdefault(partition.leader, []).append(wanted)
+    for found in await asyncio.gather(*(_ask(cluster, node, wanted) for node, wanted in by_leader.items())):
+        codes.update(found)
+    return {name: _judge(cluster, topic, codes) for name, (topic, _) in tests.items()}
 
 
-async def _ask(cluster: Cluster, node: int, topic: TopicInfo, indexes: list[int], size: int) -> dict[int, bool]:
-    batch = memoryview(_damaged(size))
-    wanted = [produce.ProducePartition(topic.name, topic.topic_id, index, batch) for index in indexes]
+def _judge(cluster: Cluster, topic: TopicInfo, codes: Mapping[TopicPartition, int]) -> Mapping[int, bool] | KafkaError:
+    for index in topic.partitions:
+        if (code := codes[topic.name, index]) not in (Code.MESSAGE_TOO_LARGE, Code.CORRUPT_MESSAGE):
+            return broker_error(code, f"Testing the size limit of {topic.name}-{index}", cluster.side)
+    return {index: codes[topic.name, index] == Code.MESSAGE_TOO_LARGE for index in topic.partitions}
+
+
+async def _ask(cluster: Cluster, node: int, wanted: Sequence[produce.ProducePartition]) -> dict[TopicPartition, int]:
     with closing(await cluster.open(node)) as connection:
         version = choose_version(connection, produce.API_KEY, produce.LOWEST, produce.HIGHEST)
         await connection.drain()
@@ -64,12 +74,10 @@ async def _ask(cluster: Cluster, node: int, topic: TopicInfo, indexes: list[int]
             response = produce.decode(version, body, len(wanted))
         except Exception as error:
             raise connection.violated(f"sent an undecodable Produce response ({error})") from error
-    found: dict[int, bool] = {}
-    for entry in response.partitions:
-        if entry.error not in (Code.MESSAGE_TOO_LARGE, Code.CORRUPT_MESSAGE):
-            raise broker_error(entry.error, f"Testing the size limit of {topic.name}-{entry.partition}", cluster.side)
-        found[entry.partition] = entry.error == Code.MESSAGE_TOO_LARGE
-    as_many(cluster, "Produce", list(found), len(indexes))
+    # Newer versions name a topic by its id.
+    names = {key: one.topic for one in wanted for key in (one.topic, one.topic_id)}
+    found = {(names.get(entry.topic, ""), entry.partition): entry.error for entry in response.partitions}
+    as_many(cluster, "Produce", [one for one in wanted if (one.topic, one.partition) in found], len(wanted))
     return found
 
 

@@ -17,9 +17,9 @@ from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import broker_error, is_about_settings
 from clusterlink_engine.wire.last_result import LastResult
 
-_INCREMENTAL_ALTER_CONFIGS = (0, 1)  # API key 44 (KIP-339)
+INCREMENTAL_ALTER_CONFIGS = (0, 1)  # API key 44 (KIP-339)
 _CREATE_PARTITIONS = (1, 3)  # API key 37; any broker forwards it to the controller
-_SET, _DELETE = 0, 1  # Operations of IncrementalAlterConfigs (KIP-339).
+SET, DELETE = 0, 1  # Operations of IncrementalAlterConfigs (KIP-339).
 _OWN = 1  # Source of a setting that belongs to the topic itself: DYNAMIC_TOPIC_CONFIG.
 _TIMEOUT_MS = 30_000
 
@@ -173,14 +173,14 @@ class TopicAdmin:
                 resource_type=TOPIC,
                 resource_name=topic,
                 configs=[
-                    entry(name=name, config_operation=_DELETE if value is None else _SET, value=value)
+                    entry(name=name, config_operation=DELETE if value is None else SET, value=value)
                     for name, value in values.items()
                 ],
             )
             for topic, values in changes.items()
         ]
         request = IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
-        response = await self._cluster.call(-1, request, IncrementalAlterConfigsResponse, _INCREMENTAL_ALTER_CONFIGS)
+        response = await self._cluster.call(-1, request, IncrementalAlterConfigsResponse, INCREMENTAL_ALTER_CONFIGS)
         return {
             topic: broker_error(
                 result.error_code, f'Changing settings of the topic "{topic}"', self._cluster.side, result.error_message

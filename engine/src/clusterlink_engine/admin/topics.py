@@ -11,6 +11,7 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.joint_requests import JointRequests
 from clusterlink_engine.admin.partitions import NewTopic
 from clusterlink_engine.admin.reassignments import after_moves
+from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.admin.topic_admin import Changes, TopicAdmin, apply_allowed
 from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import (
@@ -44,6 +45,7 @@ _MAX_PARTITIONS = 5_000
 
 _Partitions = Collection[TopicPartition]
 _LogEnds = dict[TopicPartition, logs.LogEnd]
+OffsetReader = Callable[[Cluster, int, _Partitions], Awaitable[_LogEnds]]
 
 
 class Topics:
@@ -70,8 +72,10 @@ class Topics:
         self._second_descriptions = JointRequests(self._describe_again)
         self._creations = JointRequests(self._create_all)
         self._checks = JointRequests(partial(self._create_all, validate_only=True))
-        # Only those in use, by node id of the broker that is asked for log starts.
-        self._log_starts: WeakValueDictionary[int, JointRequests[_Partitions, _LogEnds]] = WeakValueDictionary()
+        self._size_tests = JointRequests(partial(refuses_size, cluster))
+        # Only those in use, by the kind of offset and the node id of the broker that is asked.
+        self._offsets: WeakValueDictionary[tuple[OffsetReader, int], JointRequests[_Partitions, _LogEnds]]
+        self._offsets = WeakValueDictionary()
 
     async def _describe(self, names: Mapping[str, None]) -> dict[str, TopicInfo | None]:
         found = await self.cluster.topics(names)
@@ -251,7 +255,7 @@ class Topics:
         Raises:
             KafkaError: A request failed.
         """
-        return await read_offsets(self.cluster, topic, logs.log_ends)
+        return await self._read_jointly(topic, logs.log_ends)
 
     async def log_starts(self, topic: TopicInfo) -> dict[int, int]:
         """Return the log start offset of each partition.
@@ -259,15 +263,25 @@ class Topics:
         Raises:
             KafkaError: A request failed.
         """
+        return await self._read_jointly(topic, logs.log_starts)
 
+    async def refuses_size(self, topic: TopicInfo, size: int) -> Mapping[int, bool]:
+        """Return for each partition whether its leader rejects batches of a size. See `size_limits`.
+
+        Raises:
+            KafkaError: A partition has no leader, or a request failed.
+        """
+        return await self._size_tests.ask(topic.name, (topic, size))
+
+    async def _read_jointly(self, topic: TopicInfo, reader: OffsetReader) -> dict[int, int]:
         async def ask(_: Cluster, node: int, partitions: _Partitions) -> _LogEnds:
-            requests = self._log_starts.setdefault(node, JointRequests(partial(self._read_log_starts, node)))
+            requests = self._offsets.setdefault((reader, node), JointRequests(partial(self._read_at, reader, node)))
             return await requests.ask(topic.name, partitions)
 
         return await read_offsets(self.cluster, topic, ask)
 
-    async def _read_log_starts(self, node: int, topics: Mapping[str, _Partitions]) -> dict[str, _LogEnds]:
-        found = await logs.log_starts(self.cluster, node, [key for partitions in topics.values() for key in partitions])
+    async def _read_at(self, reader: OffsetReader, node: int, topics: Mapping[str, _Partitions]) -> dict[str, _LogEnds]:
+        found = await reader(self.cluster, node, [key for partitions in topics.values() for key in partitions])
         return {name: {key: found[key] for key in partitions} for name, partitions in topics.items()}
 
     async def reachable_log_ends(self, topic: TopicInfo) -> dict[int, int]:
@@ -351,9 +365,6 @@ class Topics:
 
 def _new(mirror: MirrorTopic, settings: Mapping[str, str]) -> NewTopic:
     return NewTopic(mirror.partition_count, mirror.replication_factor, settings)
-
-
-OffsetReader = Callable[[Cluster, int, _Partitions], Awaitable[_LogEnds]]
 
 
 async def read_offsets(cluster: Cluster, topic: TopicInfo, reader: OffsetReader) -> dict[int, int]:

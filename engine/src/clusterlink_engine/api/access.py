@@ -45,6 +45,8 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "FailoverMirrorTopic": Role.OPERATOR,
         "ReverseMirrorTopic": Role.OPERATOR,
         "TruncateAndRestoreMirrorTopic": Role.OPERATOR,
+        "ReadDiscardedRecords": Role.ADMIN,  # No other method returns the contents of records.
+        "UnblockProducers": Role.OPERATOR,
         "ChangeMirrorTopics": Role.OPERATOR,
         "VerifyMirrorTopics": Role.OPERATOR,  # It reads all records of both clusters.
         "GetVerification": Role.VIEWER,

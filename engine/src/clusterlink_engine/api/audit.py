@@ -58,6 +58,8 @@ _DONE: Mapping[str, str] = {
     "FailoverMirrorTopic": "Started a failover.",
     "ReverseMirrorTopic": "Started to reverse the direction.",
     "TruncateAndRestoreMirrorTopic": "Started to restore the former source as a mirror.",
+    "ReadDiscardedRecords": "Read records that a restore would discard.",
+    "UnblockProducers": "Let producers write to the former source again.",
     "VerifyMirrorTopics": "Started to compare mirror topics with their sources.",
     "CancelVerification": "Cancelled a verification of mirror topics.",
 }
@@ -72,6 +74,18 @@ _SINGLE = {
     v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE: "ReverseMirrorTopic",
     v1.MIRROR_TOPIC_ACTION_DELETE: "DeleteMirrorTopic",
     v1.MIRROR_TOPIC_ACTION_CANCEL: "CancelPromoteMirrorTopic",
+    v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: "UnblockProducers",
+    v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: "TruncateAndRestoreMirrorTopic",
+}
+
+# Sentences about options that are set, by their fields in a request or in its `options`.
+_OPTIONS = {
+    "together": "All mirror topics stop together, or none.",
+    "quiet_for_ms": "The source has to be quiet first.",
+    "block_producers": "Producers at the source are blocked.",
+    "ignore_groups": "Consumer groups are not waited for.",
+    "ignore_transactions": "Open transactions may be invisible.",
+    "detach_automatic_mirror_topics": "Its automatic mirror topics are detached.",
 }
 
 _DISPOSALS = {
@@ -193,7 +207,12 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         text = " ".join([_DONE[_SINGLE[request.action]], *_details(request), *_refusals(response)])
         state = _state_of(response.results[0]) if len(results) == 1 else ""
     elif error is None:
-        text = " ".join([_DONE.get(method, f"{method} succeeded."), *_details(request)])
+        note = getattr(getattr(response, "mirror_topic", response), "note", "")
+        text = (
+            f"Changed nothing: {note}."
+            if note
+            else " ".join([_DONE.get(method, f"{method} succeeded."), *_details(request)])
+        )
         state = _state_of(response)
     elif isinstance(error, ClusterlinkError):
         topics = topics[:_MAX_REFUSED_NAMES]
@@ -210,7 +229,15 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         method=method,
         state=state,
         message=text,
-        records_lost=getattr(response, "messages_truncated", 0),
+        records_lost=_discarded(response),
+    )
+
+
+def _discarded(response: Any) -> int:
+    """Return the number of offsets that a restore discards."""
+    results: Iterable[v1.MirrorTopicResult] = getattr(response, "results", ())
+    return int(getattr(response, "messages_truncated", 0)) + sum(
+        one.messages_truncated for result in results for one in result.truncations
     )
 
 
@@ -235,6 +262,8 @@ def _details(request: Any) -> Iterable[str]:
     disposal: Any = getattr(request, "topic_disposal", 0)
     if disposal in _DISPOSALS:
         yield _DISPOSALS[disposal]
+    options = getattr(request, "options", None)
+    yield from (text for name, text in _OPTIONS.items() if getattr(request, name, None) or getattr(options, name, None))
 
 
 def _refusals(response: v1.ChangeMirrorTopicsResponse) -> Iterable[str]:
@@ -243,6 +272,8 @@ def _refusals(response: v1.ChangeMirrorTopicsResponse) -> Iterable[str]:
     if refused:
         reasons = some_of([f"{result.name} ({result.reason})" for result in refused], 10)
         yield f"{len(refused)} of {len(response.results)} were not changed: {reasons}."
+    if unchanged := sum(bool(result.mirror_topic.note) for result in response.results):
+        yield f"For {unchanged} of {len(response.results)} there was nothing to do."
 
 
 def _state_of(response: Any) -> str:

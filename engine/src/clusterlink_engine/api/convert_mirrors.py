@@ -1,20 +1,22 @@
 """Conversions between messages about mirror topics and the engine's model."""
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from clusterlink_engine.api.status_text import promoting, state_detail
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.errors import InvalidArgumentError, KafkaError
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change, Outcome
-from clusterlink_engine.lifecycle.commands.restore import Truncation
-from clusterlink_engine.model.lag import PartitionLag, TopicLag, missing, total
-from clusterlink_engine.model.resources import Direction, Failure, MirrorTopic, Phase, Stop, TopicDisposal
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
+from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
+from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, missing, total
+from clusterlink_engine.model.resources import Direction, Failure, MirrorTopic, Phase, Stop, Terms, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
-from clusterlink_engine.replication.status import PartitionStatus
+from clusterlink_engine.replication.status import PartitionStatus, silence_of
+from clusterlink_engine.wire.records.contents import Record
 from clusterlink_proto import v1
 
 _STOPS = {
@@ -31,6 +33,8 @@ _DISPOSALS = {
 }
 
 _ACTIONS = {v1.MirrorTopicAction.Value(f"MIRROR_TOPIC_ACTION_{action}"): action for action in Action}
+
+_MAX_QUIET_MS = 24 * 3600 * 1000
 
 # States in which no process copies the partitions. They are shown as the state of each partition.
 _IDLE = (MirrorTopicState.STOPPED, MirrorTopicState.PAUSED, MirrorTopicState.LINK_PAUSED)
@@ -77,6 +81,26 @@ def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
         disposal=disposal(request.topic_disposal) if request.topic_disposal else None,
         validate_only=request.validate_only,
         direction=direction(request.direction),
+        terms=terms(request.options),
+        is_together=request.together,
+        ignores_transactions=request.ignore_transactions,
+        start=request.start_offset,
+    )
+
+
+def terms(options: v1.StopOptions) -> Terms:
+    """Convert the options of a promote or reverse.
+
+    Raises:
+        InvalidArgumentError: The time is out of range.
+    """
+    if not 0 <= options.quiet_for_ms <= _MAX_QUIET_MS:
+        raise InvalidArgumentError(
+            f"The source cannot be required to be quiet for {options.quiet_for_ms:,} ms; use a time from 0 to one day.",
+            field="options.quiet_for_ms",
+        )
+    return Terms(
+        quiet_ms=options.quiet_for_ms, blocks_producers=options.block_producers, ignores_groups=options.ignore_groups
     )
 
 
@@ -98,9 +122,38 @@ def result(outcome: Outcome, describe: Callable[[MirrorTopic], v1.MirrorTopic]) 
     message = v1.MirrorTopicResult(name=outcome.name)
     if outcome.mirror is not None:
         message.mirror_topic.CopyFrom(describe(outcome.mirror))
+        message.mirror_topic.note = outcome.note
+    message.truncations.extend(_truncations(outcome.truncations or {}))
     if outcome.error is not None:
         message.reason, message.message = outcome.error.reason, str(outcome.error)
     return message
+
+
+def affected_group(group: AffectedGroup) -> v1.AffectedGroup:
+    """Describe a consumer group for a preview."""
+    return v1.AffectedGroup(
+        name=group.name,
+        synchronized=group.is_synced,
+        records=min(group.records, MAX_RECORDS),
+        offsets_age_ms=age_ms(group.age),
+        may_skip_records=group.may_skip,
+    )
+
+
+def age_ms(seconds: float | None) -> int:
+    """Convert the age of copied offsets."""
+    return -1 if seconds is None else round(seconds * 1000)
+
+
+def discarded_records(records: Iterable[Record], next_offset: int) -> v1.ReadDiscardedRecordsResponse:
+    """Describe records that a restore would discard."""
+    response = v1.ReadDiscardedRecordsResponse(next_offset=next_offset)
+    for record in records:
+        headers = [v1.RecordHeader(key=key, value=value) for key, value in record.headers]
+        response.records.add(
+            offset=record.offset, timestamp_ms=record.timestamp, key=record.key, value=record.value, headers=headers
+        )
+    return response
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +198,12 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         stop=_STOPS[stored.stop],
         automatic=stored.automatic,
         direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{stored.direction}"),
+        producers_blocked=bool(stored.producer_block),
     )
+    if (chosen := stored.stopping.terms) != Terms():
+        message.stop_options.quiet_for_ms = chosen.quiet_ms
+        message.stop_options.block_producers = chosen.blocks_producers
+        message.stop_options.ignore_groups = chosen.ignores_groups
     if now is not None:
         state = now.entered.state
         message.state = v1.MirrorTopicState.Value(f"MIRROR_TOPIC_STATE_{state}")
@@ -171,7 +229,8 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
             message.error, message.error_message = now.error.reason, str(now.error)
         if state is not MirrorTopicState.STOPPED:
             message.lag.CopyFrom(mirror_lag(lag, time_ms))
-        source = stored.source_at_failover
+        _add_silence(message, now.statuses)
+        source = stored.stopping.source_at_failover
         if source is not None and stored.phase is Phase.STOPPED:
             found = missing(
                 source.ends, stored.end_offsets, stored.partition_count, source.heard_at, source.failed_over_at
@@ -184,18 +243,30 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
     return message
 
 
+def _add_silence(message: v1.MirrorTopic, statuses: Mapping[int, PartitionStatus]) -> None:
+    silence = silence_of(statuses.values())
+    if silence.since:
+        message.quiet_since.FromMilliseconds(silence.since)
+    if silence.last_write:
+        message.last_write_at.FromMilliseconds(silence.last_write)
+
+
 def truncations(mirror: v1.MirrorTopic, found: Mapping[int, Truncation]) -> v1.TruncateAndRestoreMirrorTopicResponse:
     """Describe the discarded records of each partition."""
     return v1.TruncateAndRestoreMirrorTopicResponse(
         mirror_topic=mirror,
-        messages_truncated=sum(truncation.count for truncation in found.values()),
-        partitions=[
-            v1.PartitionTruncation(
-                partition=index, offset_truncated_to=truncation.offset, messages_truncated=truncation.count
-            )
-            for index, truncation in sorted(found.items())
-        ],
+        messages_truncated=sum(truncation.size for truncation in found.values()),
+        partitions=_truncations(found),
     )
+
+
+def _truncations(found: Mapping[int, Truncation]) -> list[v1.PartitionTruncation]:
+    return [
+        v1.PartitionTruncation(
+            partition=index, offset_truncated_to=truncation.offset, messages_truncated=truncation.size
+        )
+        for index, truncation in sorted(found.items())
+    ]
 
 
 def mirror_lag(found: TopicLag, time_ms: int) -> v1.MirrorLag:

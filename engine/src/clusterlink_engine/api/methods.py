@@ -1,5 +1,6 @@
 """Methods of the API: convert the request, call a command of the leader, and convert the result."""
 
+import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TypeVar
@@ -11,10 +12,17 @@ from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.verifications import verification_methods
-from clusterlink_engine.lifecycle.commands.bulk_changes import Outcome
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action
+from clusterlink_engine.lifecycle.commands.discarded import read_discarded
+from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
+from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
 from clusterlink_engine.lifecycle.leader import Leader
-from clusterlink_engine.model.resources import Link, MirrorTopic, Phase
+from clusterlink_engine.lifecycle.status.affected_groups import copied_groups, groups_with_members
+from clusterlink_engine.model.resources import MIRRORED, Link, MirrorTopic, Phase, Stop
 from clusterlink_proto import v1
+
+_MAX_GROUPS = 1000
 
 Stored = TypeVar("Stored", Link, MirrorTopic, Outcome)
 Description = TypeVar("Description", v1.Link, v1.MirrorTopic, v1.MirrorTopicResult)
@@ -34,6 +42,7 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
         "MirrorTopicService": {
             **_mirror_methods(leader),
             **_stop_methods(leader),
+            **_restore_methods(leader),
             **verification_methods(leader.verifications),
         },
     }
@@ -63,7 +72,10 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         return v1.ListLinksResponse(links=await _described(leader.turns, links.list(), describe))
 
     async def delete(request: v1.DeleteLinkRequest) -> v1.DeleteLinkResponse:
-        await links.delete(request.name)
+        if request.detach_automatic_mirror_topics:
+            await delete_with_automatic_topics(links, leader.mirror_topics, request.name)
+        else:
+            await links.delete(request.name)
         return v1.DeleteLinkResponse()
 
     async def pause(request: v1.PauseLinkRequest) -> v1.Link:
@@ -94,7 +106,7 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
 
 
 def _mirror_methods(leader: Leader) -> dict[str, Method]:
-    topics, describe = leader.mirror_topics, partial(_mirror_topic, leader)
+    topics, describe, done = leader.mirror_topics, partial(_mirror_topic, leader), partial(_done, leader)
 
     async def create(request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         spec = convert_mirrors.mirror_spec(request.mirror_topic)
@@ -102,7 +114,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
     async def update(request: v1.UpdateMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = request.mirror_topic
-        mirror = await topics.update(
+        outcome = await topics.update(
             wanted.name,
             wanted.link,
             dict(wanted.config),
@@ -110,7 +122,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
             replication_factor=wanted.replication_factor,
             validate_only=request.validate_only,
         )
-        return describe(mirror)
+        return done(outcome)
 
     async def get(request: v1.GetMirrorTopicRequest) -> v1.MirrorTopic:
         await leader.lags.look([leader.state.mirror(request.name, request.link)])
@@ -123,20 +135,20 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         )
 
     async def rebuild(request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
-        return describe(await topics.rebuild(request.name, request.link))
+        return done(await topics.rebuild(request.name, request.link))
 
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
-        return describe(await topics.clear_warnings(request.name, request.link))
+        return done(await topics.clear_warnings(request.name, request.link))
 
     async def delete(request: v1.DeleteMirrorTopicRequest) -> v1.DeleteMirrorTopicResponse:
         await topics.delete(request.name, request.link, convert_mirrors.disposal(request.topic_disposal))
         return v1.DeleteMirrorTopicResponse()
 
     async def pause(request: v1.PauseMirrorTopicRequest) -> v1.MirrorTopic:
-        return describe(await topics.pause(request.name, request.link))
+        return done(await topics.pause(request.name, request.link))
 
     async def resume(request: v1.ResumeMirrorTopicRequest) -> v1.MirrorTopic:
-        return describe(await topics.resume(request.name, request.link))
+        return done(await topics.resume(request.name, request.link))
 
     return {
         "CreateMirrorTopic": create,
@@ -152,47 +164,108 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
 
 def _stop_methods(leader: Leader) -> dict[str, Method]:
-    """Return the methods that stop, reverse or restore mirroring."""
-    stops, describe = leader.stop_commands, partial(_mirror_topic, leader)
+    """Return the methods that stop or reverse mirroring."""
+    stops, describe, done = leader.stop_commands, partial(_mirror_topic, leader), partial(_done, leader)
 
     async def promote(request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        mirror = await stops.promote(request.name, request.link, validate_only=request.validate_only)
-        return describe(mirror, partitions=True)
-
-    async def cancel_promote(request: v1.CancelPromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        return describe(await stops.cancel_promote(request.name, request.link))
-
-    async def failover(request: v1.FailoverMirrorTopicRequest) -> v1.MirrorTopic:
-        mirror = await stops.failover(request.name, request.link, validate_only=request.validate_only)
-        return describe(mirror, partitions=True)
+        wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.terms(request.options))
+        (outcome,) = await stops.stop_when_equal(
+            [request.name], request.link, wanted, validate_only=request.validate_only
+        )
+        return done(outcome, partitions=True)
 
     async def reverse(request: v1.ReverseMirrorTopicRequest) -> v1.MirrorTopic:
-        only = request.validate_only
-        to = convert_mirrors.direction(request.direction)
-        mirror = await stops.reverse(request.name, request.link, paused=request.paused, to=to, validate_only=only)
-        return describe(mirror, partitions=True)
+        wanted = OrderlyStop(
+            Stop.REVERSE_AND_PAUSE if request.paused else Stop.REVERSE_AND_START,
+            convert_mirrors.terms(request.options),
+            to=convert_mirrors.direction(request.direction),
+            ignores_transactions=request.ignore_transactions,
+        )
+        (outcome,) = await stops.stop_when_equal(
+            [request.name], request.link, wanted, validate_only=request.validate_only
+        )
+        return done(outcome, partitions=True)
+
+    async def cancel_promote(request: v1.CancelPromoteMirrorTopicRequest) -> v1.MirrorTopic:
+        (outcome,) = await stops.cancel([request.name], request.link, validate_only=False)
+        return done(outcome)
+
+    async def failover(request: v1.FailoverMirrorTopicRequest) -> v1.MirrorTopic:
+        (outcome,) = await stops.failover([request.name], request.link, validate_only=request.validate_only)
+        return done(outcome, partitions=True)
+
+    async def unblock(request: v1.UnblockProducersRequest) -> v1.MirrorTopic:
+        return done(await stops.unblock(request.name, request.link, validate_only=False))
 
     async def change(request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
-        outcomes = await leader.bulk_changes.run(convert_mirrors.change(request))
+        wanted = convert_mirrors.change(request)
+        outcomes = await leader.bulk_changes.run(wanted)
         results = await _described(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
-        return v1.ChangeMirrorTopicsResponse(results=results)
-
-    async def restore(
-        request: v1.TruncateAndRestoreMirrorTopicRequest,
-    ) -> v1.TruncateAndRestoreMirrorTopicResponse:
-        mirror, truncations = await leader.restores.truncate_and_restore(
-            request.name, request.link, request.start_offset, validate_only=request.validate_only
-        )
-        return convert_mirrors.truncations(describe(mirror), truncations)
+        response = v1.ChangeMirrorTopicsResponse(results=results)
+        if wanted.validate_only and wanted.action in Stop.__members__:
+            await _add_groups(
+                leader, response, [one.mirror for one in outcomes if one.mirror and not one.error], wanted.action
+            )
+        return response
 
     return {
         "PromoteMirrorTopic": promote,
         "CancelPromoteMirrorTopic": cancel_promote,
         "FailoverMirrorTopic": failover,
         "ReverseMirrorTopic": reverse,
+        "UnblockProducers": unblock,
         "ChangeMirrorTopics": change,
-        "TruncateAndRestoreMirrorTopic": restore,
     }
+
+
+async def _add_groups(
+    leader: Leader, response: v1.ChangeMirrorTopicsResponse, mirrors: Iterable[MirrorTopic], action: Action
+) -> None:
+    """Add the consumer groups to the preview of a promote, reverse or failover."""
+    live = [mirror for mirror in mirrors if mirror.phase in MIRRORED]
+    lags = {}
+    async with leader.turns as turns:
+        for mirror in live:
+            await turns.share()
+            lags[mirror.name] = leader.lags.of(mirror, leader.coordinator.statuses(mirror.name))
+    live = [mirror for mirror in live if mirror.name in leader.state.mirrors]
+    if action is Action.FAILOVER:
+        groups = await copied_groups(leader.state, leader.local_worker, live, lags)
+    else:
+        groups, response.groups_error = await groups_with_members(leader.state, leader.local_worker, live, lags)
+    groups.sort(key=lambda group: (not group.may_skip, -group.records, group.name))
+    response.groups.extend(map(convert_mirrors.affected_group, groups[:_MAX_GROUPS]))
+    if len(groups) > _MAX_GROUPS:
+        response.groups_error = f"There are {len(groups):,} groups. Those with the most records are shown."
+
+
+def _restore_methods(leader: Leader) -> dict[str, Method]:
+    async def restore(request: v1.TruncateAndRestoreMirrorTopicRequest) -> v1.TruncateAndRestoreMirrorTopicResponse:
+        saved = {one.partition: Truncation(one.offset_truncated_to, one.messages_truncated) for one in request.saved}
+        outcome = await leader.restores.truncate_and_restore(
+            request.name,
+            request.link,
+            request.start_offset,
+            ignores_transactions=request.ignore_transactions,
+            validate_only=request.validate_only,
+            kept_copy=saved or None,
+        )
+        return convert_mirrors.truncations(_done(leader, outcome), outcome.truncations or {})
+
+    async def read(request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
+        mirror = leader.state.mirror(request.name, request.link)
+        source = leader.local_worker.flow(mirror).source
+        page = await read_discarded(source, mirror, request.partition, request.offset, request.end_offset)
+        return await asyncio.to_thread(convert_mirrors.discarded_records, *page)
+
+    return {"TruncateAndRestoreMirrorTopic": restore, "ReadDiscardedRecords": read}
+
+
+def _done(leader: Leader, outcome: Outcome, *, partitions: bool = False) -> v1.MirrorTopic:
+    """Describe the mirror topic after a command for it alone, or raise the error of the command."""
+    message = _mirror_topic(leader, outcome.record(), partitions=partitions)
+    message.note = outcome.note
+    return message
 
 
 async def _described(

@@ -6,7 +6,7 @@ from math import isnan
 
 from clusterlink_engine.aio import CallerTurns, Turns
 from clusterlink_engine.api import convert
-from clusterlink_engine.api.convert_mirrors import mirror_lag
+from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
 from clusterlink_engine.api.problems import MAX_PROBLEMS, find, states, worst_first
 from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.lifecycle.status.history import Point
@@ -95,7 +95,14 @@ class OverviewMethods:
         if request.mirror_topic:
             mirrors = {request.mirror_topic: state.mirror(request.mirror_topic, link.name)}
         async with self._leader.turns as turns:
-            return await self._describe_groups(await _groups_on(state, mirrors, turns), turns)
+            response = await self._describe_groups(await _groups_on(state, mirrors, turns), turns)
+        syncs = [flow.offset_sync for flow in self._leader.local_worker[link.name].flows]
+        for group in response.groups:
+            topics = {offset.mirror_topic for offset in group.offsets}
+            ages = (age for sync in syncs if (age := sync.age(group.name, topics)) is not None)
+            group.offsets_age_ms = age_ms(max(ages, default=None))
+            group.may_skip_records = any(sync.ages.is_ahead(group.name, topics) for sync in syncs)
+        return response
 
     async def _describe_groups(
         self, groups: Mapping[str, Sequence[tuple[str, SyncedGroup]]], turns: CallerTurns

@@ -3,10 +3,11 @@
 Fields have the names of the .proto file. Enum values have their short names, for example `ACTIVE`
 instead of `MIRROR_TOPIC_STATE_ACTIVE`, and an unspecified value is an empty string. Numbers of 64
 bits are numbers, not strings. Times have the format of RFC 3339, in UTC. An update mask is a string
-with the paths of its fields, separated by commas.
+with the paths of its fields, separated by commas. Bytes, which only responses have, are in base64.
 """
 
 import json
+from base64 import b64encode
 from collections.abc import Callable, Iterable, Mapping, MutableMapping, MutableSequence
 from difflib import get_close_matches
 from functools import cache
@@ -124,6 +125,8 @@ def _reader_of_one(field: Any) -> Callable[[Any], Any]:
         names = {number: short_name(field.enum_type, number) for number in field.enum_type.values_by_number}
         names = {number: "" if name == _UNSPECIFIED else name for number, name in names.items()}
         return lambda number: names[number] if number in names else str(number)
+    if field.type == FieldDescriptor.TYPE_BYTES:
+        return lambda data: b64encode(data).decode()
     if field.message_type is None:
         return lambda value: value
     if field.message_type.full_name == _TIME:

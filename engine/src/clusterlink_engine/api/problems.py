@@ -282,7 +282,7 @@ def _of_topic(topic: TopicNow, link: LinkNow, now: int, describe: Describe) -> F
         text = partial(_waiting, _operation(mirror), _age_ms(topic, now))
     elif topic.has_warnings:
         severity, text = v1.SEVERITY_DOUBTFUL, partial(_different, state)
-    elif state is MirrorTopicState.STOPPED and mirror.unsealed:
+    elif state is MirrorTopicState.STOPPED and mirror.stopping.unsealed:
         severity, text = v1.SEVERITY_DOUBTFUL, _unsealed
     elif state is MirrorTopicState.ACTIVE and topic.lag.milliseconds > _BEHIND_MS:
         severity, text = v1.SEVERITY_DOUBTFUL, partial(_late, topic.lag.milliseconds)
@@ -303,8 +303,8 @@ def _of_topic(topic: TopicNow, link: LinkNow, now: int, describe: Describe) -> F
 
 
 def _operation(mirror: MirrorTopic) -> str:
-    if mirror.restoring or mirror.phase is Phase.CLEARING:
-        return "restore" if mirror.restoring else "rebuild"
+    if mirror.is_restoring or mirror.phase is Phase.CLEARING:
+        return "restore" if mirror.is_restoring else "rebuild"
     return _OPERATIONS.get(mirror.phase) or (_STOPS[mirror.stop] if mirror.stop is not None else "operation")
 
 

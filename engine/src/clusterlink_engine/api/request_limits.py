@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
+from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_proto import v1
 
@@ -38,6 +39,7 @@ _LISTS: Mapping[str, int] = {
     "CheckLinkRequest.source_topics": 1000,
     "CheckNewLinkRequest.source_topics": 1000,
     "ChangeMirrorTopicsRequest.names": 10_000,
+    "TruncateAndRestoreMirrorTopicRequest.saved": MAX_PARTITIONS,
     "ListMirrorTopicsRequest.names": 10_000,
     "VerifyMirrorTopicsRequest.names": 10_000,
 }

@@ -78,7 +78,7 @@ def _seeding(mirror: MirrorTopic, statuses: Statuses, seconds: float) -> str:
 def _seeded_until(mirror: MirrorTopic, index: int, status: PartitionStatus) -> int:
     """Return the offset below which a partition is filled with records that consumers must not see."""
     if mirror.phase is Phase.SEEDING:
-        return max(mirror.first_offsets.get(index, 0), mirror.seed_until.get(index, 0))
+        return max(mirror.origin.first_offsets.get(index, 0), mirror.seed.seed_until.get(index, 0))
     # Retention of the source has deleted records that were not mirrored yet.
     return status.fetch_offset if status.is_seeding else 0
 

@@ -73,6 +73,18 @@ def without_groups(mirrors: Iterable[v1.MirrorTopic], links: Iterable[v1.Link]) 
     return f"{text} To copy them first, run `{command}`, and look at `clusterlink link group list {found[0].name}`."
 
 
+def without_failback(mirrors: Iterable[v1.MirrorTopic], links: Iterable[v1.Link]) -> str:
+    """Return what a failback of these mirror topics needs first, or an empty text if their links allow it."""
+    used = {mirror.link for mirror in mirrors}
+    link = next((link for link in links if link.name in used and link.mode == v1.LINK_MODE_DESTINATION), None)
+    if link is None:
+        return ""
+    if link.topic_prefix:
+        return f"There is no failback on the link {link.name}, because it has a topic prefix."
+    command = join(["clusterlink", "link", "update", link.name, "--mode", "BIDIRECTIONAL"])
+    return f"A failback needs `{command}`, which you can also run afterwards."
+
+
 def kept_settings(mirrors: Iterable[v1.MirrorTopic]) -> str:
     """Return what remains on topics that were mirrors until now, or an empty text if nothing does."""
     kept = [mirror for mirror in mirrors if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED]

@@ -46,11 +46,12 @@ PAUSE = Verb(v1.MIRROR_TOPIC_ACTION_PAUSE, "Pause", "paused")
 RESUME = Verb(v1.MIRROR_TOPIC_ACTION_RESUME, "Resume", "resumed")
 CANCEL = Verb(v1.MIRROR_TOPIC_ACTION_CANCEL, "Cancellation", "mirrored as before")
 DELETE = Verb(v1.MIRROR_TOPIC_ACTION_DELETE, "Deletion", "deleted", is_final=True)
+UNBLOCK = Verb(v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS, "Release of the producers", "unblocked")
 PROMOTE = Verb(
     v1.MIRROR_TOPIC_ACTION_PROMOTE,
     "Promote",
     "promoted",
-    "Mirroring ends as soon as everything has arrived. Producers can write afterwards.",
+    "Mirroring ends as soon as everything has arrived and is processed. Producers can write afterwards.",
     v1.MIRROR_TOPIC_STOP_PROMOTE,
     is_final=True,
 )
@@ -72,15 +73,30 @@ REVERSE_AND_PAUSE = REVERSE_AND_START._replace(action=v1.MIRROR_TOPIC_ACTION_REV
 
 
 def accept_what_is_done(verb: Verb, results: Iterable[v1.MirrorTopicResult]) -> None:
-    """Turn refusals of mirror topics that already are what the command would make them into successes.
+    """Give a message to the results of mirror topics that already are what the command would make them.
 
-    So a command that failed for some topics can be repeated as it is.
+    So a command that failed for some topics can be repeated as it is. One that is in progress is waited for.
     """
     for result in results:
         mirror = result.mirror_topic
-        is_stopped = bool(result.reason) and mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED
-        if is_stopped and (verb is FAILOVER or (verb is PROMOTE and mirror.stop == verb.stop)):
+        if verb is FAILOVER and result.reason and mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED:
             result.reason, result.message = "", "it was a normal topic already"
+        elif mirror.note and not is_in_progress(verb, mirror):
+            result.message = mirror.note
+
+
+def is_in_progress(verb: Verb, mirror: v1.MirrorTopic) -> bool:
+    """Return whether a command has found that an earlier one is doing the same."""
+    is_unblocking = mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED and mirror.producers_blocked
+    is_pending = mirror.state in (v1.MIRROR_TOPIC_STATE_PENDING_STOPPED, *_REVERSING)
+    return bool(mirror.note) and (is_unblocking if verb is UNBLOCK else is_pending)
+
+
+def direction_after(before: v1.MirrorTopic) -> v1.MirrorDirection.ValueType:
+    """Return the direction that a reverse gives a mirror topic. One that is in progress may have changed it already."""
+    has_turned = before.state == v1.MIRROR_TOPIC_STATE_PENDING_MIRROR
+    is_inbound = (before.direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL) == has_turned
+    return v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL if is_inbound else v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
 
 
 def explain_kept_topics(results: Iterable[v1.MirrorTopicResult]) -> None:
@@ -119,7 +135,7 @@ def preview(verb: Verb, link: str, ready: Sequence[v1.MirrorTopic]) -> str:
 
 def refusals(results: Iterable[v1.MirrorTopicResult]) -> list[str]:
     """Return the reasons why a command is not possible for some mirror topics."""
-    return [result.message for result in results if result.reason]
+    return list(dict.fromkeys(result.message for result in results if result.reason))
 
 
 def judge(verb: Verb, before: v1.MirrorTopic, mirror: v1.MirrorTopic | None, name: str) -> v1.MirrorTopicResult:
@@ -136,7 +152,7 @@ def judge(verb: Verb, before: v1.MirrorTopic, mirror: v1.MirrorTopic | None, nam
     result = v1.MirrorTopicResult(name=name, mirror_topic=mirror)
     is_stopped = mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED
     if verb.stop == v1.MIRROR_TOPIC_STOP_REVERSE:
-        is_waiting, is_done = mirror.state in _REVERSING, mirror.direction != before.direction and not is_stopped
+        is_waiting, is_done = mirror.state in _REVERSING, mirror.direction == direction_after(before) and not is_stopped
     else:
         is_waiting, is_done = not is_stopped and bool(mirror.stop), is_stopped and mirror.stop == verb.stop
     if is_waiting:
@@ -210,6 +226,9 @@ def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping
         text += f" {missing_records(total)}"
         if more > 0:
             text += f" These are {more:,} more than in the preview, because the source has received records since then."
+    if blocked := [result.mirror_topic for result in done if result.mirror_topic.stop_options.block_producers]:
+        command = f"clusterlink mirror unblock-producers --link {blocked[0].link} --all"
+        text += f" Producers at the source stay blocked; `{command}` lifts the block."
     return text
 
 

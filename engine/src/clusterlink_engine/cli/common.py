@@ -22,6 +22,9 @@ Command = Callable[[grpc.Channel, argparse.Namespace], int]
 # separates two properties only if a name and an equals sign follow.
 _NEXT_PROPERTY = re.compile(r",(?=[a-z][a-z0-9._-]*=)")
 
+_UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000}
+_DURATION = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?) ?({'|'.join(_UNITS)})?")
+
 
 class UsageError(Exception):
     """The arguments are invalid. The message says which one, and what to do."""
@@ -60,6 +63,31 @@ def add_question(parser: argparse.ArgumentParser) -> None:
         "--yes",
         action="store_true",
         help="do not ask for confirmation; without a terminal, a command that would ask needs this",
+    )
+
+
+def require_names_or_all(options: argparse.Namespace) -> None:
+    """Raise UsageError unless a command either names mirror topics, or means all of one link."""
+    if options.all and (options.names or not options.link):
+        raise UsageError("--all changes all mirror topics of one link; add --link, and name no mirror topics")
+    if not options.all and not options.names:
+        raise UsageError("name at least one mirror topic, or use --link LINK --all")
+
+
+def milliseconds(text: str) -> int:
+    """Parse a duration such as 500ms, 30s, 2m or 1h, for argparse. A number without a unit means seconds."""
+    found = _DURATION.fullmatch(text.strip())
+    if found is None:
+        raise argparse.ArgumentTypeError(f'"{text}" is not a duration; write it like 500ms, 30s, 2m or 1h')
+    return round(float(found[1]) * _UNITS[found[2] or "s"])
+
+
+def add_transactions_option(parser: argparse.ArgumentParser) -> None:
+    """Add the option of a reverse or restore for an engine that cannot see transactions."""
+    parser.add_argument(
+        "--ignore-transactions",
+        action="store_true",
+        help="go on although the engine may not describe all transactional ids, so that it cannot wait for open transactions",
     )
 
 

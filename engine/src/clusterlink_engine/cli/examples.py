@@ -22,6 +22,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink mirror promote orders payments",
         "clusterlink mirror promote --link dr --all --dry-run",
         "clusterlink mirror promote --link dr --all --timeout 600 --yes",
+        "clusterlink mirror promote --link dr --all --together --quiet-for 30s --block-producers",
     ),
     "mirror failover": (
         "clusterlink mirror failover orders payments",
@@ -30,9 +31,11 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     ),
     "mirror reverse-and-start": ("clusterlink mirror reverse-and-start orders",),
     "mirror reverse-and-pause": ("clusterlink mirror reverse-and-pause orders",),
+    "mirror unblock-producers": ("clusterlink mirror unblock-producers --link dr --all",),
     "mirror truncate-and-restore": (
         "clusterlink mirror truncate-and-restore orders --dry-run",
         "clusterlink mirror truncate-and-restore orders",
+        "clusterlink mirror truncate-and-restore --link dr --all --save-to discarded",
     ),
     "mirror rebuild": ("clusterlink mirror rebuild orders",),
     "mirror clear-warnings": ("clusterlink mirror clear-warnings orders",),

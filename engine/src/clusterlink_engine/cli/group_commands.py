@@ -7,7 +7,7 @@ import grpc
 
 from clusterlink_engine.cli.common import CALL_SECONDS, links, verb
 from clusterlink_engine.cli.output import is_for_scripts, number, show
-from clusterlink_engine.printable import counted
+from clusterlink_engine.printable import counted, duration
 from clusterlink_proto import v1
 
 
@@ -22,12 +22,24 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.ListConsumerGroupsRequest(link=options.name, mirror_topic=options.topic)
     response: v1.ListConsumerGroupsResponse = links(channel).ListConsumerGroups(request, timeout=CALL_SECONDS)
     rows = [
-        (group.name, offset.mirror_topic, str(offset.partition), str(offset.committed_offset), number(offset.lag))
+        (
+            group.name,
+            offset.mirror_topic,
+            str(offset.partition),
+            str(offset.committed_offset),
+            number(offset.lag),
+            _age(group),
+        )
         for group in response.groups
         for offset in group.offsets
     ]
-    show(options, response, ("GROUP", "MIRROR TOPIC", "PARTITION", "OFFSET", "LAG"), rows)
+    show(options, response, ("GROUP", "MIRROR TOPIC", "PARTITION", "OFFSET", "LAG", "AGE"), rows)
     others = response.group_count - len(response.groups)
     if others and not is_for_scripts(options):
         print(f"{counted(others, 'more group')}; name a topic with --topic to see its groups.")
     return 0
+
+
+def _age(group: v1.ConsumerGroup) -> str:
+    age = duration(group.offsets_age_ms / 1000) if group.offsets_age_ms >= 0 else "unknown"
+    return f"{age}, may skip records" if group.may_skip_records else age

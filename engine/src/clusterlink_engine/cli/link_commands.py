@@ -9,12 +9,13 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli import group_commands, link_properties
+from clusterlink_engine.cli import advice, group_commands, link_properties
 from clusterlink_engine.cli.common import (
     CALL_SECONDS,
     UsageError,
     add_properties,
     links,
+    mirrors,
     properties,
     read_file,
     verb,
@@ -74,8 +75,19 @@ def add(link: Any) -> None:
                 help="source topic to check; may be repeated",
             )
             parser.add_argument("--seconds", type=int, default=10, help="time limit of the check; default 10")
+        if name == "delete":
+            parser.add_argument(
+                "--detach",
+                action="store_true",
+                help="first detach its automatic mirror topics; their topics keep their data",
+            )
+        if name in ("create", "update", "check"):
+            parser.add_argument(
+                "--mode",
+                choices=["DESTINATION", "BIDIRECTIONAL"],
+                help="a failback needs BIDIRECTIONAL, to which a link without a prefix can change later; default DESTINATION",
+            )
         if name in ("create", "check"):
-            parser.add_argument("--mode", choices=["DESTINATION", "BIDIRECTIONAL"], help="default DESTINATION")
             parser.add_argument(
                 *("--remote-cluster", "--source-cluster"),
                 metavar="ID",
@@ -89,7 +101,7 @@ def add(link: Any) -> None:
     changed = verb(configuration, "update", "change properties of a link", _update)
     for parser in (shown, changed):
         parser.add_argument("name", metavar="LINK")
-    changed.set_defaults(bootstrap=None, username=None, password_file=None)
+    changed.set_defaults(bootstrap=None, username=None, password_file=None, mode=None)
     changed.set_defaults(**{f"tls_{part}_file": None for part in _PEM_FILES})
     _add_configuration(changed)
     changed.add_argument("--dry-run", action="store_true", help="only validate, change nothing")
@@ -226,10 +238,7 @@ def _new(options: argparse.Namespace) -> v1.Link:
     """Create the link that the arguments describe."""
     link = v1.Link(name=options.name, mode=v1.LINK_MODE_DESTINATION)
     link.remote_cluster.cluster_id = options.remote_cluster or ""
-    wanted = _properties(options)
-    if options.mode:
-        wanted["link.mode"] = options.mode
-    _put(link, wanted, options)
+    _put(link, _properties(options), options)
     return link
 
 
@@ -244,9 +253,12 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _delete(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    response: v1.DeleteLinkResponse = links(channel).DeleteLink(
-        v1.DeleteLinkRequest(name=options.name), timeout=CALL_SECONDS
-    )
+    request = v1.DeleteLinkRequest(name=options.name, detach_automatic_mirror_topics=options.detach)
+    listed = v1.ListMirrorTopicsRequest(link=options.name)
+    detached = mirrors(channel).ListMirrorTopics(listed, timeout=CALL_SECONDS).mirror_topics if options.detach else ()
+    response: v1.DeleteLinkResponse = links(channel).DeleteLink(request, timeout=CALL_SECONDS + len(detached) / 10)
+    if text := advice.kept_settings(detached):
+        print(text, file=sys.stderr)
     return show(options, response, None, [(f"Link {options.name} deleted.",)])
 
 
@@ -303,6 +315,8 @@ def _properties(options: argparse.Namespace) -> dict[str, str]:
             raise UsageError(f"--exclude-{kind} needs --include-{kind}, because both together replace the filters")
     if options.bootstrap is not None:
         found["bootstrap.servers"] = options.bootstrap
+    if options.mode:
+        found["link.mode"] = options.mode
     return found
 
 

@@ -45,7 +45,7 @@ _SERVER_NAME = "ssl.endpoint.identification.algorithm"
 _CHECKED, _UNCHECKED = "https", "none"
 _MODE = "link.mode"
 _INCLUDE = "topic.config.sync.include"
-_READ_ONLY = frozenset({_MODE, "cluster.link.prefix", "mirror.start.offset.spec"})
+_READ_ONLY = frozenset({"cluster.link.prefix", "mirror.start.offset.spec"})
 _MODE_PREFIX = "LINK_MODE_"
 _WHOLE_NUMBER = re.compile(r"-?[0-9]{1,18}")
 

@@ -13,9 +13,19 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli import advice, change_report
+from clusterlink_engine.cli import advice, applications, change_report
 from clusterlink_engine.cli.change_report import UNFINISHED, Verb, is_ready
-from clusterlink_engine.cli.common import CALL_SECONDS, UsageError, add_question, is_confirmed, links, mirrors, verb
+from clusterlink_engine.cli.common import (
+    CALL_SECONDS,
+    add_question,
+    add_transactions_option,
+    is_confirmed,
+    links,
+    milliseconds,
+    mirrors,
+    require_names_or_all,
+    verb,
+)
 from clusterlink_engine.cli.output import print_error, show
 from clusterlink_engine.printable import counted, printable, some_of
 from clusterlink_proto import v1
@@ -23,7 +33,7 @@ from clusterlink_proto import v1
 EXIT_FAILURE = 1
 EXIT_WAITING = 3
 
-_LOOK_SECONDS = 0.5
+_FIRST_LOOK_SECONDS, _LOOK_SECONDS = 0.05, 0.5
 _LINE_SECONDS = 2.0  # Shortest time between two lines about the progress, if they are not shown on a terminal.
 
 # Time for which the engine may be unavailable while a command waits. Another process takes over meanwhile.
@@ -44,7 +54,8 @@ def add(mirror: Any) -> None:
         (
             "promote",
             change_report.PROMOTE,
-            "stop mirroring after everything has arrived; the topics become normal topics",
+            "stop mirroring after everything has arrived, and consumer groups have processed it at the source; the topics "
+            "become normal topics",
         ),
         (
             "failover",
@@ -55,6 +66,11 @@ def add(mirror: Any) -> None:
         ("reverse-and-start", change_report.REVERSE_AND_START, turn),
         ("reverse-and-pause", change_report.REVERSE_AND_PAUSE, f"{turn}, and start the new mirrors paused"),
         (
+            "unblock-producers",
+            change_report.UNBLOCK,
+            "let producers write to the source again after promote --block-producers",
+        ),
+        (
             "delete",
             change_report.DELETE,
             "stop managing mirror topics; the topics keep their data if the copies were complete",
@@ -62,6 +78,9 @@ def add(mirror: Any) -> None:
     ):
         parser = verb(mirror, name, text, _change)
         parser.set_defaults(what=what, cancel=False, delete_topic=False, wait=True, timeout=None)
+        parser.set_defaults(
+            quiet_for=0, block_producers=False, ignore_groups=False, together=False, ignore_transactions=False
+        )
         parser.add_names("names", "MIRROR_TOPIC")
         parser.add_argument("--link", default="", metavar="LINK", help="name of the link")
         parser.add_argument("--all", action="store_true", help="change all mirror topics of the link")
@@ -78,6 +97,7 @@ def add(mirror: Any) -> None:
             )
         if what.stop and what is not change_report.FAILOVER:
             parser.add_argument("--cancel", action="store_true", help="cancel operations that are still waiting")
+            _add_conditions(parser, what)
         if what is change_report.DELETE:
             parser.add_argument(
                 "--delete-topic",
@@ -87,30 +107,53 @@ def add(mirror: Any) -> None:
         add_question(parser)
 
 
+def _add_conditions(parser: argparse.ArgumentParser, what: Verb) -> None:
+    """Add the options that say what a promote or reverse waits for."""
+    parser.add_argument("--together", action="store_true", help="change all these mirror topics at one moment, or none")
+    parser.add_argument(
+        "--quiet-for",
+        type=milliseconds,
+        metavar="DURATION",
+        help="wait until nothing has been written to the source for this time, such as 30s or 2m",
+    )
+    parser.add_argument(
+        "--ignore-groups",
+        action="store_true",
+        help="do not wait for consumer groups that still work at the source; they process records again when they move",
+    )
+    if what is change_report.PROMOTE:
+        parser.add_argument(
+            "--block-producers",
+            action="store_true",
+            help="block the producers of the source, and leave them blocked until `mirror unblock-producers`",
+        )
+    else:
+        add_transactions_option(parser)
+
+
 def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    if options.all and (options.names or not options.link):
-        raise UsageError("--all changes all mirror topics of one link; add --link, and name no mirror topics")
-    if not options.all and not options.names:
-        raise UsageError("name at least one mirror topic, or use --link LINK --all")
+    require_names_or_all(options)
     what: Verb = change_report.CANCEL if options.cancel else options.what
-    found = _call(channel, options, what, options.names, validate_only=True)
-    change_report.accept_what_is_done(what, found)
+    preview = _call(channel, options, what, options.names, validate_only=True)
+    found = preview.results
     if not found:
         print(f"The link {options.link} has no mirror topics to which this applies.", file=sys.stderr)
     ready = [result.mirror_topic for result in found if is_ready(result)]
     if options.dry_run:
         if ready:
-            print(_preview(channel, options, what, ready), file=sys.stderr)
-        return _finish(channel, options, found, is_preview=True)
+            print(_preview(channel, options, what, preview), file=sys.stderr)
+        return _finish(channel, options, preview, is_preview=True)
     unknown = [result for result in found if result.reason == change_report.NOT_FOUND]
     if unknown or (found and all(result.reason for result in found)):
         return _refuse(unknown or found)
-    if ready and not _may_begin(channel, options, what, ready, change_report.refusals(found)):
+    if ready and not _may_begin(channel, options, what, preview):
         return EXIT_FAILURE
     results = {result.name: result for result in found}
     before = {mirror.name: mirror for mirror in ready}
+    if begun := [mirror.name for mirror in ready if change_report.is_in_progress(what, mirror)]:
+        print(f"In progress already: {some_of(begun)}.", file=sys.stderr)
     results.update(_carry_out(channel, options, what, before))
-    code = _finish(channel, options, list(results.values()))
+    code = _finish(channel, options, v1.ChangeMirrorTopicsResponse(results=results.values()))
     if found:
         print(change_report.summary(what, list(results.values()), before), file=sys.stderr)
     kept = [
@@ -128,8 +171,17 @@ def _carry_out(
 
     Mirror topics that were created after the preview are not changed.
     """
-    response = _call(channel, options, what, list(before), validate_only=False)
-    results = {result.name: result for result in response}
+    # With the direction, a reverse that has ended since the preview is not reversed again.
+    by_direction: dict[v1.MirrorDirection.ValueType, list[str]] = {}
+    for name, mirror in before.items():
+        is_reverse = what.stop == v1.MIRROR_TOPIC_STOP_REVERSE
+        direction = change_report.direction_after(mirror) if is_reverse else v1.MIRROR_DIRECTION_UNSPECIFIED
+        by_direction.setdefault(direction, []).append(name)
+    results = {
+        result.name: result
+        for direction, names in by_direction.items()
+        for result in _call(channel, options, what, names, validate_only=False, direction=direction).results
+    }
     if what is change_report.RESUME:
         return {name: change_report.judge_resumed(result) for name, result in results.items()}
     started = {name: mirror for name, mirror in before.items() if what.stop and not results[name].reason}
@@ -141,25 +193,39 @@ def _carry_out(
 
 
 def _call(
-    channel: grpc.Channel, options: argparse.Namespace, what: Verb, names: Sequence[str], *, validate_only: bool
-) -> list[v1.MirrorTopicResult]:
+    channel: grpc.Channel,
+    options: argparse.Namespace,
+    what: Verb,
+    names: Sequence[str],
+    *,
+    validate_only: bool,
+    direction: v1.MirrorDirection.ValueType = v1.MIRROR_DIRECTION_UNSPECIFIED,
+) -> v1.ChangeMirrorTopicsResponse:
     """Ask the engine for a preview, or for the change. Only the preview includes mirror topics that were not named."""
-    request = v1.ChangeMirrorTopicsRequest(action=what.action, link=options.link, validate_only=validate_only)
+    request = v1.ChangeMirrorTopicsRequest(
+        action=what.action, link=options.link, validate_only=validate_only, direction=direction
+    )
     if what is change_report.DELETE:
         request.topic_disposal = (
             v1.TOPIC_DISPOSAL_DELETE_TOPIC if options.delete_topic else v1.TOPIC_DISPOSAL_KEEP_TOPIC
         )
-    results: list[v1.MirrorTopicResult] = []
+    elif what is not change_report.CANCEL:
+        request.together, request.ignore_transactions = options.together, options.ignore_transactions
+        request.options.quiet_for_ms = options.quiet_for
+        request.options.block_producers, request.options.ignore_groups = options.block_producers, options.ignore_groups
+    response = v1.ChangeMirrorTopicsResponse()
     if options.all and validate_only:
         request.all = True
-        results += mirrors(channel).ChangeMirrorTopics(request, timeout=CALL_SECONDS).results
+        response.MergeFrom(mirrors(channel).ChangeMirrorTopics(request, timeout=CALL_SECONDS))
     else:
-        for start in range(0, len(names), _AT_ONCE):
-            request.names[:] = names[start : start + _AT_ONCE]
-            results += mirrors(channel).ChangeMirrorTopics(request, timeout=CALL_SECONDS).results
+        size = len(names) if request.together else _AT_ONCE
+        for start in range(0, len(names), size):
+            request.names[:] = names[start : start + size]
+            response.MergeFrom(mirrors(channel).ChangeMirrorTopics(request, timeout=CALL_SECONDS))
+    change_report.accept_what_is_done(what, response.results)
     if options.delete_topic:
-        change_report.explain_kept_topics(results)
-    return results
+        change_report.explain_kept_topics(response.results)
+    return response
 
 
 def _refuse(results: Sequence[v1.MirrorTopicResult]) -> int:
@@ -174,10 +240,11 @@ def _may_begin(
     channel: grpc.Channel,
     options: argparse.Namespace,
     what: Verb,
-    ready: Sequence[v1.MirrorTopic],
-    refused: Sequence[str],
+    preview: v1.ChangeMirrorTopicsResponse,
 ) -> bool:
     """Return whether the user agrees. Only commands that lose something, or are hard to undo, ask."""
+    ready = [result.mirror_topic for result in preview.results if is_ready(result)]
+    refused = [result.message for result in preview.results if result.reason]
     deleted = [mirror for mirror in ready if _is_deleted_with_topic(options, mirror)]
     if what is change_report.DELETE:
         asks = bool(deleted) or options.all
@@ -186,8 +253,10 @@ def _may_begin(
     else:
         asks = what.is_final and options.all
     if not asks:
+        if what.stop and what is not change_report.FAILOVER and (lines := _applications(options, what, preview, ready)):
+            print(*lines, sep="\n", file=sys.stderr)
         return True
-    lines = [_preview(channel, options, what, ready)]
+    lines = [_preview(channel, options, what, preview)]
     if what is change_report.DELETE and deleted:
         known = links(channel).ListLinks(v1.ListLinksRequest(), timeout=CALL_SECONDS).links
         lines.append(advice.deletion_with_data(deleted, known))
@@ -199,12 +268,34 @@ def _may_begin(
     return is_confirmed(options, "\n".join(lines), only_at_terminal=what is change_report.FAILOVER and not options.all)
 
 
-def _preview(channel: grpc.Channel, options: argparse.Namespace, what: Verb, ready: Sequence[v1.MirrorTopic]) -> str:
+def _preview(
+    channel: grpc.Channel, options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse
+) -> str:
+    ready = [result.mirror_topic for result in preview.results if is_ready(result)]
     lines = [change_report.preview(what, options.link if options.all else "", ready)]
+    if what is change_report.FAILOVER:
+        lines.append(applications.repeating_groups(preview))
+    elif what.stop:
+        lines += _applications(options, what, preview, ready) or [
+            applications.last_write(ready, time.time_ns() // 1_000_000)
+        ]
     if what in (change_report.PROMOTE, change_report.FAILOVER):
         known = links(channel).ListLinks(v1.ListLinksRequest(), timeout=CALL_SECONDS).links
-        lines.append(advice.without_groups(ready, known))
+        lines += [advice.without_groups(ready, known), advice.without_failback(ready, known)]
     return "\n".join(filter(None, lines))
+
+
+def _applications(
+    options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse, ready: Sequence[v1.MirrorTopic]
+) -> list[str]:
+    """Return lines about the applications that still use the source of a promote or reverse. Empty if none seems to."""
+    now = time.time_ns() // 1_000_000
+    is_guarded = what is not change_report.PROMOTE or options.quiet_for or options.block_producers
+    producers = "" if is_guarded else applications.running_producers(ready, now)
+    groups = applications.groups_with_members(preview, is_ignored=options.ignore_groups)
+    if not (producers or groups):
+        return []
+    return [f"{applications.last_write(ready, now)} {producers}".rstrip(), *filter(None, [groups])]
 
 
 def _is_deleted_with_topic(options: argparse.Namespace, mirror: v1.MirrorTopic) -> bool:
@@ -219,6 +310,7 @@ def _wait(
     waiting = list(before)
     line = _Line()
     began = heard = time.monotonic()
+    pause = _FIRST_LOOK_SECONDS
     try:
         while waiting:
             try:
@@ -240,7 +332,8 @@ def _wait(
             if options.timeout is not None and time.monotonic() - began >= options.timeout:
                 break
             if waiting:
-                time.sleep(_LOOK_SECONDS)
+                time.sleep(pause)
+                pause = min(pause * 1.5, _LOOK_SECONDS)
     finally:
         line.end()
     return results
@@ -257,15 +350,15 @@ def _list(channel: grpc.Channel, options: argparse.Namespace, names: Sequence[st
 def _finish(
     channel: grpc.Channel,
     options: argparse.Namespace,
-    results: Sequence[v1.MirrorTopicResult],
+    response: v1.ChangeMirrorTopicsResponse,
     *,
     is_preview: bool = False,
 ) -> int:
     """Print the results, and return the exit code."""
+    results = response.results
     if options.is_output_v1 and len(options.names) == 1:
         _show_as_v1(channel, options, results[0])
     else:
-        response = v1.ChangeMirrorTopicsResponse(results=results)
         show(options, response, change_report.HEADER, change_report.rows(results, is_preview=is_preview))
     sys.stdout.flush()  # The summary on standard error comes after it.
     if any(result.reason not in ("", UNFINISHED) for result in results):

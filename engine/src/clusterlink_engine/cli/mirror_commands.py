@@ -84,6 +84,9 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("since", time_of(mirror.state_since) if mirror.HasField("state_since") else ""),
         ("lag", short_lag(mirror.lag) if mirror.HasField("lag") else ""),
         ("at failover", missing_records(mirror.missing_at_failover) if mirror.HasField("missing_at_failover") else ""),
+        ("last write", time_of(mirror.last_write_at) if mirror.HasField("last_write_at") else ""),
+        ("producers", "blocked at the source" if mirror.producers_blocked else ""),
+        ("unchanged", mirror.note),
         ("why", _why(mirror)),
         ("try", advice.ways_out(mirror)),
     ]

@@ -9,6 +9,7 @@ fenced.
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import reduce
 
@@ -144,10 +145,15 @@ class Coordinator:
         """Return the engine processes that are gone without a shutdown and were not replaced."""
         return self._lost.gone(datetime.now(UTC))
 
-    async def wait_until_stopped(self, topic: str) -> None:
-        """Wait until no process writes to a mirror topic any more. The state must already say that it is stopped."""
+    async def wait_until_stopped(self, topic: str, unless: Callable[[MirrorTopic], bool] = lambda _: False) -> None:
+        """Wait until no process writes to a mirror topic any more. The state must already say that it is stopped.
+
+        The wait also ends if `unless` holds for its record.
+        """
         waited_for = {member.member_id: member.sent for member in self._members.values()}
         while not self._is_stopped(topic, waited_for):
+            if topic in self._state.mirrors and unless(self._state.mirrors[topic]):
+                return
             await self._next_news()
 
     def _is_stopped(self, topic: str, waited_for: Mapping[str, int]) -> bool:
@@ -176,6 +182,14 @@ class Coordinator:
             index in failures or (index in statuses and statuses[index].is_settled)
             for index in range(mirror.partition_count)
         )
+
+    async def wait_until(self, holds: Callable[[], bool], seconds: float) -> bool:
+        """Wait for a condition on the status of partitions for at most this time, and return whether it holds."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not holds():
+                    await self._next_news()
+        return holds()
 
     def hold(self, holds: Mapping[Key, int]) -> None:
         """Tell the owners of these partitions up to which offset they may be written while they are seeded."""

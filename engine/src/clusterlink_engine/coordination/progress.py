@@ -9,6 +9,7 @@ from clusterlink_engine.aio import Backoff, Tasks
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.errors import ClusterlinkError, StateFencedError, is_retriable
+from clusterlink_engine.model.applications import is_purged_by_streams
 from clusterlink_engine.model.resources import Failure, PartitionProgress
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication.cursor import Cursor
@@ -54,8 +55,14 @@ class ProgressKeeper:
 
     def overtaken(self, cursor: Cursor, lost: int) -> None:
         """Store that the source deleted offsets before they were mirrored."""
-        log.warning("%s-%d: the source deleted %d offsets before they were mirrored", *cursor.key, lost)
-        self._lost[cursor] += lost
+        mirror = self._view().mirrors.get(cursor.topic)
+        if mirror is not None and is_purged_by_streams(mirror.source_topic, mirror.desired):
+            log.info(
+                "%s-%d: Kafka Streams has purged %d processed offsets before they were mirrored", *cursor.key, lost
+            )
+        else:
+            log.warning("%s-%d: the source deleted %d offsets before they were mirrored", *cursor.key, lost)
+            self._lost[cursor] += lost
         self._store_soon(cursor)
 
     def failed(self, cursor: Cursor, refusal: Refusal) -> None:

@@ -27,6 +27,8 @@ from clusterlink_engine.lifecycle.status.chronicle import Chronicle
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
+from clusterlink_engine.lifecycle.steps.creation import Creation
+from clusterlink_engine.lifecycle.steps.table import all_steps
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.shards import ShardAssignment
@@ -132,13 +134,17 @@ class Leader:
             gap_filling=settings.replication.gap_filling,
             write_guard=lambda: guard.method,
         )
-        self.reconciler = MirrorTopicReconciler(state, local_worker, self.coordinator, guard, self._tasks)
+        creation = Creation(state, local_worker, self.coordinator, self._tasks)
+        steps = all_steps(state, local_worker, self.coordinator, guard, creation)
+        self.reconciler = MirrorTopicReconciler(state, steps, self._tasks)
         self.links = Links(state, local_worker, self.coordinator, cluster, settings.limits, LinkCheck(engine_settings))
-        self.mirror_topics = MirrorTopics(state, local_worker, self.coordinator, topics, self.reconciler)
+        self.mirror_topics = MirrorTopics(state, local_worker, self.coordinator, topics, self.reconciler, creation)
         self.lags = Lags(state, local_worker)
         self.stop_commands = StopCommands(state, local_worker, self.coordinator, self.reconciler, self.lags)
-        self.bulk_changes = BulkChanges(state, self.mirror_topics, self.stop_commands, self.lags, turns, self._tasks)
-        self.restores = Restores(state, local_worker, self.reconciler)
+        self.restores = Restores(state, local_worker)
+        self.bulk_changes = BulkChanges(
+            state, self.mirror_topics, self.stop_commands, self.restores, turns, self._tasks
+        )
         self.verifications = Verifications(state, self.coordinator, settings, journal.add, self._tasks)
         self._chronicle = Chronicle(state, local_worker, journal.add)
         self.state_tracker = StateTracker(state, local_worker, self.coordinator, self._chronicle)
@@ -149,7 +155,7 @@ class Leader:
         """Continue all unfinished operations, and start the loops."""
         self._report("LEADING", f"{self._process} leads now. Its version is {__version__}.")
         self._tasks.start("catch up with the history", self._catch_up())
-        self.reconciler.resume()
+        self.reconciler.start()
         self._tasks.start("coordinator", self.coordinator.run())
         self._tasks.start("states", self.state_tracker.run())
         self._tasks.start("lags", self.lags.run())
@@ -160,6 +166,7 @@ class Leader:
 
     async def close(self) -> None:
         """Stop the loops. The next leader continues the unfinished operations."""
+        self.reconciler.stop()
         await self._tasks.cancel()
         self._report("STOPPED", f"{self._process} stops leading.")
         await self.journal.flush(_EVENTS_SECONDS)

@@ -209,15 +209,13 @@ class TopicWatcher:
             grown = await state.change(
                 state.mirrors,
                 mirror.name,
-                lambda stored: stored.model_copy(
-                    update={
-                        "partition_count": partition_count,
-                        "warnings": {
-                            warning: text
-                            for warning, text in stored.warnings.items()
-                            if warning is not MirrorWarning.PARTITIONS_MISSING
-                        },
-                    }
+                lambda stored: stored.changed(
+                    partition_count=partition_count,
+                    warnings={
+                        warning: text
+                        for warning, text in stored.warnings.items()
+                        if warning is not MirrorWarning.PARTITIONS_MISSING
+                    },
                 ),
             )
             if grown is not None:
@@ -237,11 +235,7 @@ class TopicWatcher:
         await state.change(
             state.mirrors,
             mirror.name,
-            lambda stored: (
-                stored.model_copy(update={"replication_factor": replicas})
-                if stored.topic_id == mirror.topic_id
-                else None
-            ),
+            lambda stored: stored.changed(replication_factor=replicas) if stored.topic_id == mirror.topic_id else None,
         )
 
     # Functions that the sync tasks call.
@@ -250,7 +244,7 @@ class TopicWatcher:
         """Store the settings that a mirror topic gets when it becomes a normal topic."""
         state = self._state()
         if state is not None:
-            await state.change_mirror(mirror.name, {"desired": dict(desired)})
+            await state.change_mirror(mirror.name, desired=dict(desired))
 
     async def warn(self, mirror: MirrorTopic, message: str) -> None:
         """Store why records may be missing on a mirror topic."""

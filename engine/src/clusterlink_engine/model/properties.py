@@ -27,8 +27,10 @@ class Property:
     is_live: bool = False
 
 
-# This name is not from Cluster Linking, which can only limit the bandwidth of brokers.
+# Cluster Linking does not have these properties.
 MAX_BYTES_PER_SECOND = "cluster.link.io.max.bytes.per.second"
+GROUP_WAIT_MS = "promote.group.wait.ms"
+OFFSET_WAIT_MS = "consumer.offset.sync.max.wait.ms"
 
 _INT32 = 2**31 - 1
 _MAX_DIGITS = 19
@@ -88,6 +90,24 @@ PROPERTIES: Mapping[str, Property] = {
             0,
             _INT32,
             "limit for the bytes of records read per second by all processes; 0 means no limit",
+            is_live=True,
+        ),
+        Property(
+            GROUP_WAIT_MS,
+            45_000,
+            0,
+            _INT32,
+            "milliseconds that a promote waits for a consumer group that has members and unprocessed records, but "
+            "commits no offsets; set it above the longest commit interval of your applications",
+            is_live=True,
+        ),
+        Property(
+            OFFSET_WAIT_MS,
+            60_000,
+            0,
+            _INT32,
+            "milliseconds that offsets of consumer groups wait until the mirror topics have everything that was written "
+            "before them; then they are copied anyway, and the task reports that a failover may skip records",
             is_live=True,
         ),
     )

@@ -6,7 +6,7 @@ field states its invariant.
 """
 
 from enum import StrEnum
-from typing import Literal
+from typing import Literal, TypedDict, Unpack
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -122,7 +122,7 @@ class LinkSpec(Named):
     """
 
     mode: LinkMode = LinkMode.DESTINATION
-    """Immutable."""
+    """It can only change from DESTINATION to BIDIRECTIONAL."""
     remote: RemoteCluster
     topic_prefix: str = ""
     """Immutable, and unique among the links unless it is empty. Empty if the mode is BIDIRECTIONAL."""
@@ -235,12 +235,105 @@ class SourceAtFailover(Stored):
     """Milliseconds by which the mirror topic was behind, -1 if unknown."""
 
 
+class Origin(Stored):
+    """Where the records of a mirror topic begin. It is set when the topic becomes a mirror, and does not change."""
+
+    start: str = ""
+    """Start of the mirror topic if it differs from `Link.mirror_start_offset`, in the same format."""
+    first_offsets: dict[int, int] = Field(default_factory=dict)
+    """First offset of each partition of the mirror, 0 if missing."""
+    start_offsets: dict[int, int] = Field(default_factory=dict)
+    """Log end of each partition when this record started to write to it, 0 if missing. Other values
+    occur only for a reversed topic, and for a detached topic that was attached again. Batches below
+    these offsets can have the producer ids of other clients."""
+    own_until: dict[int, int] = Field(default_factory=dict)
+    """Offsets by partition below which the mirror has its own records, because it was the source
+    when they were written. Aborted records exist there, too."""
+
+
+class Seed(Stored):
+    """Fillers of a mirror topic that is being seeded."""
+
+    has_head: bool = False
+    """Whether fillers may exist below `Origin.first_offsets`. Nothing is copied before they are deleted."""
+    seed_until: dict[int, int] = Field(default_factory=dict)
+    """Offset by partition below which gaps of a compacted topic are filled with records."""
+    seeded_settings: dict[str, str] = Field(default_factory=dict)
+    """Settings that the mirror topic gets after seeding. They are stored so that a failover can
+    apply them without the source."""
+
+
+class Terms(Stored):
+    """Conditions of a promote or reverse that its user has chosen."""
+
+    quiet_ms: int = 0
+    """Time for which nothing may have been written to the source."""
+    blocks_producers: bool = False
+    """Whether a promote blocks the producers of the source, and leaves them blocked."""
+    ignores_groups: bool = False
+    """Whether consumer groups that still work at the source are not waited for."""
+
+    def plus(self, more: "Terms") -> "Terms":
+        """Return these terms with all that are chosen in `more`."""
+        return self.model_copy(update=more.model_dump(exclude_defaults=True))
+
+
+class Stopping(Stored):
+    """Operation that stops or has stopped the mirroring."""
+
+    stop: Stop | None = None
+    terms: Terms = Terms()
+    was_paused: bool = False
+    """Whether the mirror topic was paused before a promote or reverse. It is paused again if that is cancelled."""
+    source_at_failover: SourceAtFailover | None = None
+    """Set when a failover begins."""
+    unsealed: tuple[int, ...] = ()
+    """Partitions that were unreachable when the others were sealed. Each one is sealed, and removed
+    from this list, as soon as it has a leader."""
+
+
+class Cohort(Stored):
+    """Mirror topics of one link and direction that are promoted or reversed together: all of them, or none."""
+
+    id: str
+    size: int
+    """Number of mirror topics. If one has left before the point of no return, the others are cancelled."""
+
+
+class Replacement(Stored):
+    """Earlier topic of the same name, which is deleted to make room for the mirror."""
+
+    replaces: str = ""
+    """UUID of that topic. Set in the phases CLEARING and CREATING, and during `restoring`."""
+    restoring: bool = False
+    """Whether truncate-and-restore created the topic, and the offsets of consumer groups are not restored yet."""
+
+
+class MirrorTopicChanges(TypedDict, total=False):
+    """Fields of a mirror topic that can change without a change of its phase."""
+
+    partition_count: int
+    replication_factor: int
+    config: dict[str, str]
+    desired: dict[str, str]
+    warnings: dict[MirrorWarning, str]
+    end_offsets: dict[int, int]
+    producer_block: dict[str, str]
+    seed: Seed
+    stopping: Stopping
+    replacement: Replacement
+
+
 class MirrorTopic(Named):
     """Mirror topic of a link, named like the topic on the local cluster (the link's prefix and the source topic).
 
     The fields refer to "source" and "mirror" in the current direction. After a reversal both topics
     have the same name.
+
+    Only `model.transitions` changes the phase. It also empties the fields that are not valid in the new phase.
     """
+
+    # Identity.
 
     link: str
     """Name of the link. Immutable."""
@@ -253,6 +346,14 @@ class MirrorTopic(Named):
     """UUID of the mirror topic. Empty only in the phases CLEARING and CREATING."""
     direction: Direction = Direction.REMOTE_TO_LOCAL
     """Current direction. It changes only at the end of RELEASING or STOPPED, when nothing is written."""
+    client_token: str = ""
+    automatic: bool = False
+    """Whether the link created the mirror topic automatically. Immutable."""
+
+    # Valid in all phases.
+
+    phase: Phase = Phase.CREATING
+    paused: bool = False
     partition_count: int
     """Number of partitions of the mirror topic. It only grows, following the source topic."""
     replication_factor: int
@@ -262,69 +363,60 @@ class MirrorTopic(Named):
     remote_config: dict[str, str] = Field(default_factory=dict)
     """Same as `config` for the topic on the remote cluster. Set to its own settings when the
     direction is reversed."""
-    phase: Phase = Phase.CREATING
-    paused: bool = False
-    was_paused: bool = False
-    """Whether the mirror topic was paused before a promote or reverse. It is paused again if that is cancelled."""
-    failures: dict[int, Failure] = Field(default_factory=dict)
-    """Failures by partition, as version 2 of the state stored them. Newer failures are stored in
-    `PartitionProgress`."""
-    start_offsets: dict[int, int] = Field(default_factory=dict)
-    """Log end of each partition when this record started to write to it, 0 if missing. Other values
-    occur only for a reversed topic, and for a detached topic that was attached again. Batches below
-    these offsets can have the producer ids of other clients."""
-    own_until: dict[int, int] = Field(default_factory=dict)
-    """Offsets by partition below which the mirror has its own records, because it was the source
-    when they were written. Aborted records exist there, too."""
-    first_offsets: dict[int, int] = Field(default_factory=dict)
-    """First offset of each partition of the mirror, 0 if missing. Set once, when the topic is created."""
-    has_head: bool = False
-    """Whether fillers may exist below `first_offsets`. Nothing is copied before they are deleted."""
-    stop: Stop | None = None
-    """Operation that stops the mirror topic. Set from PROMOTING or SEALING on."""
     desired: dict[str, str] = Field(default_factory=dict)
     """Values that the topic gets when it is STOPPED, for settings that mirroring overrides.
     Overridden settings without a value here get the default of the cluster."""
-    seeded_settings: dict[str, str] = Field(default_factory=dict)
-    """Settings that the mirror topic gets after seeding. They are stored so that a failover can
-    apply them without the source. Empty except in the phases SEEDING and SEALING."""
-    producer_block: dict[str, str] = Field(default_factory=dict, alias="held_off")  # words: stored name
-    """Settings of the source that block its producers, with their original values. Stored before
-    they are changed, and emptied after they are restored. Non-empty only around a reversal."""
+    origin: Origin = Origin()
+    replacement: Replacement = Replacement()
     end_offsets: dict[int, int] = Field(default_factory=dict)
     """End of the records that came from the source, by partition: the offset of the seal. Set when
-    the partitions are sealed."""
-    source_at_failover: SourceAtFailover | None = None
-    """Set when a failover begins."""
-    unsealed: tuple[int, ...] = ()
-    """Partitions that were unreachable when the others were sealed. Each one is sealed, and removed
-    from this list, as soon as it has a leader."""
-    replaces: str = ""
-    """UUID of the topic that the mirror replaces. Set in the phases CLEARING and CREATING, and during `restoring`."""
-    before: "MirrorTopic | None" = None
-    """Record to restore if the cluster refuses to delete the topic. Set only in the phases
-    CLEARING, DELETING and DETACHING."""
-    restoring: bool = False
-    """Whether truncate-and-restore created the topic, and the offsets of consumer groups are not restored yet."""
-    start: str = ""
-    """Start of the mirror topic if it differs from `Link.mirror_start_offset`, in the same format."""
-    seed_until: dict[int, int] = Field(default_factory=dict)
-    """Offset by partition below which gaps of a compacted topic are filled with records during SEEDING. Set once."""
-    client_token: str = ""
-    automatic: bool = False
-    """Whether the link created the mirror topic automatically. Immutable."""
+    the partitions are sealed. During a restore, the end of the records that both topics had."""
+    producer_block: dict[str, str] = Field(default_factory=dict, alias="held_off")  # words: stored name
+    """Settings of the source that block its producers, with their original values. Stored before
+    they are changed, and emptied after they are restored."""
     warnings: dict[MirrorWarning, str] = Field(default_factory=dict)
     """Reasons why the mirror may differ from its source, as sentences. Warnings of single
     partitions are in `PartitionProgress`."""
+    failures: dict[int, Failure] = Field(default_factory=dict)
+    """Failures by partition, as version 2 of the state stored them. Newer failures are stored in
+    `PartitionProgress`."""
     knows_groups: bool = False
     """Whether all offsets that the engine committed for groups on this topic are stored
     (`SyncedGroup`). False for a topic that an earlier version mirrored, or that was detached in the
     meantime."""
 
+    # Valid in some phases: see `transitions.VALID_IN`.
+
+    seed: Seed = Seed()
+    stopping: Stopping = Stopping()
+    cohort: Cohort | None = None
+    before: "MirrorTopic | None" = None
+    """Record to restore if the cluster refuses to delete the topic."""
+
     @property
     def overrides(self) -> dict[str, str]:
         """Settings of the mirror topic that the link does not synchronize."""
         return self.config if self.direction is Direction.REMOTE_TO_LOCAL else self.remote_config
+
+    @property
+    def stop(self) -> Stop | None:
+        """Operation that stops or has stopped the mirroring."""
+        return self.stopping.stop
+
+    @property
+    def is_being_reversed(self) -> bool:
+        """Whether a reverse has begun, and the direction has not changed yet."""
+        return self.stop is not None and self.stop.is_reverse
+
+    @property
+    def is_restoring(self) -> bool:
+        """Whether a truncate-and-restore is in progress."""
+        return self.replacement.restoring
+
+    @property
+    def needs_block(self) -> bool:
+        """Whether the producers of the source are to be blocked, or to stay blocked."""
+        return self.is_being_reversed or self.phase is Phase.REVERSING or self.stopping.terms.blocks_producers
 
     def hold_at(self, index: int) -> int | None:
         """Return the offset up to which a partition may be written at first, because it is being seeded.
@@ -333,43 +425,11 @@ class MirrorTopic(Named):
         """
         if self.phase is not Phase.SEEDING:
             return None
-        return self.first_offsets.get(index, 0) if self.has_head else self.seed_until.get(index)
+        return self.origin.first_offsets.get(index, 0) if self.seed.has_head else self.seed.seed_until.get(index)
 
-    def resumed(self) -> dict[str, object]:
-        """Return the values with which the mirror topic continues after a cancelled promote or reverse."""
-        return {"phase": Phase.ACTIVE, "stop": None, "paused": self.was_paused, "was_paused": False}
-
-    def turned(self, **values: object) -> "MirrorTopic":
-        """Return a new record for the same two topics in the opposite direction, with these values."""
-        direction = {
-            "direction": self.direction.reversed,
-            "topic_id": self.source_topic_id,
-            "source_topic_id": self.topic_id,
-            "paused": False,
-        }
-        return self.reset(**{**direction, **values})
-
-    def reset(self, **values: object) -> "MirrorTopic":
-        """Return the record with its mirroring history reset, and with these values."""
-        begun: dict[str, object] = {
-            "stop": None,
-            "was_paused": False,
-            "failures": {},
-            "start_offsets": {},
-            "own_until": {},
-            "first_offsets": {},
-            "has_head": False,
-            "seed_until": {},
-            "desired": {},
-            "seeded_settings": {},
-            "producer_block": {},
-            "end_offsets": {},
-            "source_at_failover": None,
-            "warnings": {},
-            "unsealed": (),
-            "knows_groups": True,
-        }
-        return self.model_copy(update={**begun, **values})
+    def changed(self, **changes: Unpack[MirrorTopicChanges]) -> "MirrorTopic":
+        """Return the record with other values, in the same phase."""
+        return self.model_copy(update=changes)
 
 
 class PartitionProgress(Named):

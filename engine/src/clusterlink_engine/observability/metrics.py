@@ -182,9 +182,14 @@ def _tasks(runtimes: Iterable[LinkRuntime]) -> Iterator[Metric]:
     )
     succeeded = GaugeMetricFamily(
         "clusterlink_task_last_success_timestamp_seconds",
-        "Unix time at which a run of a link's task last ended without errors. `time()` minus this is the age of what it "
-        "synchronizes, for example of consumer offsets.",
+        "Unix time up to which a link's task has synchronized everything, as of its last run without errors.",
         labels=labels,
+    )
+    age = GaugeMetricFamily(
+        "clusterlink_consumer_offsets_age_seconds",
+        "Age of the oldest copied offset of all consumer groups. What a group has processed in this time is processed again "
+        "after a failover. `clusterlink link group list` has the age for each group.",
+        labels=["link"],
     )
     restored = CounterMetricFamily(
         "clusterlink_mirror_settings_corrected",
@@ -199,6 +204,9 @@ def _tasks(runtimes: Iterable[LinkRuntime]) -> Iterator[Metric]:
             # Some tasks run once for each direction. The older time is the age of the whole.
             if oldest := min((task.succeeded_at for task in tasks if task.rounds), default=0.0):
                 succeeded.add_metric([runtime.name, name], oldest)
+        syncs = [flow.offset_sync for flow in runtime.flows if flow.offset_sync.is_enabled]
+        if ages := [found for sync in syncs if (found := sync.age()) is not None]:
+            age.add_metric([runtime.name], max(ages))
         restored.add_metric([runtime.name], sum(flow.config_sync.restored for flow in runtime.flows))
     mended = CounterMetricFamily(
         "clusterlink_mirror_settings_mended",
@@ -207,7 +215,7 @@ def _tasks(runtimes: Iterable[LinkRuntime]) -> Iterator[Metric]:
     )
     for sample in restored.samples:
         mended.add_metric([sample.labels["link"]], sample.value)
-    yield from (errors, rounds, seconds, succeeded, restored, mended)
+    yield from (errors, rounds, seconds, succeeded, age, restored, mended)
 
 
 async def _partitions(

@@ -442,6 +442,7 @@ class Cursor:
             return
         if self._seal is not None and self._seal.end == self.core.log_end:
             self.is_sealed = True  # The log end proves it, also if the response was lost.
+            self._watcher.sealed(self)
             return
         self._seal = self.core.begin_seal()
         self._queue.add_gap(self._seal)

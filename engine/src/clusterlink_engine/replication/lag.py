@@ -30,12 +30,19 @@ class Lag:
     record has been waiting for at least this time, and at most for the time between two fetches longer.
     Log ends that another process has seen are not known. If many log ends are remembered, the lag may be
     too long, because an older time can replace a newer one. It is never too short for this reason.
+
+    Attributes:
+        end_since: Time at which the source first reported its present log end. 0 if it never reported one.
+        has_moved: Whether it reported another log end before. Then `end_since` is the time of the last write.
     """
 
     def __init__(self) -> None:
         # Pairs of time and log end. Both are ascending.
         self._seen: deque[tuple[int, int]] = deque()
         self._heard_at = 0
+        self._end = -1
+        self.end_since = 0
+        self.has_moved = False
         # Broker from which the partition is fetched, and its number of responses before the first fetch.
         self._contact: Contact | None = None
         self._responses_before = 0
@@ -67,6 +74,9 @@ class Lag:
     def seen(self, now_ms: int, end: int) -> None:
         """Register the current log end of the source."""
         self._heard_at = now_ms
+        if end != self._end:
+            self.has_moved = self._end >= 0
+            self._end, self.end_since = end, now_ms
         while self._seen and self._seen[-1][1] > end:  # The source was truncated.
             self._seen.pop()
         if self._seen and self._seen[-1][1] == end:

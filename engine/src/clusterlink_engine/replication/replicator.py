@@ -95,6 +95,7 @@ class Replicator:
             overtaken=self._overtaken,
             warned=watcher.warned,
             holes_wait=self._find_deleted_keys,
+            sealed=watcher.sealed,
         )
         self._splitter = splitter
         self._merges = merges
@@ -165,15 +166,15 @@ class Replicator:
         core = Partition(
             f"{mirror.name}-{index}",
             self._producer_id(),
-            mirror.start_offsets.get(index, 0),
-            first_offset=mirror.first_offsets.get(index, 0),
+            mirror.origin.start_offsets.get(index, 0),
+            first_offset=mirror.origin.first_offsets.get(index, 0),
             settled=grant.settled,
             memory=Memory(progress.source_epochs, progress.fillers, progress.trimmed_to),
             complete_at=progress.complete_at,
             lacks_records=MirrorWarning.RECORDS_MAY_BE_MISSING in progress.warnings,
         )
         if mirror.phase is Phase.SEEDING:
-            core.gaps.bulk_until = mirror.seed_until.get(index, 0)
+            core.gaps.bulk_until = mirror.seed.seed_until.get(index, 0)
             core.hold_at = mirror.hold_at(index)
         return core
 

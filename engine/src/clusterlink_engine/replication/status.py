@@ -62,6 +62,8 @@ class PartitionStatus(NamedTuple):
             -1 if it was never heard.
         records_written: Number of records that this process has written to the mirror.
         asks_source: Whether the source is asked for records. See `Cursor.asks_source`.
+        end_since: Time since which the source has had its log end, as far as this process has seen. 0 if unknown.
+        end_has_moved: Whether this process has seen a write to the source. Then `end_since` is the time of the last one.
     """
 
     log_state: str
@@ -90,6 +92,8 @@ class PartitionStatus(NamedTuple):
     silent_since: int = -1
     records_written: int = 0
     asks_source: bool = True
+    end_since: int = 0
+    end_has_moved: bool = False
 
     @property
     def is_copying(self) -> bool:
@@ -122,6 +126,26 @@ class PartitionStatus(NamedTuple):
             (self.is_held, Blocker.OPEN_TRANSACTION),
         )
         return next((blocker for applies, blocker in reasons if applies), None)
+
+
+class Silence(NamedTuple):
+    """Time without writes to a source topic. Times are in milliseconds since 1970, and 0 if unknown.
+
+    Attributes:
+        since: Time since which no partition has been written, as far as the engine has seen.
+        last_write: Time of the last write that the engine has seen.
+    """
+
+    since: int
+    last_write: int
+
+
+def silence_of(statuses: Collection[PartitionStatus]) -> Silence:
+    """Return the silence of the partitions of one source topic."""
+    return Silence(
+        max((status.end_since for status in statuses), default=0),
+        max((status.end_since for status in statuses if status.end_has_moved), default=0),
+    )
 
 
 class CopyStatus(NamedTuple):
@@ -250,6 +274,8 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         silent_since=_silent_since(cursor.lag.heard_at),
         records_written=cursor.records_written,
         asks_source=cursor.asks_source,
+        end_since=cursor.lag.end_since,
+        end_has_moved=cursor.lag.has_moved,
     )
 
 

@@ -21,6 +21,7 @@ from clusterlink_engine.model.resources import (
     MirrorTopic,
     Phase,
     RemoteCluster,
+    Stop,
     SyncedAcls,
 )
 from clusterlink_engine.model.states import LinkFacts, LinkState, link_state
@@ -36,8 +37,9 @@ from clusterlink_engine.runtime.roles import Listeners
 from clusterlink_engine.settings import Replication
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.acls import AclSync
-from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync, Mirrors
+from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync
 from clusterlink_engine.sync.discovery import AutoCreateMirror
+from clusterlink_engine.sync.offset_writer import Mirrors
 from clusterlink_engine.sync.task import SyncTask
 from clusterlink_engine.sync.topic_configs import MirrorAccess, TopicConfigSync
 from clusterlink_engine.wire.cluster import Cluster
@@ -167,7 +169,9 @@ class LinkRuntime:
         )
         synced = Mirrors(
             all=mirrors,
+            following=lambda: {name for name in self._view().mirrors if self._following(direction, name)},
             is_synced=partial(self._is_synced, direction),
+            copying=partial(self._copying, direction),
             logs=listeners.leader.logs,
             group=lambda topic, group: self._view().groups.get(f"{topic}/{group}"),
             store=listeners.leader.store,
@@ -215,8 +219,9 @@ class LinkRuntime:
     def is_outdated(self, link: Link) -> bool:
         """Return whether a link has changed so much that it needs a new runtime."""
         was = self._link
-        return (link.link_id, link.remote, without_live(link.config)) != (
+        return (link.link_id, link.mode, link.remote, without_live(link.config)) != (
             was.link_id,
+            was.mode,
             was.remote,
             without_live(was.config),
         )
@@ -375,6 +380,16 @@ class LinkRuntime:
             and not mirror.paused
             and len(view.failures(mirror)) < mirror.partition_count
         )
+
+    def _copying(self, direction: Direction, topic: str) -> Collection[int] | None:
+        """Return the partitions of a mirror topic that are expected to catch up, or None if it was failed over."""
+        view = self._view()
+        mirror = view.mirrors.get(topic)
+        if mirror is not None and mirror.stop is Stop.FAILOVER:
+            return None
+        if mirror is None or not self._is_synced(direction, topic):
+            return ()
+        return set(range(mirror.partition_count)) - view.failures(mirror).keys()
 
     def _following(self, direction: Direction, topic: str) -> MirrorTopic | None:
         """Return the record of a mirror topic while it follows its source in this direction, also if it is paused."""

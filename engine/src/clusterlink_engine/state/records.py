@@ -10,29 +10,48 @@ was written by a version below 5, or by an engine without a key.
 
 import copy
 import json
+from collections.abc import Mapping
 from itertools import pairwise
 from typing import Any
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from clusterlink_engine.errors import StateError, StateTooNewError
+from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS
 from clusterlink_engine.model.resources import (
     DetachedMirror,
     FormerMirror,
     GuardAcl,
     Link,
     MirrorTopic,
+    Origin,
     PartitionProgress,
+    Replacement,
     SavedOffsets,
+    Seed,
+    Stopping,
     Stored,
     SyncedAcls,
     SyncedGroup,
+    Terms,
 )
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, replace_secrets
 from clusterlink_engine.model.shards import ShardAssignment
+from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.state.keyring import Keyring, key_id_of
 
-VERSION = 9
+VERSION = 10
+
+# Records that use nothing of the newest version are written in this one, so that a rollback stays possible.
+PLAIN_VERSION = 9
+
+# Groups of fields of a mirror topic. They are stored next to the other fields.
+_GROUPS: Mapping[str, type[Stored]] = {"origin": Origin, "seed": Seed, "stopping": Stopping, "replacement": Replacement}
+
+# What version 10 has added: fields of a mirror topic with their defaults, warnings, and properties of a link.
+_NEW_FIELDS = {"terms": Terms().model_dump(), "cohort": None}
+_NEW_WARNINGS = {MirrorWarning.GROUPS_STILL_ACTIVE}
+_NEW_PROPERTIES = {GROUP_WAIT_MS, OFFSET_WAIT_MS}
 
 # From this version on, the progress of a partition shows where gaps without a leader epoch start.
 _HOLES_SINCE = 7
@@ -107,10 +126,13 @@ _NO_KEYS = Keyring()
 def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
     """Encode a record, and encrypt its secrets if there is a key."""
     content = value.model_dump(mode="json", by_alias=True)
+    if isinstance(value, MirrorTopic):
+        content = _flat(content)
+    version = VERSION if _is_new(content) else PLAIN_VERSION
     if keyring.current:
         use = _use(type(value), content)
         replace_secrets(type(value), content, lambda field, secret: keyring.encrypt(secret, _place(key, field), use))
-    return json.dumps({"version": VERSION, "value": content}, sort_keys=True).encode()
+    return json.dumps({"version": version, "value": content}, sort_keys=True).encode()
 
 
 def decode(key: str, data: bytes, keyring: Keyring = _NO_KEYS) -> Stored:
@@ -133,6 +155,8 @@ def decode(key: str, data: bytes, keyring: Keyring = _NO_KEYS) -> Stored:
         value = _upgraded(kind, envelope.value) if envelope.version < 2 else envelope.value
         if kind == "partition" and envelope.version < _HOLES_SINCE:
             value = _with_holes(value)
+        if kind == "mirror":
+            value = grouped(value)
         use = _use(KINDS[kind], value) if envelope.version >= _BOUND_VERSION else ""
         replace_secrets(
             KINDS[kind],
@@ -146,6 +170,34 @@ def decode(key: str, data: bytes, keyring: Keyring = _NO_KEYS) -> Stored:
         raise StateError(
             f'The state record "{key}" is invalid: {error.errors(include_url=False)[0]["msg"]}.'
         ) from error
+
+
+def _flat(mirror: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a mirror topic as they are stored."""
+    fields = {name: value for name, value in mirror.items() if name not in _GROUPS}
+    fields.update(item for group in _GROUPS for item in mirror[group].items())
+    fields["before"] = fields["before"] and _flat(fields["before"])
+    return {name: value for name, value in fields.items() if name not in _NEW_FIELDS or value != _NEW_FIELDS[name]}
+
+
+def grouped(stored: Any) -> Any:
+    """Return the stored fields of a mirror topic as `MirrorTopic` has them."""
+    if not isinstance(stored, dict):
+        return stored
+    fields = {**stored, "before": grouped(stored.get("before"))}
+    for group, kind in _GROUPS.items():
+        fields[group] = {name: fields.pop(name) for name in kind.model_fields if name in fields}
+    return fields
+
+
+def _is_new(content: Mapping[str, Any]) -> bool:
+    """Return whether a record needs the newest version."""
+    return bool(
+        _NEW_FIELDS.keys() & content.keys()
+        or _NEW_WARNINGS.intersection(content.get("warnings", ()))
+        or _NEW_PROPERTIES.intersection(content.get("config", ()))
+        or (content.get("before") and _is_new(content["before"]))
+    )
 
 
 def key_ids(key: str, data: bytes) -> set[str]:

@@ -12,7 +12,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any, TypeVar, Unpack
 from weakref import WeakValueDictionary
 
 from clusterlink_engine.aio import FatalHandler
@@ -30,6 +30,7 @@ from clusterlink_engine.model.resources import (
     GuardAcl,
     Link,
     MirrorTopic,
+    MirrorTopicChanges,
     Named,
     PartitionProgress,
     SavedOffsets,
@@ -236,14 +237,14 @@ class StateStore(View):
             )
         return mirror
 
-    async def change_mirror(self, name: str, values: Mapping[str, object]) -> MirrorTopic:
-        """Change some fields of a mirror topic, and return the stored record.
+    async def change_mirror(self, name: str, **changes: Unpack[MirrorTopicChanges]) -> MirrorTopic:
+        """Change some fields of a mirror topic in any phase, and return the stored record.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
             StateError: Nothing was stored.
         """
-        changed = await self.change(self.mirrors, name, lambda mirror: mirror.model_copy(update=values))
+        changed = await self.change(self.mirrors, name, lambda mirror: mirror.changed(**changes))
         return changed if changed is not None else self.mirror(name)
 
     async def warn(self, name: str, warning: MirrorWarning, text: str) -> None:
@@ -261,7 +262,7 @@ class StateStore(View):
         def warned(mirror: MirrorTopic) -> MirrorTopic | None:
             if mirror.warnings.get(warning) == text:
                 return None
-            return mirror.model_copy(update={"warnings": {**mirror.warnings, warning: text}})
+            return mirror.changed(warnings={**mirror.warnings, warning: text})
 
         if await self.change(self.mirrors, name, warned) is not None:
             log.warning("mirror topic %s: %s: %s", name, warning, text)

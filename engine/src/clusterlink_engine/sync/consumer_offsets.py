@@ -1,112 +1,41 @@
-"""Consumer offset sync: commits the source offsets of consumer groups on the mirror topics.
+"""Consumer offset sync: copies the offsets and settings of consumer groups to the cluster of the mirror topics.
 
-Offsets are the same on both clusters, so they need no translation. Kafka has no conditional commit.
-To avoid overwriting offsets that a group has committed on the mirror itself:
-
-* the engine stores its commits before it sends them (`group_offsets`);
-* it reads the offsets of a group again right before it commits;
-* the group coordinator rejects commits of other clients while a group has members.
+The offsets of each coordinator at the source take their own path: `source_offsets` reads them, `output_gate` waits
+until the mirror topics have what the groups had written by then, and `offset_writer` commits them. A run leaves out
+the parts on which an earlier run still works. So a coordinator that does not respond delays only its own groups.
 """
 
 import asyncio
-from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import closing
-from dataclasses import dataclass
-from sys import maxsize
+import time
+from collections.abc import Awaitable, Callable, Collection, Hashable, Sequence
+from functools import partial
 
-from clusterlink_engine.admin.consumer_groups import describe_listed
-from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
-from clusterlink_engine.admin.group_offsets import (
-    Committed,
-    Offsets,
-    by_topic,
-    commit_offsets,
-    fetch_offsets,
-    is_in_use,
-    read_offsets,
-)
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import KafkaError, StateUnavailableError
-from clusterlink_engine.model.resources import Link, LinkMode, MirrorTopic, SyncedGroup
-from clusterlink_engine.printable import some_of
-from clusterlink_engine.sync.group_offsets import LogRange, Plan, known_commits, plan, with_changes
-from clusterlink_engine.sync.source_offsets import read_source, reading_errors
-from clusterlink_engine.sync.task import (
-    CONSUMER_GROUP_IN_USE_ERROR,
-    OFFSET_METADATA_TOO_LARGE,
-    OFFSETS_UNDECIDED,
-    MirrorSyncTask,
-    TaskError,
-    task_error,
-)
-from clusterlink_engine.sync.unused_groups import UnusedGroups
+from clusterlink_engine.model.properties import OFFSET_WAIT_MS, value_of
+from clusterlink_engine.model.resources import Link, MirrorTopic
+from clusterlink_engine.printable import duration, some_of
+from clusterlink_engine.sync.group_settings import GroupSettingsSync
+from clusterlink_engine.sync.offset_ages import OffsetAges
+from clusterlink_engine.sync.offset_writer import Mirrors, OffsetWriter
+from clusterlink_engine.sync.output_gate import OutputGate, OutputLostError
+from clusterlink_engine.sync.source_offsets import Snapshot, SourceOffsets, group_prefix
+from clusterlink_engine.sync.task import NOTHING_SELECTED, OFFSETS_AHEAD, MirrorSyncTask, TaskError, task_error
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.connection import Connection
-from clusterlink_engine.wire.error_codes import Code, broker_error
-from clusterlink_engine.wire.protocol.types import TopicPartition
 
-# The offsets of a group that never had a member expire offsets.retention.minutes (7 days by
-# default) after their last commit, so they are committed again long before.
-_REPEAT_SECONDS = 3600.0
-
-# Delay before metadata that was too long for the destination is tried again. The offset waits for the run after that.
-_LONG_AGAIN_SECONDS = 600.0
-
-# A broker handles the requests of a connection one after another, and delays each commit by some
-# milliseconds to batch it.
-_CONNECTIONS = 8
-
-# Maximum number of records in one transaction of the state topic, because other changes of the
-# state wait for it.
-_STORED_AT_ONCE = 500
-
-
-@dataclass(frozen=True, slots=True)
-class Mirrors:
-    """Access to the mirror topics of one direction.
-
-    Attributes:
-        all: Returns the mirror topics to synchronize now.
-        is_synced: Returns whether a mirror topic is still synchronized.
-        logs: Returns log start and log end of the partitions of a mirror topic, without failed
-            partitions.
-        group: Returns the stored record of a group on a mirror topic.
-        store: Stores such records.
-        groups: Returns the names of all stored records.
-        forget: Deletes records by name.
-    """
-
-    all: Callable[[], Sequence[MirrorTopic]]
-    is_synced: Callable[[str], bool]
-    logs: Callable[[str], Mapping[int, LogRange]]
-    group: Callable[[str, str], SyncedGroup | None]
-    store: Callable[[Sequence[SyncedGroup]], Awaitable[None]]
-    groups: Callable[[], Collection[str]]
-    forget: Callable[[Sequence[str]], Awaitable[None]]
-
-
-@dataclass(slots=True)
-class _Group:
-    """Consumer group during its synchronization.
-
-    Attributes:
-        name: Name of the group on the cluster of the mirror.
-        source: Offsets of the group at the source, by mirror topic and partition.
-        records: Commits that the engine may replace, by mirror topic.
-        plan: Offsets to commit.
-    """
-
-    name: str
-    source: Mapping[str, Mapping[int, Committed]]
-    records: dict[str, SyncedGroup]
-    plan: Plan
+Part = Callable[[], Awaitable[list[TaskError]]]
+"""Part of a run. It returns its errors."""
 
 
 class ConsumerOffsetSync(MirrorSyncTask):
-    """Consumer offset sync of one link in one direction."""
+    """Consumer offset sync of one link in one direction.
+
+    Attributes:
+        ages: Age of the copied offsets, on the clock of the event loop.
+    """
 
     name = "ConsumerOffsetSync"
+    overlap_seconds = 1.0
 
     def __init__(
         self,
@@ -126,20 +55,20 @@ class ConsumerOffsetSync(MirrorSyncTask):
             may_write: Returns whether this process is still the leader. Called directly before each request that writes.
         """
         super().__init__(link)
-        self._source = source
-        self._destination = destination
+        self.ages = OffsetAges()
+        self._side = source.side
         self._mirrors = mirrors
-        self._may_write = may_write
-        self._unused = UnusedGroups(destination)
-        self._syncing = asyncio.Lock()
-        self._writing = asyncio.Lock()
-        # Time of the last commit of this process, by group and partition, on the clock of the event
-        # loop.
-        self._committed_at: dict[str, dict[TopicPartition, float]] = {}
-        self._settled: set[str] = set()  # Groups whose last commit got a response, so no commit is pending in a broker.
-        # Length of the shortest metadata that the destination has rejected, and when longer metadata is tried again,
-        # because an operator may have raised the limit.
-        self._too_long, self._long_again_at = maxsize, 0.0
+        self._source = SourceOffsets(source)
+        self._gate = OutputGate(source, mirrors.copying, mirrors.logs)
+        self._writer = OffsetWriter(destination, link, mirrors, self.ages, may_write)
+        self._settings = GroupSettingsSync(source, destination, may_write)
+        # Parts that are running, and the errors of each part when it last ended. A key begins with the coordinator at
+        # the source, or with None.
+        self._running: set[tuple[Hashable, ...]] = set()
+        self._results: dict[tuple[Hashable, ...], list[TaskError]] = {}
+        # By coordinator at the source: its selected groups, and their mirror topics by their names on the destination.
+        self._selected: dict[int, Collection[str]] = {}
+        self._topics: dict[int, dict[str, set[str]]] = {}
 
     @property
     def is_enabled(self) -> bool:
@@ -151,264 +80,153 @@ class ConsumerOffsetSync(MirrorSyncTask):
         """Interval between two runs in milliseconds."""
         return self._link().consumer_offset_sync.interval_ms
 
-    async def work(self) -> list[TaskError]:
+    def age(self, group: str | None = None, topics: Collection[str] | None = None) -> float | None:
+        """Return the age in seconds of the oldest copied offset of a group, or of all groups. None if it is unknown."""
+        true_at = self.ages.true_at(group, self._mirrors.following() if topics is None else topics)
+        return None if true_at is None else asyncio.get_running_loop().time() - true_at
+
+    def _success_time(self) -> float:
+        return time.time() - (self.age(topics={mirror.name for mirror in self._mirrors.all()}) or 0.0)
+
+    async def settle(self) -> None:
+        """Wait until all commits that were sent are finished. A topic may then stop being a mirror topic."""
+        await self._writer.settle()
+
+    # Periodic runs.
+
+    async def work(self) -> list[TaskError] | None:
         """Synchronize the groups on all mirror topics."""
         mirrors = self._mirrors.all()
         if not mirrors:
+            self._results.clear()
+            self.ages.keep(self._mirrors.following(), None, ())
             return []
-        errors = await self.sync(mirrors)
+        nodes: list[int] = []
+
+        async def find_brokers() -> list[TaskError]:
+            nodes.extend(await self._source.coordinators())
+            return []
+
+        if not await self._once((None, "brokers"), find_brokers):
+            return None
+        if nodes:
+            self._results = {key: errors for key, errors in self._results.items() if key[0] is None or key[0] in nodes}
+            self._selected = {node: groups for node, groups in self._selected.items() if node in nodes}
+            self._topics = {node: topics for node, topics in self._topics.items() if node in nodes}
+            if not any(await all_of([self._copy(node, mirrors) for node in nodes])):
+                return None
+            await self._once((None, "rest"), partial(self._finish, nodes, mirrors))
+        return [error for errors in self._results.values() for error in errors] if self._is_active else []
+
+    async def _once(self, key: tuple[Hashable, ...], part: Part) -> bool:
+        """Run a part and keep its errors, unless an earlier run still works on it. Return whether it ran."""
+        if key in self._running:
+            return False
+        self._running.add(key)
         try:
-            await self._forget_unused({mirror.name for mirror in mirrors})
-        except (KafkaError, StateUnavailableError) as error:
-            errors.append(task_error(error))
-        # Pending transactional offsets are normal with exactly-once consumers. The next sync tries them again,
-        # so only the final sync reports them.
-        return [error for error in errors if error.code != OFFSETS_UNDECIDED]
+            self._results[key] = await _errors_of(part)
+        finally:
+            self._running.discard(key)
+        return True
 
-    async def _forget_unused(self, topics: Collection[str]) -> None:
-        """Delete the records of groups that have no offsets on mirror topics any more."""
-        async with self._syncing:  # No record is stored for a commit in the meantime.
-            unused = await self._unused.find(
-                [name for name in self._mirrors.groups() if name.partition("/")[0] in topics]
-            )
-            for start in range(0, len(unused), _STORED_AT_ONCE):
-                await self._mirrors.forget(unused[start : start + _STORED_AT_ONCE])
-        for name in unused:
-            group = name.partition("/")[2]
-            self._committed_at.pop(group, None)
-            self._settled.discard(group)
+    async def _copy(self, node: int, mirrors: Sequence[MirrorTopic]) -> bool:
+        """Copy the groups of one coordinator. Return False if an earlier run still does."""
+        link = self._link()
+        parts: dict[tuple[Hashable, ...], Part] = {}
 
-    async def settle(self) -> None:
-        """Wait until all commits that were already planned are finished. A topic may then stop being a mirror topic."""
-        async with self._writing:
-            pass
+        async def prepare() -> list[TaskError]:
+            self._topics.pop(node, None)
+            snapshot = await self._source.read(node, link, mirrors, is_last=False)
+            self._selected[node] = snapshot.types.keys()
+            self._topics[node] = {name: {topic for topic, _ in offsets} for name, offsets in snapshot.offsets.items()}
+            parts[node, "settings"] = partial(self._settings.sync, snapshot.types, group_prefix(link))
+            try:
+                late = await self._await_output(snapshot, mirrors)
+            except OutputLostError:
+                return snapshot.errors
+            by_node, refused = await self._writer.coordinators(snapshot.offsets) if snapshot.offsets else ({}, [])
+            for there, names in by_node.items():
+                parts[node, there] = partial(self._writer.write, there, names, snapshot, mirrors, is_ahead=bool(late))
+            return [*snapshot.errors, *refused, *late]
+
+        if not await self._once((node,), prepare):
+            return False
+        for key in [key for key in self._results if key[0] == node and key != (node,) and key not in parts]:
+            del self._results[key]
+        await all_of([self._once(key, part) for key, part in parts.items()])
+        return True
+
+    async def _await_output(self, snapshot: Snapshot, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
+        """Wait until the offsets of a snapshot may be copied. Return an error if they are copied too early.
+
+        Raises:
+            OutputLostError: They must not be copied.
+        """
+        moved = [
+            name for name, offsets in snapshot.offsets.items() if not self.ages.seen(name, offsets, snapshot.read_at)
+        ]
+        seconds = value_of(self._link().config, OFFSET_WAIT_MS) / 1000
+        behind = await self._gate.wait(mirrors, seconds) if moved else []
+        if not behind:
+            return []
+        text = (
+            f"Offsets of consumer groups were copied although these mirror topics had not caught up after {duration(seconds)}: "
+            f"{some_of(behind)}. After a failover, groups that write to them may skip records. This ends when they have "
+            f"caught up; the property {OFFSET_WAIT_MS} sets the time."
+        )
+        return [TaskError(OFFSETS_AHEAD, text)]
+
+    async def _finish(self, nodes: Collection[int], mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
+        """Do what needs the groups of all coordinators."""
+        names = {mirror.name for mirror in mirrors}
+        is_complete = self._topics.keys() >= set(nodes) and not any(self._results.get((node,)) for node in nodes)
+        present = {name: topics for groups in self._topics.values() for name, topics in groups.items()}
+        self.ages.keep(self._mirrors.following(), present if is_complete else None, names)
+        selected = {name for groups in self._selected.values() for name in groups}
+        errors = await self._source.unlisted(self._link(), selected)
+        if is_complete and not selected and not errors:
+            text = f"No consumer group of the {self._side} cluster matches the group filters."
+            errors.append(TaskError(NOTHING_SELECTED, text, is_retriable=False))
+        await self._writer.forget_unused(names)
+        return errors
+
+    # Last run before a promote or reverse.
 
     async def sync(self, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
-        """Synchronize the groups on some mirror topics now.
+        """Synchronize the groups on mirror topics that have all records of their sources.
 
         Returns:
             One error for each group and reason. A retry helps only if `is_retriable` is set.
 
         Raises:
-            KafkaError: A cluster does not respond.
-            StateUnavailableError: The state topic is not writable at the moment. All commits so far
-                are stored.
+            KafkaError: The source does not respond.
         """
-        async with self._syncing:  # Without the lock, older offsets could be committed after newer ones.
-            return await self._sync(mirrors)
+        link, selected = self._link(), set[str]()
+        prefix = group_prefix(link)
 
-    async def _sync(self, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
-        errors: list[TaskError] = []
-        source = await read_source(self._source, self._link(), mirrors, errors)
-        if not source:
-            return errors
-        coordinators, refusals = await find_coordinators(self._destination, source, GROUP)
-        errors.extend(reading_errors(self._destination, refusals))
-        logs = {
-            (mirror.name, index): log for mirror in mirrors for index, log in self._mirrors.logs(mirror.name).items()
-        }
-        by_name = {mirror.name: mirror for mirror in mirrors}
+        async def copy(node: int) -> list[TaskError]:
+            snapshot = await self._source.read(node, link, mirrors, is_last=True)
+            selected.update(snapshot.types)
+            if not snapshot.offsets:
+                return snapshot.errors
+            by_node, refused = await self._writer.coordinators(snapshot.offsets)
+            readers = {name: kind for name, kind in snapshot.types.items() if prefix + name in snapshot.offsets}
+            parts: list[Part] = [
+                partial(self._writer.write, there, names, snapshot, mirrors) for there, names in by_node.items()
+            ]
+            parts.append(partial(self._settings.sync, readers, prefix, at_once=True))
+            return [*snapshot.errors, *refused, *await _errors_of_all(parts)]
 
-        async def sync_node(node: int) -> None:
-            wanted = {group: source[group] for group, coordinator in coordinators.items() if coordinator == node}
-            try:
-                groups = await self._plan(node, wanted, by_name, logs, errors)
-                await self._store(groups)
-                await self._carry_out(node, groups, logs, errors)
-            except (KafkaError, StateUnavailableError) as error:
-                errors.append(task_error(error))
-
-        async with self._writing:
-            await asyncio.gather(*(sync_node(node) for node in sorted(set(coordinators.values()))))
-        return errors
-
-    async def _plan(
-        self,
-        node: int,
-        wanted: Mapping[str, Offsets],
-        mirrors: Mapping[str, MirrorTopic],
-        logs: Mapping[TopicPartition, LogRange],
-        errors: list[TaskError],
-    ) -> list[_Group]:
-        """Plan the commits for the groups of one coordinator, and report the groups that are not changed."""
-        listed = {group.group_id: group for group in await describe_listed(self._destination, node)}
-        present, refusals = await fetch_offsets(self._destination, node, sorted(wanted), with_undecided=True)
-        errors.extend(reading_errors(self._destination, refusals))
-        found: list[_Group] = []
-        turns = Turns()
-        for name, offsets in sorted(present.items()):
-            await turns.share()
-            source, there = by_topic(self._acceptable(name, wanted[name], errors)), by_topic(offsets)
-            at_rest = listed.get(name)
-            records = {
-                topic: known_commits(
-                    mirrors[topic],
-                    self._mirrors.group(topic, name),
-                    name,
-                    committed,
-                    there.get(topic, {}),
-                    may_have_worked=at_rest is None or bool(at_rest.protocol_type),
-                )
-                for topic, committed in source.items()
-            }
-            group = _Group(name, source, records, Plan())
-            group.plan = self._planned(group, offsets, logs)
-            if at_rest is not None and at_rest.has_members:
-                errors.extend([self._in_use(name)] if group.plan.changes else [])
-                group.plan = Plan(kept=group.plan.kept)  # Remember only that the group is in use on this cluster.
-            else:
-                errors.extend(self._kept(group, group.plan))
-            self._prepare(group, there)
-            found.append(group)
-        return found
-
-    def _acceptable(self, group: str, source: Offsets, errors: list[TaskError]) -> Offsets:
-        """Return the offsets without metadata that is longer than the destination allows."""
-        if asyncio.get_running_loop().time() >= self._long_again_at:
-            self._too_long = maxsize
-        if all(len(value.metadata) < self._too_long for value in source.values()):
-            return source
-        errors.append(self._without_metadata(group, is_retriable=False))
-        return {
-            key: value if len(value.metadata) < self._too_long else Committed(value.offset, "")
-            for key, value in source.items()
-        }
-
-    def _planned(self, group: _Group, present: Offsets, logs: Mapping[TopicPartition, LogRange]) -> Plan:
-        now = asyncio.get_running_loop().time()
-        committed_at = self._committed_at.get(group.name, {})
-        return plan(
-            {(topic, index): value for topic, offsets in group.source.items() for index, value in offsets.items()},
-            present,
-            logs,
-            {
-                (topic, index): marks
-                for topic, record in group.records.items()
-                for index, marks in record.written.items()
-            },
-            lambda key: now - committed_at.get(key, -_REPEAT_SECONDS) >= _REPEAT_SECONDS,
-        )
-
-    def _prepare(self, group: _Group, present: Mapping[str, Mapping[int, Committed]]) -> None:
-        """Add the planned commits to the records of the group."""
-        changes, kept = by_topic(group.plan.changes), by_topic(group.plan.kept)
-        for topic, record in group.records.items():
-            group.records[topic] = with_changes(
-                record,
-                group.source[topic],
-                present.get(topic, {}),
-                changes.get(topic, {}),
-                kept=kept.get(topic, {}),
-                is_settled=group.name in self._settled,
-                may_turn=self._link().mode is LinkMode.BIDIRECTIONAL,
-            )
-
-    async def _store(self, groups: Sequence[_Group]) -> None:
-        """Store the changed records of groups.
-
-        Raises:
-            StateUnavailableError: The state topic is not writable at the moment.
-        """
-        changed = [
-            record
-            for group in groups
-            for topic, record in group.records.items()
-            if (stored := self._mirrors.group(topic, group.name)) != record and (record.written or stored is not None)
-        ]
-        for start in range(0, len(changed), _STORED_AT_ONCE):
-            await self._mirrors.store(changed[start : start + _STORED_AT_ONCE])
-
-    async def _carry_out(
-        self, node: int, groups: Sequence[_Group], logs: Mapping[TopicPartition, LogRange], errors: list[TaskError]
-    ) -> None:
-        """Commit the offsets of the groups of one coordinator, over temporary connections."""
-        waiting = deque(group for group in groups if group.plan.changes or group.plan.repeats)
-
-        async def work() -> None:
-            try:
-                with closing(await self._destination.open(node)) as connection:
-                    while waiting:
-                        errors.extend(await self._commit(connection, waiting.popleft(), logs))
-            except KafkaError as error:
-                errors.append(task_error(error))
-
-        await asyncio.gather(*(work() for _ in range(min(_CONNECTIONS, len(waiting)))))
-
-    async def _commit(
-        self, connection: Connection, group: _Group, logs: Mapping[TopicPartition, LogRange]
-    ) -> list[TaskError]:
-        """Commit the planned offsets of a group, unless the group has committed new ones in the meantime.
-
-        If a consumer joins, commits and leaves between this check and the commit, within one round
-        trip, its offset is overwritten.
-        """
-        # It may take seconds until the coordinator has confirmed the lease. The group could commit in the meantime, so its
-        # offsets are read afterwards.
-        present = await read_offsets(connection, group.name) if await self._may_write() else None
-        if present is None:
-            return []  # The coordinator has moved, and the next run uses the new one. Or another process leads now.
-        now = self._planned(group, present, logs)
-        offsets = {
-            key: value
-            for key, value in [*group.plan.changes.items(), *group.plan.repeats.items()]
-            if (key in now.changes or key in now.repeats) and self._mirrors.is_synced(key[0])
-        }
-        errors = self._kept(group, now) if now.kept.keys() - group.plan.kept.keys() else []
-        if not offsets or not await self._may_write():
-            return errors
-        self._settled.discard(group.name)
-        codes = await commit_offsets(connection, group.name, offsets)
-        self._settled.add(group.name)
-        at = asyncio.get_running_loop().time()
-        self._committed_at.setdefault(group.name, {}).update((key, at) for key, code in codes.items() if not code)
-        return [*errors, *self._refused(group.name, offsets, codes)]
-
-    # Reports.
-
-    def _refused(self, group: str, offsets: Offsets, codes: Mapping[TopicPartition, int]) -> Iterator[TaskError]:
-        """Report the rejected offsets of a group, with one error for each reason."""
-        for code in sorted({code for code in codes.values() if code}):
-            partitions = [key for key, found in codes.items() if found == code]
-            if is_in_use(code):
-                yield self._in_use(group)
-            elif code == Code.OFFSET_METADATA_TOO_LARGE:
-                self._too_long = min(self._too_long, *(len(offsets[key].metadata) for key in partitions))
-                self._long_again_at = asyncio.get_running_loop().time() + _LONG_AGAIN_SECONDS
-                yield self._without_metadata(group, is_retriable=True)
-            else:
-                what = f'Committing offsets of the group "{group}" on {_some(partitions)}'
-                yield task_error(broker_error(code, what, self._destination.side))
-
-    def _in_use(self, group: str) -> TaskError:
-        text = (
-            f'The group "{group}" has members on the {self._destination.side} cluster, so its offsets there are '
-            "not changed. Stop the members, or exclude the group from the group filters."
-        )
-        return TaskError(CONSUMER_GROUP_IN_USE_ERROR, text, is_retriable=False)
-
-    def _kept(self, group: _Group, found: Plan) -> list[TaskError]:
-        if not found.kept:
-            return []
-        side = self._destination.side
-        first = min(found.kept)
-        is_ahead = found.kept[first].offset > group.source[first[0]][first[1]].offset
-        text = (
-            f'The group "{group.name}" has committed offsets of its own on the {side} cluster, which are '
-            f"{'ahead of' if is_ahead else 'behind'} the source in {_some(found.kept)}. They are not changed. To "
-            "synchronize the "
-            "group again, delete its offsets for the topic there (kafka-consumer-groups.sh --delete-offsets). "
-            "Otherwise exclude "
-            "the group from the group filters."
-        )
-        return [TaskError(CONSUMER_GROUP_IN_USE_ERROR, text, is_retriable=False)]
-
-    def _without_metadata(self, group: str, *, is_retriable: bool) -> TaskError:
-        text = (
-            f'The group "{group}" commits more metadata than the {self._destination.side} cluster allows, so its '
-            "offsets are committed there without metadata. To include it, raise offset.metadata.max.bytes there."
-        )
-        return TaskError(OFFSET_METADATA_TOO_LARGE, text, is_retriable=is_retriable)
+        errors = await _errors_of_all([partial(copy, node) for node in await self._source.coordinators()])
+        return [*errors, *await self._source.unlisted(link, selected)]
 
 
-def _some(partitions: Collection[TopicPartition]) -> str:
-    return some_of([f"{topic}-{index}" for topic, index in sorted(partitions)], 1)
+async def _errors_of(part: Part) -> list[TaskError]:
+    try:
+        return await part()
+    except (KafkaError, StateUnavailableError) as error:
+        return [task_error(error)]
+
+
+async def _errors_of_all(parts: Sequence[Part]) -> list[TaskError]:
+    return [error for errors in await all_of([_errors_of(part) for part in parts]) for error in errors]

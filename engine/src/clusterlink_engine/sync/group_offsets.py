@@ -128,7 +128,7 @@ def known_commits(
     for index, there in present.items():
         # The group had read everything when the direction was reversed. The marker at the end may
         # count as read, too.
-        had_everything = index in mirror.own_until and there.offset - mirror.own_until[index] in (0, 1)
+        had_everything = index in mirror.origin.own_until and there.offset - mirror.origin.own_until[index] in (0, 1)
         # An earlier version of the engine has probably committed this offset without storing it.
         is_older = not mirror.knows_groups and not may_have_worked and index in source
         if had_everything or (is_older and 0 <= there.offset <= source[index].offset):

@@ -1,19 +1,21 @@
-"""Reads the offsets that consumer groups have committed on the source topics of a link."""
+"""Read the offsets that consumer groups have committed on the source topics of a link."""
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
 
-from clusterlink_engine.admin.consumer_groups import chunks, list_groups
+from clusterlink_engine.admin.consumer_groups import SHARE, chunks, describe_listed
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Offsets, fetch_offsets
+from clusterlink_engine.admin.share_offsets import fetch_start_offsets, has_share_groups, started
 from clusterlink_engine.aio import Turns
-from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.resources import Link, MirrorTopic
 from clusterlink_engine.sync.group_offsets import without_undecided
-from clusterlink_engine.sync.task import NOTHING_SELECTED, OFFSETS_UNDECIDED, TOO_MANY, TaskError, task_error
+from clusterlink_engine.sync.task import OFFSETS_UNDECIDED, SHARE_GROUPS_UNSUPPORTED, TOO_MANY, TaskError, task_error
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.error_codes import broker_error
+from clusterlink_engine.wire.error_codes import Code, broker_error
 
 # Limits for one link: groups with offsets on mirrored topics, and the memory of these offsets.
 # Otherwise a hostile cluster could report millions, and the engine would commit and remember them.
@@ -21,70 +23,163 @@ _MAX_GROUPS = 20_000
 _MAX_BYTES = 64 * 1024 * 1024
 _EACH_BYTES = 250
 
+# Maximum number of selected groups of a coordinator whose settings are copied.
+_MAX_LISTED = 20_000
+
+# Maximum number of coordinators that are read at the same time, because each response can be large.
+_AT_ONCE = 8
+
 # Maximum number of rejected groups of the source that are remembered until the end of a run.
 _MAX_ERRORS = 1000
 
 
-async def read_source(
-    source: Cluster, link: Link, mirrors: Sequence[MirrorTopic], errors: list[TaskError]
-) -> dict[str, Offsets]:
-    """Return the committed offsets of the selected groups, by the name of the group on the cluster of the mirror.
+@dataclass(slots=True)
+class Snapshot:
+    """Offsets of the selected groups of one coordinator at the source.
 
-    Args:
-        source: Cluster with the groups.
-        link: Current link, whose filters select the groups.
-        mirrors: Mirror topics whose offsets are wanted.
-        errors: List to which the errors are added. An error of a group or a broker does not stop the others.
+    Attributes:
+        read_at: Time before the first of them was read, on the clock of the event loop.
+        types: Type of each selected group, also of those without offsets, by its name at the source.
+        offsets: Committed offsets by mirror topic and partition, by the name of the group on the cluster of the mirror.
+            Groups that have no partition of these topics are missing.
+        shared: Those names that belong to share groups.
+        errors: Errors of groups, which do not stop the others.
+    """
+
+    read_at: float
+    types: dict[str, str] = field(default_factory=dict)
+    offsets: dict[str, Offsets] = field(default_factory=dict)
+    shared: set[str] = field(default_factory=set)
+    errors: list[TaskError] = field(default_factory=list)
+
+
+class SourceOffsets:
+    """Reads the source of one link, within limits for all its coordinators together."""
+
+    def __init__(self, source: Cluster) -> None:
+        self._source = source
+        self._reading = asyncio.Semaphore(_AT_ONCE)
+        # By coordinator: the groups and bytes of its latest snapshot.
+        self._sizes: dict[int, tuple[int, int]] = {}
+
+    async def coordinators(self) -> list[int]:
+        """Return the brokers of the source.
+
+        Raises:
+            KafkaError: The cluster does not respond.
+        """
+        nodes = (await self._source.hedged(partial(self._source.metadata, []))).brokers
+        self._sizes = {node: size for node, size in self._sizes.items() if node in nodes}
+        return sorted(nodes)
+
+    async def read(self, node: int, link: Link, mirrors: Sequence[MirrorTopic], *, is_last: bool) -> Snapshot:
+        """Return the last committed offsets of the groups that a broker coordinates.
+
+        Args:
+            node: The broker.
+            link: Current link, whose filters select the groups.
+            mirrors: Mirror topics whose offsets are wanted.
+            is_last: Whether to report the offsets that an open transaction is about to change.
+
+        Raises:
+            KafkaError: The broker does not respond.
+        """
+        names = {mirror.source_topic: mirror.name for mirror in mirrors}
+        async with self._reading:
+            snapshot = Snapshot(asyncio.get_running_loop().time())
+            listed = {group.group_id: group.type for group in await describe_listed(self._source, node)}
+            selected = await asyncio.to_thread(_selected, link.consumer_offset_sync.group_filters, listed)
+            snapshot.types = {name: listed[name] for name in selected[:_MAX_LISTED]}
+            committed: dict[str, Offsets] = {}
+            size = 0
+            for some in chunks(selected):
+                found = await self._fetch(node, {name: listed[name] for name in some}, names, snapshot, is_last=is_last)
+                committed.update((group, offsets) for group, offsets in found.items() if offsets)
+                size += await asyncio.to_thread(_memory_of, found)
+                self._sizes[node] = len(committed), size
+                groups, memory = map(sum, zip(*self._sizes.values(), strict=True))
+                if memory > _MAX_BYTES or groups >= _MAX_GROUPS:
+                    snapshot.errors.append(_too_many(self._source, groups))
+                    break
+            self._sizes[node] = len(committed), size
+        used = {topic for offsets in committed.values() for topic, _ in offsets}
+        # Offsets belong to the name of a topic. After it was re-created, they may be those of the new topic.
+        ids = {mirror.source_topic: mirror.source_topic_id for mirror in mirrors if mirror.source_topic in used}
+        same = await self._source.hedged(partial(self._source.unchanged, ids))
+        prefix, turns = group_prefix(link), Turns()
+        for group, offsets in committed.items():
+            await turns.share()
+            if any(topic in same for topic, _ in offsets):
+                kept = {(names[topic], index): value for (topic, index), value in offsets.items() if topic in same}
+                snapshot.offsets[prefix + group] = started(kept) if listed[group] == SHARE else kept
+                snapshot.shared.update([prefix + group] if listed[group] == SHARE else ())
+        return snapshot
+
+    async def _fetch(
+        self, node: int, types: Mapping[str, str], topics: Collection[str], snapshot: Snapshot, *, is_last: bool
+    ) -> dict[str, Offsets]:
+        """Return the offsets of some groups, and add their errors to the snapshot."""
+        source, shared = self._source, [name for name, kind in types.items() if kind == SHARE]
+        found, refusals = await fetch_offsets(
+            source, node, types.keys() - shared, topics, with_undecided=True, stable=is_last
+        )
+        undecided = await asyncio.to_thread(without_undecided, found)
+        if undecided and is_last:  # The promote may end before the transaction does.
+            found |= (await fetch_offsets(source, node, undecided, topics, stable=False))[0]
+        errors = [*reading_errors(source, refusals), *map(_undecided, undecided if is_last else ())]
+        if shared:
+            starts, refused = await read_share_groups(source, node, shared, topics)
+            unknown = dict.fromkeys(without_undecided(starts), Code.COORDINATOR_NOT_AVAILABLE)
+            found |= starts
+            errors += [*refused, *reading_errors(source, unknown)]
+        snapshot.errors += errors[: max(_MAX_ERRORS - len(snapshot.errors), 0)]
+        return found
+
+    async def unlisted(self, link: Link, listed: Collection[str]) -> list[TaskError]:
+        """Return errors about groups that the filters name, but that no broker has listed.
+
+        The list omits groups that the engine may not describe, but the coordinator reports them when asked by name.
+
+        Raises:
+            KafkaError: The cluster does not respond.
+        """
+        unseen = named(link.consumer_offset_sync.group_filters).difference(listed)
+        if not unseen:
+            return []
+        _, refusals = await self._source.hedged(partial(find_coordinators, self._source, unseen, GROUP))
+        return reading_errors(self._source, refusals)
+
+
+def group_prefix(link: Link) -> str:
+    """Return the prefix that the groups of a link get on the cluster of the mirror."""
+    return link.topic_prefix if link.consumer_offset_sync.group_prefix else ""
+
+
+async def read_share_groups(
+    cluster: Cluster, node: int, groups: Collection[str], topics: Collection[str] | None = None
+) -> tuple[dict[str, Offsets], list[TaskError]]:
+    """Return the start offsets of share groups of a coordinator, and an error for each group that has none in the result.
 
     Raises:
-        KafkaError: The cluster does not respond.
+        KafkaError: The coordinator does not respond.
     """
-    sync = link.consumer_offset_sync
-    prefix = link.topic_prefix if sync.group_prefix else ""
-    names = {mirror.source_topic: mirror.name for mirror in mirrors}
-    committed: dict[str, Offsets] = {}
-    unseen, has_groups = named(sync.group_filters), False
-    room = _MAX_BYTES
-    for node in sorted((await source.metadata([])).brokers):
-        try:
-            listed = await list_groups(source, node)
-            groups = await asyncio.to_thread(_selected, sync.group_filters, listed)
-            unseen.difference_update(groups)
-            has_groups |= bool(groups)
-            for some in chunks(groups):
-                if room < 0 or len(committed) >= _MAX_GROUPS:
-                    break
-                found, refusals = await fetch_offsets(source, node, some, names, with_undecided=True)
-                undecided = await asyncio.to_thread(without_undecided, found)
-                new = [*reading_errors(source, refusals), *map(_undecided, undecided)]
-                errors.extend(new[: max(_MAX_ERRORS - len(errors), 0)])
-                committed.update((group, offsets) for group, offsets in found.items() if offsets)
-                room -= await asyncio.to_thread(_memory_of, found)
-        except KafkaError as error:
-            errors.append(task_error(error))
-        if room < 0 or len(committed) >= _MAX_GROUPS:
-            errors.append(_too_many(source, len(committed)))
-            break
-    # The list omits groups that the engine may not describe, but the coordinator reports them
-    # when asked by name.
-    if unseen:
-        _, refusals = await find_coordinators(source, unseen, GROUP)
-        errors.extend(reading_errors(source, refusals))
-    if not has_groups and not errors:
-        text = f"No consumer group of the {source.side} cluster matches the group filters."
-        errors.append(TaskError(NOTHING_SELECTED, text, is_retriable=False))
-    used = {topic for offsets in committed.values() for topic, _ in offsets}
-    # Offsets belong to the name of a topic. After it was re-created, they may be those of the new topic.
-    same = await source.unchanged(
-        {mirror.source_topic: mirror.source_topic_id for mirror in mirrors if mirror.source_topic in used}
+    found: dict[str, Offsets] = {}
+    codes: Mapping[str, int] = dict.fromkeys(groups, Code.UNSUPPORTED_VERSION)
+    if await has_share_groups(cluster, node):
+        found, codes = await fetch_start_offsets(cluster, node, groups, topics)
+    unsupported = [group for group, code in codes.items() if code == Code.UNSUPPORTED_VERSION]
+    others = {group: code for group, code in codes.items() if code != Code.UNSUPPORTED_VERSION}
+    return found, [*(without_share_groups(cluster, group) for group in unsupported), *reading_errors(cluster, others)]
+
+
+def without_share_groups(cluster: Cluster, group: str) -> TaskError:
+    """Return the error of a share group on a cluster that has no requests for its start offsets."""
+    text = (
+        f'The start offsets of the share group "{group}" are not copied, so its open records are not delivered after a '
+        f"promote or failover. The {cluster.side} cluster needs Kafka 4.2 or newer, with the feature share.version=1. "
+        "Otherwise let the group finish before you promote, and exclude it from the group filters."
     )
-    mirrored: dict[str, Offsets] = {}
-    turns = Turns()
-    for group, offsets in committed.items():
-        await turns.share()
-        if kept := {(names[topic], index): value for (topic, index), value in offsets.items() if topic in same}:
-            mirrored[prefix + group] = kept
-    return mirrored
+    return TaskError(SHARE_GROUPS_UNSUPPORTED, text, is_retriable=False)
 
 
 def reading_errors(cluster: Cluster, codes: Mapping[str, int]) -> list[TaskError]:
@@ -109,8 +204,8 @@ def _selected(filters: Collection[Filter], groups: Collection[str]) -> list[str]
 
 def _undecided(group: str) -> TaskError:
     text = (
-        f'A transaction that has not ended contains offsets of the consumer group "{group}", so they were not copied. It '
-        "ends after at most its transaction.timeout.ms."
+        f'A transaction that has not ended contains offsets of the consumer group "{group}", so its earlier ones were copied. '
+        "It ends after at most its transaction.timeout.ms."
     )
     return TaskError(OFFSETS_UNDECIDED, text)
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from clusterlink_engine.admin.joint_requests import JointRequests
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.aio import Tasks, wait_for
 from clusterlink_engine.errors import ClusterlinkError, KafkaError, StateUnavailableError, is_retriable
 from clusterlink_engine.model.resources import Link, MirrorTopic
 from clusterlink_engine.printable import printable
@@ -34,6 +34,12 @@ NOTHING_SELECTED = "NOTHING_SELECTED"
 """The task works, but its filters select nothing."""
 OFFSET_METADATA_TOO_LARGE = "OFFSET_METADATA_TOO_LARGE"
 """The local cluster refuses the text that a group committed with an offset. The offset is committed without it."""
+OFFSETS_AHEAD = "OFFSETS_AHEAD"
+"""Offsets were copied before the records that their groups have written, so a failover may skip records."""
+SHARE_GROUPS_UNSUPPORTED = "SHARE_GROUPS_UNSUPPORTED"
+"""A cluster cannot read or set the start offsets of a share group. That needs Kafka 4.2 with share groups enabled."""
+GROUP_SETTINGS_REFUSED = "GROUP_SETTINGS_REFUSED"
+"""The cluster of the mirror topics rejects the settings of a group. They need Kafka 4.0."""
 OFFSETS_UNDECIDED = "OFFSETS_UNDECIDED"
 """A transaction that has not ended contains offsets of a group. A promote waits some seconds for them."""
 SECURITY_DISABLED_ERROR = "SECURITY_DISABLED_ERROR"
@@ -84,6 +90,8 @@ class SyncTask(ABC):
     """
 
     name: str
+    overlap_seconds: float | None = None
+    """Time after which the interval begins although a run has not ended. None if runs never overlap."""
 
     def __init__(self, link: Callable[[], Link]) -> None:
         """Configure the task. `link` returns the current link."""
@@ -105,8 +113,8 @@ class SyncTask(ABC):
         """Time between the end of a run and the start of the next one, in milliseconds."""
 
     @abstractmethod
-    async def work(self) -> list[TaskError]:
-        """Run once, and return the errors that did not end the run.
+    async def work(self) -> list[TaskError] | None:
+        """Run once, and return the errors that did not end the run. None if earlier runs still do all the work.
 
         Raises:
             ClusterlinkError: This error ended the run.
@@ -118,24 +126,29 @@ class SyncTask(ABC):
 
     async def run(self) -> None:
         """Run the task periodically. An error is logged once, until it changes, and the next run tries again."""
-        while True:
-            await wait_for(self._wake, self.interval_ms / 1000)
-            self._wake.clear()
-            if self.is_enabled and not self._link().paused:
-                errors = await self._round()
-                if all(error.is_note for error in errors):
-                    self.succeeded_at = time.time()
-                self._report(errors)
-            else:
-                self.errors = ()
+        runs = Tasks(lambda _: None)  # A run reports its errors itself.
+        try:
+            while True:
+                await wait_for(self._wake, self.interval_ms / 1000)
+                self._wake.clear()
+                if self._is_active:
+                    await asyncio.wait({runs.start(f"{self.name} run", self._round())}, timeout=self.overlap_seconds)
+                else:
+                    self.errors = ()
+        finally:
+            await runs.cancel()
 
-    async def _round(self) -> list[TaskError]:
+    @property
+    def _is_active(self) -> bool:
+        return self.is_enabled and not self._link().paused
+
+    async def _round(self) -> None:
         clock = asyncio.get_running_loop().time
         began = clock()
         try:
-            return await self.work()
+            errors = await self.work()
         except (KafkaError, StateUnavailableError) as error:
-            return [task_error(error)]
+            errors = [task_error(error)]
         except Exception as error:
             # A remote cluster may send data that no version of Kafka sends. The engine must not
             # stop, because it has other links.
@@ -144,10 +157,17 @@ class SyncTask(ABC):
                 f"The task failed with an unexpected {type(error).__name__}; see the engine's log. The engine "
                 "retries automatically."
             )
-            return [TaskError(INTERNAL, text)]
-        finally:
+            errors = [TaskError(INTERNAL, text)]
+        if errors is not None:
             self.rounds += 1
             self.seconds = clock() - began
+            if all(error.is_note for error in errors):
+                self.succeeded_at = self._success_time()
+            self._report(errors)
+
+    def _success_time(self) -> float:
+        """Return the time, in seconds since 1970, of what a successful run has copied."""
+        return time.time()
 
     def _report(self, errors: list[TaskError]) -> None:
         errors = [replace(error, message=printable(error.message)) for error in dict.fromkeys(errors)]
@@ -173,7 +193,7 @@ class MirrorSyncTask(SyncTask):
 
     @abstractmethod
     async def sync(self, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
-        """Synchronize some mirror topics now, and return the errors.
+        """Synchronize some mirror topics now, without waiting for anything else, and return the errors.
 
         Raises:
             KafkaError: A cluster does not respond.

@@ -7,7 +7,7 @@ A cluster has one control connection for each broker. Fetching and writing use s
 import asyncio
 import contextlib
 import random
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
@@ -52,6 +52,9 @@ _MAX_ADDRESSES = 16
 # Seconds before the next address is tried in parallel. Over a long distance, a connection with TLS and
 # SCRAM takes about as long.
 _HEAD_START_SECONDS = 1.0
+
+# Seconds before a request for any broker is sent to a second one.
+_HEDGE_SECONDS = 2.0
 
 # Maximum size of a metadata response without topics, for the maximum number of brokers.
 _MAX_BYTES_WITHOUT_TOPICS = 1024 * 1024
@@ -207,6 +210,29 @@ class Cluster:
         connection = await (self._any() if node < 0 else self.controlled(node))
         version = choose_version(connection, request.API_KEY, *versions)
         return await rpc.call(connection, request, response, version, timeout=timeout, use=use, last=last)
+
+    async def offers(self, node: int, api_key: int) -> bool:
+        """Return whether a broker offers an API. The node id -1 means any broker.
+
+        Raises:
+            KafkaError: The broker is unknown or unreachable.
+        """
+        return api_key in (await (self._any() if node < 0 else self.controlled(node))).versions
+
+    async def hedged(self, ask: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+        """Run a request that any broker can process and that changes nothing. If it takes long, ask another one too.
+
+        Otherwise a broker that hangs would delay the caller until the time limit of the request.
+
+        Raises:
+            KafkaError: Both attempts failed.
+        """
+
+        async def ask_again() -> Result:
+            self.ask_another()
+            return await ask()
+
+        return await first_of([ask, ask_again], _HEDGE_SECONDS)
 
     async def open(self, node: int, frames: FramePool | None = None) -> Connection:
         """Open a separate connection to a broker. It receives responses into buffers of `frames`.

@@ -3,14 +3,15 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar, runtime_checkable
 
 
+@runtime_checkable
 class _Closable(Protocol):
     def close(self) -> object: ...
 
 
-Result = TypeVar("Result", bound=_Closable)
+Result = TypeVar("Result")
 Attempt = Callable[[], Coroutine[Any, Any, Result]]
 
 
@@ -59,5 +60,5 @@ async def _race(waiting: deque[Attempt[Result]], head_start: float) -> Result | 
 
 def _discard(attempt: asyncio.Task[Result]) -> None:
     """Close the result of an attempt that finished before it could be cancelled."""
-    if not attempt.cancelled() and attempt.exception() is None:
-        attempt.result().close()
+    if not attempt.cancelled() and attempt.exception() is None and isinstance(result := attempt.result(), _Closable):
+        result.close()

@@ -1,17 +1,18 @@
-"""Change many mirror topics with one command. Each topic gets the command for single mirror topics."""
+"""Change many mirror topics with one command."""
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
 from clusterlink_engine.aio import CallerTurns, Tasks
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, UnfinishedError
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
-from clusterlink_engine.lifecycle.commands.stopping import StopCommands
-from clusterlink_engine.lifecycle.status.lags import Lags
-from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase, TopicDisposal
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.commands.restore import Restores
+from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
+from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase, Stop, Terms, TopicDisposal
 from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
@@ -34,9 +35,13 @@ class Action(StrEnum):
     REVERSE_AND_PAUSE = "REVERSE_AND_PAUSE"
     CANCEL = "CANCEL"
     DELETE = "DELETE"
+    UNBLOCK_PRODUCERS = "UNBLOCK_PRODUCERS"
+    TRUNCATE_AND_RESTORE = "TRUNCATE_AND_RESTORE"
 
 
 _REVERSALS = (Action.REVERSE_AND_START, Action.REVERSE_AND_PAUSE)
+_ORDERLY = (Action.PROMOTE, *_REVERSALS)
+_IN_ONE_TRANSACTION = (*_ORDERLY, Action.FAILOVER, Action.CANCEL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +55,11 @@ class Change:
         is_for_all: Whether to change all mirror topics of the link to which the action applies.
         disposal: What happens to the topics of deleted mirror topics. None for other actions.
         validate_only: Whether to only check the command.
-        direction: Direction after a reversal. See `StopCommands.reverse`.
+        direction: Direction after a reversal. See `OrderlyStop`.
+        terms: What a promote or reverse waits for.
+        is_together: Whether all mirror topics are promoted or reversed, or none.
+        ignores_transactions: Whether a reverse or restore goes on although open transactions may be invisible.
+        start: Where restored topics start. See `Restores.truncate_and_restore`.
     """
 
     action: Action
@@ -60,21 +69,10 @@ class Change:
     disposal: TopicDisposal | None = None
     validate_only: bool = False
     direction: Direction | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Outcome:
-    """Result of a command for one mirror topic.
-
-    Attributes:
-        name: Name of the mirror topic.
-        mirror: Its current record. None if it does not exist any more.
-        error: Reason why it was not changed. None if the command succeeded.
-    """
-
-    name: str
-    mirror: MirrorTopic | None
-    error: ClusterlinkError | None
+    terms: Terms = Terms()  # noqa: RUF009 - it is immutable
+    is_together: bool = False
+    ignores_transactions: bool = False
+    start: str = ""
 
 
 class BulkChanges:
@@ -85,7 +83,7 @@ class BulkChanges:
         state: StateStore,
         mirror_topics: MirrorTopics,
         stop_commands: StopCommands,
-        lags: Lags,
+        restores: Restores,
         turns: CallerTurns,
         tasks: Tasks,
     ) -> None:
@@ -93,7 +91,7 @@ class BulkChanges:
         self._state = state
         self._mirror_topics = mirror_topics
         self._stop_commands = stop_commands
-        self._lags = lags
+        self._restores = restores
         self._turns = turns
         self._tasks = tasks
 
@@ -105,36 +103,41 @@ class BulkChanges:
             NotFoundError: The link does not exist. Nothing was changed.
         """
         names = self._names(change)
-        if change.action is Action.FAILOVER:
-            await self._lags.look([self._state.mirrors[name] for name in names if name in self._state.mirrors])
-        errors: dict[str, ClusterlinkError | None] = {}
+        outcomes: dict[str, Outcome] = {}
         late: set[str] = set()
 
-        async def run_one(name: str) -> None:
-            errors[name] = error = await self._run_one(change, name)
-            if error is not None and name in late:
-                log.warning("%s of mirror topic %s failed: %s", change.action, name, error)
+        async def run_some(some: Sequence[str]) -> None:
+            for outcome in await self._run_some(change, some):
+                outcomes[outcome.name] = outcome
+                if outcome.error is not None and outcome.name in late:
+                    log.warning("%s of mirror topic %s failed: %s", change.action, outcome.name, outcome.error)
 
         running: list[asyncio.Task[None]] = []
         # A failover must not wait for the long lists of other callers.
         async with self._turns if change.validate_only else CallerTurns() as turns:
-            for name in names:
+            for some in _portions(change, names):
                 await turns.share()
-                try:
-                    self._state.mirror(name, change.link)
-                except NotFoundError as error:
-                    errors[name] = error
+                if len(some) == 1 and (error := self._absence(some[0], change.link)):
+                    outcomes[some[0]] = Outcome(some[0], None, error)
                     continue
-                running.append(self._tasks.start(f"{change.action} {name}", run_one(name)))
-                if len(running) % _AT_ONCE == 0:
+                running.append(self._tasks.start(f"{change.action} {some[0]}", run_some(some)))
+                if len(some) > 1 or len(running) % _AT_ONCE == 0:
                     await asyncio.sleep(0)
         if running:
             await asyncio.wait(running, timeout=_RESPONSE_SECONDS)
-        late.update(name for name in names if name not in errors)
+        late.update(name for name in names if name not in outcomes)
         unfinished = UnfinishedError(
             f"This takes longer than {_RESPONSE_SECONDS:g} s. The engine continues; look at the state of the mirror topic."
         )
-        return [Outcome(name, self._state.mirrors.get(name), errors.get(name, unfinished)) for name in names]
+        found = (outcomes.get(name) or Outcome(name, None, unfinished) for name in names)
+        return [outcome._replace(mirror=self._state.mirrors.get(outcome.name)) for outcome in found]
+
+    def _absence(self, name: str, link: str) -> NotFoundError | None:
+        try:
+            self._state.mirror(name, link)
+        except NotFoundError as error:
+            return error
+        return None
 
     def _names(self, change: Change) -> list[str]:
         """Return the names of the mirror topics to change."""
@@ -142,8 +145,15 @@ class BulkChanges:
             raise InvalidArgumentError(
                 "`topic_disposal` is required for DELETE, and not allowed for other actions.", field="topic_disposal"
             )
-        if change.direction is not None and change.action not in _REVERSALS:
-            raise InvalidArgumentError("`direction` is only allowed for reversals.", field="direction")
+        for field, is_set, actions in (
+            ("direction", change.direction, _REVERSALS),
+            ("options", change.terms != Terms(), _ORDERLY),
+            ("together", change.is_together, _ORDERLY),
+            ("ignore_transactions", change.ignores_transactions, (*_REVERSALS, Action.TRUNCATE_AND_RESTORE)),
+            ("start_offset", change.start, (Action.TRUNCATE_AND_RESTORE,)),
+        ):
+            if is_set and change.action not in actions:
+                raise InvalidArgumentError(f"`{field}` is only allowed for {', '.join(actions)}.", field=field)
         if change.is_for_all:
             if change.names or not change.link:
                 raise InvalidArgumentError("`all` needs `link`, and does not allow `names`.", field="all")
@@ -153,40 +163,63 @@ class BulkChanges:
             raise InvalidArgumentError("`names` is empty; name mirror topics, or set `link` and `all`.", field="names")
         return list(dict.fromkeys(change.names))
 
-    async def _run_one(self, change: Change, name: str) -> ClusterlinkError | None:
-        """Run the command for one mirror topic, and return its error."""
+    async def _run_some(self, change: Change, names: Sequence[str]) -> list[Outcome]:
         try:
-            await self._command(change, name)
+            return await self._command(change, names)
         except ClusterlinkError as error:
-            return error
+            return [Outcome(name, None, error) for name in names]
         except Exception:
-            log.exception("unexpected error in %s of mirror topic %s", change.action, name)
-            return ClusterlinkError("Unexpected error in the engine; see its log for details.")
-        return None
+            log.exception("unexpected error in %s of mirror topic %s", change.action, names[0])
+            unexpected = ClusterlinkError("Unexpected error in the engine; see its log for details.")
+            return [Outcome(name, None, unexpected) for name in names]
 
-    def _command(self, change: Change, name: str) -> Awaitable[object]:
-        topics, stops, only = self._mirror_topics, self._stop_commands, change.validate_only
+    async def _command(self, change: Change, names: Sequence[str]) -> list[Outcome]:
+        """Run the command for one of `_portions`."""
+        stops, only = self._stop_commands, change.validate_only
+        match change.action:
+            case Action.PROMOTE | Action.REVERSE_AND_START | Action.REVERSE_AND_PAUSE:
+                wanted = OrderlyStop(
+                    Stop[change.action], change.terms, change.is_together, change.direction, change.ignores_transactions
+                )
+                return await stops.stop_when_equal(names, change.link, wanted, validate_only=only)
+            case Action.FAILOVER:
+                return await stops.failover(names, change.link, validate_only=only)
+            case Action.CANCEL:
+                return await stops.cancel(names, change.link, validate_only=only)
+        return [await self._single_command(change, name) for name in names]
+
+    async def _single_command(self, change: Change, name: str) -> Outcome:
+        topics, link, only = self._mirror_topics, change.link, change.validate_only
         match change.action:
             case Action.PAUSE:
-                return topics.pause(name, change.link, validate_only=only)
+                return await topics.pause(name, link, validate_only=only)
             case Action.RESUME:
-                return topics.resume(name, change.link, validate_only=only)
-            case Action.PROMOTE:
-                return stops.promote(name, change.link, validate_only=only)
-            case Action.FAILOVER:
-                return stops.failover(name, change.link, validate_only=only)
-            case Action.REVERSE_AND_START | Action.REVERSE_AND_PAUSE:
-                paused = change.action is Action.REVERSE_AND_PAUSE
-                return stops.reverse(name, change.link, paused=paused, to=change.direction, validate_only=only)
-            case Action.CANCEL:
-                return stops.cancel_promote(name, change.link, validate_only=only)
-            case Action.DELETE:
-                disposal = change.disposal or TopicDisposal.KEEP_TOPIC
-                return topics.delete(name, change.link, disposal, validate_only=only)
+                return await topics.resume(name, link, validate_only=only)
+            case Action.UNBLOCK_PRODUCERS:
+                return await self._stop_commands.unblock(name, link, validate_only=only)
+            case Action.TRUNCATE_AND_RESTORE:
+                return await self._restores.truncate_and_restore(
+                    name, link, change.start, ignores_transactions=change.ignores_transactions, validate_only=only
+                )
+        await topics.delete(name, link, change.disposal or TopicDisposal.KEEP_TOPIC, validate_only=only)
+        return Outcome(name, None)
+
+
+def _portions(change: Change, names: Sequence[str]) -> Iterator[Sequence[str]]:
+    """Yield the mirror topics that get one command."""
+    size = 1
+    if change.action in _IN_ONE_TRANSACTION:
+        size = _AT_ONCE if change.validate_only and not change.is_together else max(len(names), 1)
+    return (names[start : start + size] for start in range(0, len(names), size))
 
 
 def _applies(action: Action, mirror: MirrorTopic) -> bool:
     """Return whether an action for all mirror topics of a link includes this one."""
-    if action is Action.CANCEL:
-        return mirror.phase is Phase.PROMOTING
+    match action:
+        case Action.CANCEL:
+            return mirror.phase is Phase.PROMOTING
+        case Action.UNBLOCK_PRODUCERS:
+            return mirror.phase is Phase.STOPPED and bool(mirror.producer_block)
+        case Action.TRUNCATE_AND_RESTORE:
+            return mirror.phase is Phase.STOPPED or mirror.is_restoring
     return mirror.phase is not Phase.STOPPED or action is Action.DELETE

@@ -23,7 +23,7 @@ from clusterlink_engine.errors import (
     WrongClusterError,
 )
 from clusterlink_engine.model.recipients import new_recipient
-from clusterlink_engine.model.resources import Link, LinkSpec, Phase, RemoteCluster
+from clusterlink_engine.model.resources import Link, LinkMode, LinkSpec, Phase, RemoteCluster
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
 from clusterlink_engine.model.topic_settings import synced_names
@@ -52,6 +52,7 @@ _CHANGEABLE = (
     "remote_cluster.security_protocol",
     _SASL,
     _TLS,
+    "mode",
     "paused",
     "topic_config_sync",
     "consumer_offset_sync",
@@ -175,6 +176,7 @@ class Links:
         async with self._state.locked("link", spec.name, validate_only=validate_only):
             link = self.get(spec.name)
             changed = _merged(link, spec, fields)
+            _check_mode(link, changed.mode)
             await self._check(changed, link)
             self._check_overrides(changed)
             self._check_secrets(changed, fields)
@@ -222,7 +224,7 @@ class Links:
         The ACLs that the link has synchronized remain on the cluster. Only the record that it
         created them is deleted.
         """
-        self._check_empty(name)
+        self.check_empty(name)
         topics = {mirror.name for mirror in self._state.mirrors_of(name)}
         mirrors = [key_of("mirror", topic) for topic in topics]
         acls = [key_of("acls", name)] if name in self._state.acls else []
@@ -267,13 +269,20 @@ class Links:
                     reason="PREFIX_EXISTS",
                 )
 
-    def _check_empty(self, name: str) -> None:
-        mirrors = [mirror for mirror in self._state.mirrors_of(name) if mirror.phase is not Phase.STOPPED]
+    def check_empty(self, name: str, *, except_automatic: bool = False) -> None:
+        """Raise FailedPreconditionError if a link has live mirror topics."""
+        live = [mirror for mirror in self._state.mirrors_of(name) if mirror.phase is not Phase.STOPPED]
+        mirrors = [mirror for mirror in live if not (except_automatic and mirror.automatic)]
         if mirrors:
             names = some_of([mirror.name for mirror in mirrors])
+            hint = (
+                ' They were created automatically, so `clusterlink link delete --detach`, or on_destroy = "DETACH" in '
+                "Terraform, does both."
+            )
             raise FailedPreconditionError(
                 f'The link "{name}" has {len(mirrors)} mirror topics ({names}); delete them first: '
-                f"`clusterlink mirror delete --link {name} --all` keeps their topics.",
+                f"`clusterlink mirror delete --link {name} --all` keeps their topics."
+                + (hint if all(mirror.automatic for mirror in mirrors) else ""),
                 field="name",
                 reason="LINK_HAS_MIRROR_TOPICS",
             )
@@ -379,6 +388,16 @@ class Links:
                 field=_BOOTSTRAP,
                 reason="SAME_CLUSTER",
             )
+
+
+def _check_mode(link: Link, wanted: LinkMode) -> None:
+    if link.mode is LinkMode.BIDIRECTIONAL and wanted is not link.mode:
+        raise InvalidArgumentError(
+            f'The link "{link.name}" is BIDIRECTIONAL, and cannot become {wanted}, because its mirror topics may have been '
+            "reversed. It does not write to the remote cluster unless they are.",
+            field="link.mode",
+            reason="IMMUTABLE_FIELD",
+        )
 
 
 def _check_recipient(link: Link, wanted: RemoteCluster) -> None:

@@ -1,13 +1,14 @@
 """Commands for mirror topics: create, update, pause, resume, rebuild and delete.
 
 A command checks the request and stores the new phase. The reconciler then does the work. The commands
-that stop mirroring are in `stop_commands`.
+that stop mirroring are in `stopping`.
 """
 
 import asyncio
 import logging
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from functools import partial
 
 from clusterlink_engine.admin import reassignments
 from clusterlink_engine.admin.topics import Topics
@@ -21,12 +22,15 @@ from clusterlink_engine.errors import (
     LimitExceededError,
 )
 from clusterlink_engine.lifecycle.commands.attachment import continued_ends
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
-from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, require_creation, source_of
+from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, require_creation, source_of
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
-from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, TopicDisposal
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, Stored, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.topic_settings import desired_settings
+from clusterlink_engine.model.transitions import Command, Unchanged
 from clusterlink_engine.printable import counted
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
@@ -51,6 +55,7 @@ class MirrorTopics:
         coordinator: Coordinator,
         topics: Topics,
         reconciler: MirrorTopicReconciler,
+        creation: Creation,
     ) -> None:
         """Configure the commands. `topics` belongs to the local cluster."""
         self._state = state
@@ -58,6 +63,7 @@ class MirrorTopics:
         self._coordinator = coordinator
         self._topics = topics
         self._reconciler = reconciler
+        self._creation = creation
 
     def list(self, link: str = "", names: Collection[str] = ()) -> list[MirrorTopic]:
         """Return mirror topics sorted by name: all, or only those of one link, or only those with these names."""
@@ -94,9 +100,9 @@ class MirrorTopics:
                 mirror, detached = await self._plan(spec, name, client_token, link, source)
                 if validate_only:
                     if not detached:
-                        await self._reconciler.creation.check(mirror)
+                        await self._creation.check(mirror)
                     return mirror
-                self._reconciler.creation.new.add(name)
+                self._creation.new.add(name)
                 earlier = [key_of("detached", name), key_of("former", name)]
                 gone = [key for key in earlier if self._state.get(key) is not None]
                 await self._state.write(mirror, gone=gone, guard=lambda: self._check_link(link))
@@ -126,7 +132,7 @@ class MirrorTopics:
         *,
         replication_factor: int = 0,
         validate_only: bool,
-    ) -> MirrorTopic:
+    ) -> Outcome:
         """Change the settings of a mirror topic.
 
         Args:
@@ -150,7 +156,8 @@ class MirrorTopics:
                     reason="IMMUTABLE_FIELD",
                 )
         async with self._state.locked("mirror", name, validate_only=validate_only):
-            mirror = self._live(name, link)
+            mirror = self._state.mirror(name, link)
+            transitions.outcome(mirror, Command.UPDATE)
             owner = link_of(self._state, mirror.link)
             wanted = dict(config) if "config" in fields else mirror.config
             spec = MirrorTopicSpec(
@@ -161,33 +168,32 @@ class MirrorTopics:
                 replicas = await self._require_replicas(name, replication_factor)
                 if replicas != mirror.replication_factor and not validate_only:
                     # The topic watcher has not seen it yet. For example, it ignores paused mirror topics.
-                    mirror = await self._state.change_mirror(name, {"replication_factor": replicas})
+                    mirror = await self._state.change_mirror(name, replication_factor=replicas)
+            update = partial(transitions.update, config=spec.config)
             if validate_only or spec.config == mirror.config:
-                return mirror
+                return await apply_one(self._state, name, link, update, validate_only=True)
             await self._check_settings(spec.config)
             if mirror.direction is Direction.REMOTE_TO_LOCAL:
                 await self._reset_removed(mirror, spec.config)
-            changed = await self._state.change_mirror(name, {"config": dict(sorted(spec.config.items()))})
+            changed = await apply_one(self._state, name, link, update)
             self._local_worker.flow(mirror).config_sync.run_now_for(mirror.name)
             return changed
 
-    async def pause(self, name: str, link: str, *, validate_only: bool = False) -> MirrorTopic:
-        """Pause a mirror topic. This has no effect if it is paused. With `validate_only`, only check the request."""
+    async def pause(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:
+        """Pause a mirror topic, and wait until nothing is written to it. With `validate_only`, only check the request."""
         async with self._state.locked("mirror", name, validate_only=validate_only):
-            if self._live(name, link).paused or validate_only:
-                return self._state.mirror(name, link)
-            mirror = await self._state.change_mirror(name, {"paused": True})
-            await self._coordinator.wait_until_stopped(name)
-            return mirror
+            outcome = await apply_one(self._state, name, link, transitions.pause, validate_only=validate_only)
+            if not validate_only and not outcome.note:
+                # A promote or failover can begin meanwhile, which copies again.
+                await self._coordinator.wait_until_stopped(name, unless=lambda mirror: mirror.stop is not None)
+            return outcome
 
-    async def resume(self, name: str, link: str, *, validate_only: bool = False) -> MirrorTopic:
-        """Resume a mirror topic. This has no effect if it is not paused. With `validate_only`, only check the request."""
+    async def resume(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:
+        """Resume a mirror topic. With `validate_only`, only check the request."""
         async with self._state.locked("mirror", name, validate_only=validate_only):
-            if not self._live(name, link).paused or validate_only:
-                return self._state.mirror(name, link)
-            return await self._state.change_mirror(name, {"paused": False})
+            return await apply_one(self._state, name, link, transitions.resume, validate_only=validate_only)
 
-    async def rebuild(self, name: str, link: str) -> MirrorTopic:
+    async def rebuild(self, name: str, link: str) -> Outcome:
         """Delete the topic of a FAILED or DEGRADED mirror, and mirror the source topic again from the start.
 
         This has no effect on a healthy mirror topic. If a rebuild is already in progress, wait for
@@ -202,23 +208,28 @@ class MirrorTopics:
                 continues it.
         """
         async with self._state.locked("mirror", name):
-            mirror = self._live(name, link)
+            mirror = self._state.mirror(name, link)
             is_wrong = self._state.failures(mirror) or self._state.warnings(mirror)
-            if mirror.phase in (Phase.ACTIVE, Phase.SEEDING) and is_wrong:
+            found = transitions.outcome(mirror, Command.REBUILD)
+            note = (
+                found.note if isinstance(found, Unchanged) else "" if is_wrong else "it is neither FAILED nor DEGRADED"
+            )
+            if not note:
                 source = await self._check_rebuild(mirror)
-                rebuilt = mirror.reset(phase=Phase.CLEARING, topic_id="", replaces=mirror.topic_id, before=mirror)
-                if mirror.restoring:
-                    # The saved offsets of consumer groups are still valid if the source topic is the same.
-                    is_same = source.topic_id == mirror.source_topic_id
-                    rebuilt = rebuilt.model_copy(update={"restoring": is_same, "end_offsets": mirror.end_offsets})
-                is_invalid = name in self._state.offsets and not rebuilt.restoring
-                await self._state.write(rebuilt, gone=[key_of("offsets", name)] if is_invalid else [])
+                await self._state.transact(partial(self._rebuild_changes, name, source.topic_id))
                 log.info("mirror topic %s is deleted and mirrored again from the start", name)
             elif mirror.phase not in (Phase.CLEARING, Phase.CREATING):
-                return mirror
-        return await self._until_created(name)
+                return Outcome(name, mirror, note=note)
+        return Outcome(name, await self._until_created(name), note=note)
 
-    async def clear_warnings(self, name: str, link: str) -> MirrorTopic:
+    def _rebuild_changes(self, name: str, source_topic_id: str) -> dict[str, Stored | None]:
+        rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id)
+        if isinstance(rebuilt, Unchanged):
+            return {}
+        is_invalid = name in self._state.offsets and not rebuilt.is_restoring
+        return {key_of("mirror", name): rebuilt, **({key_of("offsets", name): None} if is_invalid else {})}
+
+    async def clear_warnings(self, name: str, link: str) -> Outcome:
         """Remove the warnings of a mirror topic, after an operator has compared it with its source.
 
         Raises:
@@ -226,9 +237,9 @@ class MirrorTopics:
             StateError: Nothing was stored.
         """
         async with self._state.locked("mirror", name):
-            self._state.mirror(name, link)
+            note = "" if self._state.warnings(self._state.mirror(name, link)) else "it had no warnings"
             await self._state.clear_warnings(name)
-            return self._state.mirror(name, link)
+            return Outcome(name, self._state.mirror(name, link), note=note)
 
     async def _check_rebuild(self, mirror: MirrorTopic) -> TopicInfo:
         """Return the source topic of a mirror topic, after checking that the mirror topic can be rebuilt."""
@@ -261,37 +272,20 @@ class MirrorTopics:
         """
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
-            phase = _removal_phase(mirror, disposal)
+            phase = transitions.outcome(mirror, Command[disposal.name])
             if validate_only:
                 return
             if mirror.phase is Phase.STOPPED and mirror.producer_block:
                 log.warning(
-                    "the source of %s still blocks producers; restore these settings of the topic: %s",
+                    "the source of %s still blocks producers; to end that, restore these settings of the topic: %s",
                     name,
                     mirror.producer_block,
                 )
             if mirror.phase is Phase.STOPPED and phase is Phase.DETACHING:
                 await self._state.transact(lambda: removal_changes(self._state, mirror))
                 return
-            await self._state.change_mirror(name, {"phase": phase, "before": mirror.before or mirror})
+            await apply_one(self._state, name, link, partial(transitions.remove, disposal=disposal))
         await self._reconciler.wait_until_left(name, Phase.DETACHING, Phase.DELETING)
-
-    def _live(self, name: str, link: str) -> MirrorTopic:
-        """Return a mirror topic whose mirroring is not being stopped.
-
-        Raises:
-            NotFoundError: The mirror topic does not exist.
-            FailedPreconditionError: Mirroring is being stopped, or was stopped.
-        """
-        mirror = self._state.mirror(name, link)
-        if mirror.stop is not None:
-            raise FailedPreconditionError(
-                f'The mirror topic "{name}" {"was" if mirror.phase is Phase.STOPPED else "is being"} stopped, so it cannot be '
-                "changed.",
-                field="name",
-                reason="MIRROR_TOPIC_STOPPED",
-            )
-        return mirror
 
     async def _plan(
         self, spec: MirrorTopicSpec, name: str, client_token: str, link: Link, source: TopicInfo
@@ -330,22 +324,17 @@ class MirrorTopics:
         # Terraform may grant a missing permission in the same run, so an error is left to the topic config sync.
         admin = self._local_worker[link.name].inbound.source.admin
         settings, _ = await admin.settings_of_each([spec.source_topic])
-        return mirror.model_copy(
-            update={
-                "topic_id": present.topic_id,
-                "phase": Phase.ACTIVE,
-                "partition_count": len(present.partitions),
-                "replication_factor": await self._require_replicas(name, spec.replication_factor),
-                "start_offsets": log_ends,
-                "knows_groups": False,
-                # If the mirror topic is paused, the topic config sync does not store them. After a failover, the default
-                # retention would delete old records.
-                "desired": desired_settings(
-                    settings.get(spec.source_topic, {}),
-                    include=link.topic_config_sync.include,
-                    overrides=mirror.overrides,
-                ),
-            }
+        return transitions.attached(
+            mirror,
+            topic_id=present.topic_id,
+            partition_count=len(present.partitions),
+            replication_factor=await self._require_replicas(name, spec.replication_factor),
+            log_ends=log_ends,
+            # If the mirror topic is paused, the topic config sync does not store them. After a failover, the default
+            # retention would delete old records.
+            desired=desired_settings(
+                settings.get(spec.source_topic, {}), include=link.topic_config_sync.include, overrides=mirror.overrides
+            ),
         ), True
 
     async def _check_settings(self, config: Mapping[str, str]) -> None:
@@ -408,39 +397,3 @@ class MirrorTopics:
             raise FailedPreconditionError(
                 f'The link "{link.name}" was re-created during this request; try again.', reason="LINK_REPLACED"
             )
-
-
-def _removal_phase(mirror: MirrorTopic, disposal: TopicDisposal) -> Phase:
-    """Return the phase in which a mirror topic is removed.
-
-    Raises:
-        FailedPreconditionError: The state of the mirror topic does not allow this.
-    """
-    keep_topic = disposal is TopicDisposal.KEEP_TOPIC
-    if mirror.phase is Phase.STOPPED:
-        if disposal is TopicDisposal.DELETE_TOPIC:
-            raise FailedPreconditionError(
-                f'The topic "{mirror.name}" is a normal topic now, and other clients may have written to it, so the engine '
-                "does not delete it. Use KEEP_TOPIC to remove only the mirror topic, or DELETE_TOPIC_WITH_DATA to delete both.",
-                field="topic_disposal",
-                reason="MIRROR_TOPIC_STOPPED",
-            )
-        return Phase.DETACHING if keep_topic else Phase.DELETING
-    is_remote = mirror.direction is Direction.LOCAL_TO_REMOTE
-    if mirror.producer_block and mirror.phase is not Phase.REVERSING:
-        raise FailedPreconditionError(
-            f'The mirror topic "{mirror.name}" is being reversed, and producers at its source are blocked; cancel the reversal '
-            "first.",
-            field="name",
-            reason="STOPPING",
-        )
-    # A mirror on the remote cluster can always be kept, because that cluster may be gone permanently.
-    if mirror.phase in (Phase.SEALING, Phase.RELEASING, Phase.REVERSING) and not (keep_topic and is_remote):
-        raise FailedPreconditionError(
-            f'The mirror topic "{mirror.name}" is being stopped or reversed; wait until that is complete.',
-            field="name",
-            reason="STOPPING",
-        )
-    former = mirror.before if mirror.phase is Phase.DELETING and mirror.before is not None else mirror
-    is_incomplete = former.phase in (Phase.CREATING, Phase.SEEDING)
-    return Phase.DETACHING if keep_topic and (is_remote or not is_incomplete) else Phase.DELETING

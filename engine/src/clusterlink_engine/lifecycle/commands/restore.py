@@ -9,47 +9,48 @@ and commits them again when the mirror has the records. Offsets above the common
 
 import logging
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from functools import partial
 
 from clusterlink_engine.admin.consumer_groups import groups_with_members
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
+from clusterlink_engine.lifecycle.commands.failback import prepare_failback
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Transition, Truncation
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped, committed_offsets
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
-from clusterlink_engine.lifecycle.steps.reversal import prepare_reversal
-from clusterlink_engine.model.resources import EARLIEST, Direction, MirrorTopic, Phase, SavedOffsets
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.resources import EARLIEST, Direction, MirrorTopic, SavedOffsets, Stored
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.model.topic_settings import own_config
+from clusterlink_engine.model.transitions import Command, Unchanged
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.runtime.flow import ClusterHandle
+from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.metadata import TopicInfo
 
 log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class Truncation:
-    """Records that a partition loses: `count` offsets, starting at `offset`."""
-
-    offset: int
-    count: int
-
-
 class Restores:
     """Command truncate and restore."""
 
-    def __init__(self, state: StateStore, local_worker: LocalWorker, reconciler: MirrorTopicReconciler) -> None:
+    def __init__(self, state: StateStore, local_worker: LocalWorker) -> None:
         self._state = state
         self._local_worker = local_worker
-        self._reconciler = reconciler
 
     async def truncate_and_restore(
-        self, name: str, link: str, start: str, *, validate_only: bool
-    ) -> tuple[MirrorTopic, dict[int, Truncation]]:
+        self,
+        name: str,
+        link: str,
+        start: str,
+        *,
+        ignores_transactions: bool,
+        validate_only: bool,
+        kept_copy: Mapping[int, Truncation] | None = None,
+    ) -> Outcome:
         """Start to make the former source of a mirror topic its mirror.
 
         Args:
@@ -57,10 +58,9 @@ class Restores:
             link: Name of its link. If it is empty, any link is accepted.
             start: Where the re-created topic starts, in the format of `Link.mirror_start_offset`.
                 Empty for the earliest offset.
+            ignores_transactions: Whether to go on although open transactions may be invisible.
             validate_only: Only check the request.
-
-        Returns:
-            The mirror topic, and the discarded records by partition.
+            kept_copy: Records of which the caller has a copy. If it is given, no others are discarded.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -73,21 +73,24 @@ class Restores:
             check_start_offset(start, "start_offset")
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
-            if mirror.phase is not Phase.STOPPED:
-                raise FailedPreconditionError(
-                    f'The mirror topic "{name}" is not STOPPED, so its source is still in use; promote it or fail over first.',
-                    field="name",
-                    reason="MIRROR_TOPIC_NOT_STOPPED",
-                )
-            if mirror.unsealed:
+            if isinstance(phase := transitions.outcome(mirror, Command.RESTORE), Unchanged):
+                return Outcome(name, mirror, note=phase.note, truncations={})
+            if mirror.stopping.unsealed:
                 # Their end offsets are unknown or may still change, and limit the offsets that groups get back.
+                why = describe_unsealed(mirror.stopping.unsealed)
                 raise FailedPreconditionError(
-                    f'It is not known yet which records both topics "{name}" have: {describe_unsealed(mirror.unsealed)}. Try '
+                    f'It is not known yet which records both topics "{name}" have: {why}. Try '
                     "again when all partitions accept writes.",
                     field="name",
                     reason="MIRROR_TOPIC_NOT_READY",
                 )
-            await prepare_reversal(self._state, self._local_worker, mirror, validate_only=validate_only)
+            await prepare_failback(
+                self._state,
+                self._local_worker,
+                mirror,
+                ignores_transactions=ignores_transactions,
+                validate_only=validate_only,
+            )
             flow = self._local_worker.flow(mirror)
             old, new = flow.source, flow.destination  # Roles before the change. They are swapped from now on.
             kept = await new.topics.visible(mirror.name)
@@ -105,37 +108,34 @@ class Restores:
                 await self._check_idle(old, mirror.source_topic, committed)
                 _check_decided(mirror.source_topic, committed)
                 saved = SavedOffsets(name=name, offsets=_clamped(committed, mirror.end_offsets))
-                await (
-                    old.topics.known_settings()
-                )  # Before the topic is deleted, because the cluster may have no other one.
+                # Before the topic is deleted, because the cluster may have no other one.
+                await old.topics.known_settings()
+            if kept_copy is not None:
+                _check_saved(name, truncations, kept_copy)
             if validate_only:
-                return mirror, truncations
+                return Outcome(name, mirror, truncations=truncations)
             turned = await self._turned(mirror, kept, discarded, old, start or EARLIEST)
-            await self._state.write(turned, saved)
+            await self._state.transact(lambda: _changes(turned(self._state.mirror(name)), saved))
             log.info("the former source of mirror topic %s is being deleted and re-created as its mirror", name)
-            self._reconciler.wake(name)
-            return turned, truncations
+            return Outcome(name, self._state.mirror(name), truncations=truncations)
 
     async def _turned(
         self, mirror: MirrorTopic, kept: TopicInfo, discarded: TopicInfo | None, old: ClusterHandle, start: str
-    ) -> MirrorTopic:
+    ) -> Transition:
         config, replicas = mirror.remote_config, mirror.replication_factor
         if discarded is not None:
             replicas = await old.topics.replication_factor(mirror.source_topic)
             if mirror.direction is Direction.REMOTE_TO_LOCAL:
                 include = self._state.links[mirror.link].topic_config_sync.include
-                config = own_config(await old.admin.own_settings(mirror.source_topic), include=include)
-        return mirror.turned(
-            phase=Phase.CLEARING,
-            topic_id="",
+                own = await old.admin.own_settings(mirror.source_topic)
+                config = own_config({**own, **mirror.producer_block}, include=include)
+        return partial(
+            transitions.restore,
             replaces=discarded.topic_id if discarded is not None else "",
-            restoring=True,
             partition_count=len(kept.partitions),
             replication_factor=replicas,
             remote_config=config,
             start=start,
-            end_offsets=mirror.end_offsets,
-            before=mirror,
         )
 
     async def _check_idle(self, end: ClusterHandle, topic: str, committed: Collection[str]) -> None:
@@ -150,6 +150,24 @@ class Restores:
                 field="name",
                 reason="CONSUMER_GROUP_IN_USE_ERROR",
             )
+
+
+def _changes(turned: MirrorTopic | Unchanged, saved: SavedOffsets) -> dict[str, Stored | None]:
+    if isinstance(turned, Unchanged):
+        return {}
+    return {key_of("mirror", turned.name): turned, key_of("offsets", saved.name): saved}
+
+
+def _check_saved(name: str, discarded: Mapping[int, Truncation], saved: Mapping[int, Truncation]) -> None:
+    if unsaved := sorted(
+        index for index, truncation in discarded.items() if truncation.size and saved.get(index) != truncation
+    ):
+        raise FailedPreconditionError(
+            f'The former source of "{name}" has received more records since they were saved (partition {some_of(unsaved)}), '
+            "so it was not changed. Stop its producers, and try again.",
+            field="saved",
+            reason="RECORDS_NOT_SAVED",
+        )
 
 
 def _check_decided(topic: str, committed: Mapping[str, Mapping[int, Committed]]) -> None:

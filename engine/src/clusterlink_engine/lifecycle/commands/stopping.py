@@ -1,20 +1,54 @@
-"""Commands promote, failover and reverse: check the state of a mirror topic, and store the new phase."""
+"""Commands that stop the mirroring: promote, reverse, their cancellation, and failover.
 
+Each one stores the new phase of all its mirror topics in one transaction, so the steps see them at the same moment.
+"""
+
+import asyncio
 import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from uuid import uuid4
 
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, InvalidArgumentError
+from clusterlink_engine.lifecycle.commands.failback import prepare_failback
+from clusterlink_engine.lifecycle.commands.outcomes import Decision, Outcome, apply, apply_one, carry_out, decide
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
-from clusterlink_engine.lifecycle.steps.reversal import prepare_reversal
+from clusterlink_engine.model import transitions
 from clusterlink_engine.model.lag import total
-from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase, SourceAtFailover, Stop
+from clusterlink_engine.model.resources import Cohort, Direction, MirrorTopic, Phase, SourceAtFailover, Stop, Terms
+from clusterlink_engine.model.transitions import Unchanged
 from clusterlink_engine.state.store import StateStore
 
 
+@dataclass(frozen=True, slots=True)
+class OrderlyStop:
+    """Request for a promote or reverse.
+
+    Attributes:
+        stop: The operation.
+        terms: What it waits for.
+        is_together: Whether all mirror topics stop or none.
+        to: Direction after a reverse. A mirror topic that has it is not changed. None to reverse it in any case.
+        ignores_transactions: Whether a reverse goes on although open transactions may be invisible.
+    """
+
+    stop: Stop
+    terms: Terms = Terms()  # noqa: RUF009 - it is immutable
+    is_together: bool = False
+    to: Direction | None = None
+    ignores_transactions: bool = False
+
+
 class StopCommands:
-    """Commands that make a mirror topic a normal topic, or reverse it."""
+    """Commands that make mirror topics normal topics, or reverse them.
+
+    `link` is the name of the link of the mirror topics, or empty for any. With `validate_only`, nothing is changed. An
+    error of a mirror topic is part of its outcome. Only a StateError is raised, after which nothing was stored.
+    """
 
     def __init__(
         self,
@@ -30,212 +64,117 @@ class StopCommands:
         self._reconciler = reconciler
         self._lags = lags
 
-    async def promote(self, name: str, link: str, *, validate_only: bool) -> MirrorTopic:
-        """Start to promote a mirror topic. It becomes a normal topic as soon as it has all records of its source.
+    async def stop_when_equal(
+        self, names: Sequence[str], link: str, wanted: OrderlyStop, *, validate_only: bool
+    ) -> list[Outcome]:
+        """Start to promote or reverse mirror topics, which happens as soon as they have all records of their sources."""
+        refusals = await self._check_failback(names, link, wanted, validate_only=validate_only)
 
-        This has no effect if the promote was started before.
+        def decide_all(cohort: Cohort | None = None) -> dict[str, Decision]:
+            transition = partial(self._begin, wanted=wanted, cohort=cohort)
+            return {name: refusals.get(name) or decide(self._state, name, link, transition) for name in names}
 
-        Raises:
-            NotFoundError: The mirror topic does not exist.
-            FailedPreconditionError: The state of the mirror topic does not allow this.
-        """
-        async with self._state.locked("mirror", name, validate_only=validate_only):
-            mirror = self._state.mirror(name, link)
-            return await self._wait_for_everything(mirror, Stop.PROMOTE, validate_only=validate_only)
+        def decide_together() -> Mapping[str, Decision]:
+            decisions = decide_all()
+            records = [
+                one if isinstance(one, MirrorTopic) else self._state.mirrors.get(name)
+                for name, one in decisions.items()
+            ]
+            waiting = [mirror for mirror in records if mirror is not None and mirror.phase is Phase.PROMOTING]
+            if error := _obstacle_to_cohort(decisions, waiting):
+                return {name: one if isinstance(one, ClusterlinkError) else error for name, one in decisions.items()}
+            return decide_all(Cohort(id=uuid4().hex, size=len(waiting))) if len(waiting) > 1 else decisions
 
-    async def reverse(
-        self, name: str, link: str, *, paused: bool, to: Direction | None = None, validate_only: bool
-    ) -> MirrorTopic:
-        """Start to reverse a mirror topic. It becomes the source of its source as soon as both topics are equal.
-
-        This has no effect if the reversal was started before.
-
-        Args:
-            name: Name of the mirror topic.
-            link: Name of its link. If it is empty, any link is accepted.
-            paused: Whether the new mirror is paused.
-            to: Direction after the reversal. This has no effect if the mirror topic already has it.
-                None to reverse it in any case.
-            validate_only: Only check the request.
-
-        Raises:
-            NotFoundError: The mirror topic does not exist.
-            FailedPreconditionError: The state of the mirror topic or its link does not allow this, or
-                a permission is missing.
-            KafkaError: The remote cluster does not respond.
-        """
-        async with self._state.locked("mirror", name, validate_only=validate_only):
-            mirror = self._state.mirror(name, link)
-            if to is not None and _will_have(mirror, to):
-                return mirror
-            await prepare_reversal(self._state, self._local_worker, mirror, validate_only=validate_only)
-            stop = Stop.REVERSE_AND_PAUSE if paused else Stop.REVERSE_AND_START
-            return await self._wait_for_everything(mirror, stop, validate_only=validate_only)
-
-    async def _wait_for_everything(self, mirror: MirrorTopic, stop: Stop, *, validate_only: bool) -> MirrorTopic:
-        if mirror.phase is Phase.PROMOTING:
-            if mirror.stop is stop:
-                return mirror
-            raise _in_progress(mirror)
-        self._check_stoppable(mirror)
-        if self._state.failures(mirror):
-            raise FailedPreconditionError(
-                f'The mirror topic "{mirror.name}" has FAILED, so it will never have all records of its source; fail over '
-                "instead.",
-                field="name",
-                reason="MIRROR_TOPIC_FAILED",
-            )
-        if validate_only:
-            return mirror
-        changed = await self._state.change_mirror(
-            mirror.name, {"phase": Phase.PROMOTING, "stop": stop, "paused": False, "was_paused": mirror.paused}
+        return await carry_out(
+            self._state, decide_together if wanted.is_together else decide_all, validate_only=validate_only
         )
-        self._reconciler.wake(mirror.name)
-        return changed
 
-    async def cancel_promote(self, name: str, link: str, *, validate_only: bool = False) -> MirrorTopic:
-        """Cancel a promote or a reversal. The mirror topic continues as before, or is paused again.
+    def _begin(self, mirror: MirrorTopic, wanted: OrderlyStop, cohort: Cohort | None = None) -> MirrorTopic | Unchanged:
+        found = transitions.stop_when_equal(mirror, wanted.stop, wanted.terms, cohort=cohort, to=wanted.to)
+        if isinstance(found, MirrorTopic) and mirror.phase is Phase.ACTIVE:
+            is_seeding = any(status.is_seeding for status in self._coordinator.statuses(mirror.name).values())
+            transitions.require_complete(mirror, is_seeding=is_seeding, has_failed=bool(self._state.failures(mirror)))
+        return found
 
-        With `validate_only`, only check the request.
+    async def _check_failback(
+        self, names: Sequence[str], link: str, wanted: OrderlyStop, *, validate_only: bool
+    ) -> dict[str, ClusterlinkError]:
+        """Return why mirror topics cannot be reversed, as far as that depends on their links and clusters."""
+        flows: dict[tuple[str, Direction], list[MirrorTopic]] = {}
+        for name in names if wanted.stop.is_reverse else ():
+            found = decide(self._state, name, link, partial(self._begin, wanted=wanted))
+            if isinstance(found, MirrorTopic) and self._state.mirrors[name].phase is Phase.ACTIVE:
+                flows.setdefault((found.link, found.direction), []).append(found)
 
-        Raises:
-            NotFoundError: The mirror topic does not exist.
-            FailedPreconditionError: No such operation is in progress, or it cannot be cancelled any
-                more.
-        """
-        async with self._state.locked("mirror", name, validate_only=validate_only):
-            mirror = self._state.mirror(name, link)
-            if mirror.phase in (Phase.SEALING, Phase.RELEASING):
-                raise FailedPreconditionError(
-                    f'The mirroring of "{name}" is already being stopped, so this cannot be cancelled any more.',
-                    field="name",
-                    reason="NOT_PROMOTING",
-                )
-            if mirror.phase is not Phase.PROMOTING:
-                raise FailedPreconditionError(
-                    f'The mirror topic "{name}" is not being promoted or reversed, so there is nothing to cancel.',
-                    field="name",
-                    reason="NOT_PROMOTING",
-                )
-            if validate_only:
-                return mirror
-            changed = await self._state.change_mirror(name, mirror.resumed())
-            self._reconciler.wake(name)
-            return changed
+        async def check(mirrors: Sequence[MirrorTopic]) -> dict[str, ClusterlinkError]:
+            options = {"ignores_transactions": wanted.ignores_transactions, "validate_only": validate_only}
+            try:
+                await prepare_failback(self._state, self._local_worker, mirrors[0], **options)
+            except ClusterlinkError as error:
+                return {mirror.name: error for mirror in mirrors}
+            return {}
 
-    async def failover(self, name: str, link: str, *, validate_only: bool) -> MirrorTopic:
-        """Start to make a mirror topic a normal topic with the records that it has. The source need not respond.
+        return {
+            name: error for found in await asyncio.gather(*map(check, flows.values())) for name, error in found.items()
+        }
 
-        This has no effect if the failover was started before. It replaces a promote, a reversal that
-        is not complete, and a detach that waits for partitions without a leader.
+    async def cancel(self, names: Sequence[str], link: str, *, validate_only: bool) -> list[Outcome]:
+        """Cancel promotes or reverses that are still waiting. The next round cancels the rest of their cohorts."""
+        return await apply(self._state, names, link, transitions.cancel, validate_only=validate_only)
 
-        Raises:
-            NotFoundError: The mirror topic does not exist.
-            FailedPreconditionError: The state of the mirror topic does not allow this.
-        """
-        async with self._state.locked("mirror", name, validate_only=validate_only):
-            stored = self._state.mirror(name, link)
-            mirror = _before_detaching(stored) or stored
-            is_reverse = mirror.stop is not None and mirror.stop.is_reverse
-            is_sealed = mirror.phase is Phase.RELEASING
-            if (mirror.phase is Phase.SEALING or is_sealed) and not is_reverse:
-                return mirror
-            _check_failover(mirror)
-            await self._lags.look([mirror])
-            if validate_only:
-                return mirror
-            values = dict(mirror) if mirror is not stored else {}
-            values |= {
-                "phase": Phase.RELEASING if is_sealed else Phase.SEALING,
-                "stop": Stop.FAILOVER,
-                "source_at_failover": self._source_now(mirror),
-            }
-            if mirror.phase is not Phase.SEALING and not is_sealed:
-                values["end_offsets"] = {}
-            if mirror.phase is Phase.REVERSING:
-                # The topic that blocks producers is the mirror itself, and gets its own settings anyway.
-                values["producer_block"] = {}
-            changed = await self._state.change_mirror(name, values)
-            self._reconciler.wake(name)
-            return changed
+    async def failover(self, names: Sequence[str], link: str, *, validate_only: bool) -> list[Outcome]:
+        """Start to make mirror topics normal topics with the records that they have. The source need not respond."""
+        await self._lags.ask_sources([self._state.mirrors[name] for name in names if name in self._state.mirrors])
+
+        def fail_over(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
+            return transitions.fail_over(mirror, SourceAtFailover() if validate_only else self._source_now(mirror))
+
+        return await apply(self._state, names, link, fail_over, validate_only=validate_only)
 
     def _source_now(self, mirror: MirrorTopic) -> SourceAtFailover:
         """Return what is known of the source, to tell afterwards how many records are missing."""
         now = time.time_ns() // 1_000_000
         lags = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
         lag = total((lags.get(index) for index in range(mirror.partition_count)), now)
+        asked = self._lags.asked(mirror)
         return SourceAtFailover(
-            ends={index: found.source_end for index, found in lags.items()},
-            heard_at=lag.heard_at,
+            ends={**asked.ends, **{index: found.source_end for index, found in lags.items()}},
+            heard_at=lag.heard_at or asked.at,
             failed_over_at=now,
             lag_ms=lag.milliseconds,
         )
 
-    def _check_stoppable(self, mirror: MirrorTopic) -> None:
-        """Raise FailedPreconditionError unless a mirror topic can be promoted or reversed."""
-        _check_not_stopped(mirror)
-        statuses = self._coordinator.statuses(mirror.name).values()
-        if mirror.restoring or mirror.phase is not Phase.ACTIVE or any(status.is_seeding for status in statuses):
-            raise FailedPreconditionError(
-                f'The first copy of the mirror topic "{mirror.name}" is not complete; wait until it is ACTIVE, or fail over.',
-                field="name",
-                reason="MIRROR_TOPIC_NOT_READY",
-            )
+    async def unblock(self, name: str, link: str, *, validate_only: bool) -> Outcome:
+        """Let producers write to the former source of a mirror topic again, and wait until they can.
+
+        Raises:
+            RequestError: The mirror topic does not exist, or is still being stopped.
+            KafkaError: The source does not respond. The engine continues to retry.
+        """
+        outcome = await apply_one(self._state, name, link, transitions.unblock, validate_only=validate_only)
+        if not validate_only and outcome.record().phase is Phase.STOPPED:
+            await self._reconciler.wait_while(name, lambda mirror: bool(mirror.producer_block))
+        return outcome._replace(mirror=self._state.mirror(name))
 
 
-def _in_progress(mirror: MirrorTopic) -> FailedPreconditionError:
-    return FailedPreconditionError(
-        f'The operation {mirror.stop} of the mirror topic "{mirror.name}" is already in progress; cancel it first.',
-        field="name",
-        reason="STOPPING",
-    )
-
-
-def _will_have(mirror: MirrorTopic, direction: Direction) -> bool:
-    """Return whether a mirror topic has a direction, or is being reversed to it.
-
-    Raises:
-        FailedPreconditionError: It has the direction, but is being reversed to the other one.
-    """
-    if mirror.stop is None:
-        return mirror.direction is direction
-    if not mirror.stop.is_reverse or mirror.phase not in (Phase.PROMOTING, Phase.SEALING, Phase.RELEASING):
-        return False
-    if mirror.direction is direction:
-        raise _in_progress(mirror)
-    return True
-
-
-def _before_detaching(mirror: MirrorTopic) -> MirrorTopic | None:
-    """Return the record that a mirror topic on the local cluster had before its detach. None if there is no detach."""
-    before = mirror.before
-    if mirror.phase is not Phase.DETACHING or mirror.direction is Direction.LOCAL_TO_REMOTE or before is None:
-        return None
-    return before if before.topic_id == mirror.topic_id else None  # A rebuild may have deleted the topic.
-
-
-def _check_not_stopped(mirror: MirrorTopic) -> None:
-    if mirror.phase is Phase.STOPPED:
-        raise FailedPreconditionError(
-            f'The mirroring of the topic "{mirror.name}" by the link "{mirror.link}" is already stopped.',
-            field="name",
-            reason="MIRROR_TOPIC_STOPPED",
+def _obstacle_to_cohort(decisions: Mapping[str, Decision], waiting: Sequence[MirrorTopic]) -> ClusterlinkError | None:
+    """Return why mirror topics cannot stop together. `waiting` are those that would be in the phase PROMOTING."""
+    if refused := [name for name, one in decisions.items() if isinstance(one, ClusterlinkError)]:
+        return FailedPreconditionError(
+            f'Nothing was changed, because the mirror topics were to stop together, and "{refused[0]}" cannot.',
+            field="together",
+            reason="NOT_TOGETHER",
         )
-
-
-def _check_failover(mirror: MirrorTopic) -> None:
-    """Raise FailedPreconditionError if a mirror topic cannot be failed over."""
-    _check_not_stopped(mirror)
-    if mirror.phase in (Phase.CLEARING, Phase.CREATING):
-        raise FailedPreconditionError(
-            f'No record of "{mirror.source_topic}" has been copied yet, so a failover is not possible. Delete the mirror topic '
-            f'"{mirror.name}" instead.',
-            field="name",
-            reason="MIRROR_TOPIC_NOT_READY",
+    if len({(mirror.link, mirror.direction) for mirror in waiting}) > 1:
+        return InvalidArgumentError(
+            "Only mirror topics with the same link and direction can stop together; send one command for each.",
+            field="together",
         )
-    if mirror.phase in (Phase.DELETING, Phase.DETACHING):
-        raise FailedPreconditionError(
-            f'The mirror topic "{mirror.name}" cannot be failed over, because it is being deleted or detached.',
-            field="name",
-            reason="MIRROR_TOPIC_NOT_READY",
+    if len({mirror.cohort for mirror in waiting}) > 1:
+        name = next(mirror.name for mirror in waiting if mirror.cohort is not None)
+        return FailedPreconditionError(
+            f'The mirror topic "{name}" already waits to stop together with other topics; cancel that first.',
+            field="together",
+            reason="STOPPING",
         )
+    return None

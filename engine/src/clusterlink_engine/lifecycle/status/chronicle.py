@@ -100,7 +100,7 @@ class Chronicle:
             if event.kind is not EventKind.COMMAND and not event.mirror_topics and event.state in set(LinkState):
                 links[event.link] = event.state
         for mirror in self._stopped_before:
-            source = mirror.source_at_failover
+            source = mirror.stopping.source_at_failover
             if source is None or mirror.stop is not Stop.FAILOVER:
                 continue
             began = datetime.fromtimestamp(source.failed_over_at / 1000, UTC)
@@ -157,7 +157,7 @@ class Chronicle:
 
     def _stopped(self, mirror: MirrorTopic) -> None:
         """Report the end of a promote or failover, with the records that were lost."""
-        source = mirror.source_at_failover
+        source = mirror.stopping.source_at_failover
         if mirror.stop is not Stop.FAILOVER or source is None:
             self._tell(
                 mirror,

@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from typing import NamedTuple
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.partitions import LogEnd
@@ -24,7 +25,20 @@ _READ_SECONDS = 5.0
 # Time that a caller waits for the lag of a mirror topic that was just paused.
 _CALLER_SECONDS = 1.0
 
+# Time for which the log ends count that a failover or its preview has asked for.
+_ASKED_MS = 600_000
+
 _Reader = Callable[[Cluster, int, Collection[TopicPartition]], Awaitable[Mapping[TopicPartition, LogEnd]]]
+
+
+class AskedEnds(NamedTuple):
+    """High watermarks of a source topic by partition, and the time at which they were read in milliseconds since 1970."""
+
+    ends: Mapping[int, int]
+    at: int
+
+
+_NOT_ASKED = AskedEnds({}, 0)
 
 
 class Lags:
@@ -36,6 +50,7 @@ class Lags:
         # By mirror topic and its id: the lag of each partition, as it was read last.
         self._read: dict[tuple[str, str], dict[int, PartitionLag]] = {}
         self._history: dict[tuple[str, str], dict[int, Lag]] = {}
+        self._asked: dict[tuple[str, str], AskedEnds] = {}
 
     def of(self, mirror: MirrorTopic, statuses: Mapping[int, PartitionStatus]) -> dict[int, PartitionLag]:
         """Return the lag of each partition of a mirror topic. Partitions whose lag is unknown are missing."""
@@ -45,7 +60,37 @@ class Lags:
             lag = status.lag(now)
             if lag is not None and (index not in found or lag.heard_at >= found[index].heard_at):
                 found[index] = lag
+        asked = self.asked(mirror)
+        for index, end in asked.ends.items():
+            if index in found and end > found[index].source_end:
+                found[index] = PartitionLag(
+                    found[index].mirror_end, end, found[index].behind_since or asked.at, asked.at
+                )
         return found
+
+    def asked(self, mirror: MirrorTopic) -> AskedEnds:
+        """Return what `ask_sources` has found out lately."""
+        return self._asked.get(_key(mirror), _NOT_ASKED)
+
+    async def ask_sources(self, mirrors: Collection[MirrorTopic]) -> None:
+        """Ask the sources once more for their log ends, for at most a second.
+
+        The fetches do not show them while the engine has stopped fetching, because it cannot write.
+        """
+
+        async def ask(flow: ReplicationFlow, some: Collection[MirrorTopic]) -> None:
+            sources = {mirror.source_topic: mirror.source_topic_id for mirror in some}
+            ends = await _ends(flow.replication.watch, sources, logs.high_watermarks, _CALLER_SECONDS)
+            now = time.time_ns() // 1_000_000
+            for mirror in some:
+                keys = ((mirror.source_topic, index) for index in range(mirror.partition_count))
+                if found := {key[1]: ends[key] for key in keys if key in ends}:
+                    self._asked[_key(mirror)] = AskedEnds(found, now)
+
+        flows = self._by_flow([mirror for mirror in mirrors if mirror.phase in MIRRORED])
+        await asyncio.gather(
+            self.look(mirrors), *(ask(flow, some) for flow, some in flows if flow.replication.watch.error is None)
+        )
 
     def is_read(self, mirror: MirrorTopic) -> bool:
         """Return whether the log ends of a mirror topic are read, because some of its partitions are not fetched."""
@@ -63,12 +108,14 @@ class Lags:
     async def run(self) -> None:
         """Read the log ends of topics that are not fetched, again and again."""
         while True:
+            oldest = time.time_ns() // 1_000_000 - _ASKED_MS
+            self._asked = {key: asked for key, asked in self._asked.items() if asked.at > oldest}
             idle = [mirror for mirror in self._view.mirrors.values() if self._is_idle(mirror)]
             for gone in self._read.keys() - set(map(_key, idle)):
                 del self._read[gone]
                 self._history.pop(gone, None)
             await asyncio.gather(
-                *(self._try_to_read(flow, mirrors, _READ_SECONDS) for flow, mirrors in self._by_flow(idle))
+                *(self._read_ends(flow, mirrors, _READ_SECONDS) for flow, mirrors in self._by_flow(idle))
             )
             await asyncio.sleep(_READ_SECONDS)
 
@@ -78,7 +125,7 @@ class Lags:
         self._read.update({_key(mirror): {} for mirror in unread})
         await asyncio.gather(
             *(
-                self._try_to_read(flow, some, _CALLER_SECONDS)
+                self._read_ends(flow, some, _CALLER_SECONDS)
                 for flow, some in self._by_flow(unread)
                 if flow.replication.watch.error is None
             )
@@ -100,17 +147,14 @@ class Lags:
                 if own:
                     yield flow, own
 
-    async def _try_to_read(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic], seconds: float) -> None:
-        # If a cluster does not respond, the state of the link shows why, and the lag shows its age.
-        with suppress(KafkaError, TimeoutError):
-            await asyncio.wait_for(self._read_ends(flow, mirrors), seconds)
-
-    async def _read_ends(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic]) -> None:
+    async def _read_ends(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic], seconds: float) -> None:
         sources = {mirror.source_topic: mirror.source_topic_id for mirror in mirrors}
-        source_ends = await _ends(flow.replication.watch, sources, logs.high_watermarks)
+        source_ends = await _ends(flow.replication.watch, sources, logs.high_watermarks, seconds)
+        if not source_ends:
+            return
         heard_at = time.time_ns() // 1_000_000
         copies = {mirror.name: mirror.topic_id for mirror in mirrors}
-        mirror_ends = await _ends(flow.replication.destination_watch, copies, logs.log_ends)
+        mirror_ends = await _ends(flow.replication.destination_watch, copies, logs.log_ends, seconds)
         for mirror in mirrors:
             known, history = self._read.setdefault(_key(mirror), {}), self._history.setdefault(_key(mirror), {})
             for index in range(mirror.partition_count):
@@ -122,8 +166,10 @@ class Lags:
                     known[index] = PartitionLag(mirror_end, source_end, lag.since(mirror_end), heard_at)
 
 
-async def _ends(watch: MetadataWatch, topic_ids: Mapping[str, str], read: _Reader) -> dict[TopicPartition, int]:
-    """Return the log ends of topics with these ids. Partitions whose leader reports an error are missing."""
+async def _ends(
+    watch: MetadataWatch, topic_ids: Mapping[str, str], read: _Reader, seconds: float
+) -> dict[TopicPartition, int]:
+    """Return the log ends of topics with these ids. Partitions whose leader does not return them in time are missing."""
     topics = watch.latest.topics if watch.latest is not None else {}
     by_leader: dict[int, list[TopicPartition]] = {}
     for name, topic_id in topic_ids.items():
@@ -133,9 +179,14 @@ async def _ends(watch: MetadataWatch, topic_ids: Mapping[str, str], read: _Reade
                 if partition.leader >= 0:
                     by_leader.setdefault(partition.leader, []).append((name, index))
     ends: dict[TopicPartition, int] = {}
-    for leader, partitions in by_leader.items():
-        found = await read(watch.cluster, leader, partitions)
-        ends |= {partition: end.offset for partition, end in found.items() if not end.error}
+
+    async def ask(leader: int) -> None:
+        # If a cluster does not respond, the state of the link shows why, and the lag shows its age.
+        with suppress(KafkaError, TimeoutError):
+            found = await asyncio.wait_for(read(watch.cluster, leader, by_leader[leader]), seconds)
+            ends.update({partition: end.offset for partition, end in found.items() if not end.error})
+
+    await asyncio.gather(*map(ask, by_leader))
     return ends
 
 

@@ -112,7 +112,7 @@ class StateTracker:
         glance = self._coordinator.glance(mirror.name)
         is_stopping, turns = (
             mirror.phase in (Phase.PROMOTING, Phase.SEALING, Phase.RELEASING),
-            mirror.stop is not None and mirror.stop.is_reverse,
+            mirror.is_being_reversed,
         )
         if mirror.direction is Direction.LOCAL_TO_REMOTE and link is LinkState.UNAVAILABLE:
             link = LinkState.ACTIVE  # The source is the local cluster, and only the mirror cannot be reached.
@@ -120,13 +120,13 @@ class StateTracker:
             MirrorTopicFacts(
                 link=link,
                 exists=mirror.phase not in (Phase.DELETING, Phase.DETACHING)
-                and (mirror.restoring or mirror.phase not in (Phase.CLEARING, Phase.CREATING)),
+                and (mirror.is_restoring or mirror.phase not in (Phase.CLEARING, Phase.CREATING)),
                 is_stopped=mirror.phase is Phase.STOPPED,
                 is_stopping=is_stopping and not turns,
                 is_synchronizing=is_stopping and turns,
                 is_reversing=mirror.phase is Phase.REVERSING,
-                is_clearing=mirror.phase is Phase.CLEARING and mirror.restoring,
-                is_restoring=mirror.restoring,
+                is_clearing=mirror.phase is Phase.CLEARING and mirror.is_restoring,
+                is_restoring=mirror.is_restoring,
                 has_failed=bool(self._view.failures(mirror)),
                 paused=mirror.paused,
                 is_source_readable=glance.is_readable,

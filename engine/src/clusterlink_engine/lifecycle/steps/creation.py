@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Mapping
+from functools import partial
 
 from clusterlink_engine.admin.open_transactions import described, open_transactions
 from clusterlink_engine.admin.permission_probe import attempt, verdict
@@ -20,9 +21,10 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.lifecycle.steps.seeding import Seeding
 from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_gone
-from clusterlink_engine.lifecycle.steps.storing import link_of, store_step, undo_step
+from clusterlink_engine.lifecycle.steps.storing import Change, link_of, store_step, undo_step
+from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.resources import MirrorTopic, Phase, Replacement, Seed
 from clusterlink_engine.model.topic_settings import desired_settings, mirror_settings
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.state.records import key_of
@@ -67,19 +69,20 @@ class Creation:
         flow = self._local_worker.flow(mirror)
         # A transaction coordinator knows topics by name. So the marker that ends an open transaction would be written to the
         # new topic.
-        unfinished = await open_transactions(flow.destination.cluster, mirror.name)
+        unfinished = (await open_transactions(flow.destination.cluster)).get(mirror.name)
         if unfinished:
             return described(unfinished)
-        if mirror.replaces:
+        if mirror.replacement.replaces:
             try:
-                await flow.destination.topics.delete_by_id(mirror.replaces)
+                await flow.destination.topics.delete_by_id(mirror.replacement.replaces)
             except BrokerRefusedError as error:
                 await undo_step(self._state, mirror, error)
-        begun: dict[str, object] = {"phase": Phase.CREATING, "before": None}
-        if not mirror.restoring:
+        source_id, count = mirror.source_topic_id, mirror.partition_count
+        if not mirror.is_restoring:
             source = await source_of(flow.source, mirror.source_topic)
-            begun |= {"source_topic_id": source.topic_id, "partition_count": len(source.partitions)}
-        await store_step(self._state, mirror, begun, others=dict.fromkeys(self._state.partition_keys(mirror.name)))
+            source_id, count = source.topic_id, len(source.partitions)
+        cleared = partial(transitions.cleared, source_topic_id=source_id, partition_count=count)
+        await store_step(self._state, mirror, cleared, others=dict.fromkeys(self._state.partition_keys(mirror.name)))
         return ""
 
     async def create(self, mirror: MirrorTopic) -> str:
@@ -94,17 +97,17 @@ class Creation:
         try:
             created = await self._try_to_create(mirror, is_new=is_new)
         except (BrokerRefusedError, RequestError) as error:
-            if mirror.replaces and not mirror.restoring and error.reason == "SOURCE_TOPIC_NOT_FOUND":
+            if mirror.replacement.replaces and not mirror.is_restoring and error.reason == "SOURCE_TOPIC_NOT_FOUND":
                 # Look again for the source, which may have been re-created.
-                await store_step(self._state, mirror, {"phase": Phase.CLEARING})
+                await store_step(self._state, mirror, transitions.source_replaced)
                 return ""
-            if is_retriable(error) or mirror.replaces or mirror.restoring:
+            if is_retriable(error) or mirror.replacement != Replacement():
                 raise
             await self._state.write(gone=[key_of("mirror", mirror.name)])
             if isinstance(error, RequestError):
                 raise
             raise _refusal(error) from error
-        if await store_step(self._state, mirror, created) is not None:
+        if await store_step(self._state, mirror, created):
             log.info(
                 "mirror topic %s of source topic %s on link %s created", mirror.name, mirror.source_topic, mirror.link
             )
@@ -129,8 +132,8 @@ class Creation:
             if not error.name.endswith("AUTHORIZATION_FAILED"):
                 raise _refusal(error) from error
 
-    async def _try_to_create(self, mirror: MirrorTopic, *, is_new: bool) -> dict[str, object]:
-        """Create the topic, and return the changed fields of the mirror topic."""
+    async def _try_to_create(self, mirror: MirrorTopic, *, is_new: bool) -> Change:
+        """Create the topic, and return the change of the mirror topic."""
         flow = self._local_worker.flow(mirror)
         try:
             source = (await flow.source.admin.settings([mirror.source_topic]))[mirror.source_topic]
@@ -145,21 +148,19 @@ class Creation:
         settings = await self._settings(mirror, flow, source)
         link = link_of(self._state, mirror.link)
         is_compacted = "compact" in settings.get("cleanup.policy", "")
-        start = mirror.start or link.mirror_start_offset
+        start = mirror.origin.start or link.mirror_start_offset
         begin = await plan_start(flow.source.topics, mirror, start, is_compacted=is_compacted)
         topics = flow.destination.topics
         topic = await topics.create(mirror, {**settings, **begin.settings}, first=is_new)
-        return {
-            "topic_id": topic.topic_id,
-            "phase": Phase.SEEDING if begin.settings else Phase.ACTIVE,
-            "seeded_settings": settings if begin.settings else {},
-            "replaces": mirror.replaces if mirror.restoring else "",
-            "first_offsets": begin.first_offsets,
-            "has_head": bool(begin.first_offsets),
-            "seed_until": begin.seed_until,
-            "replication_factor": topic.replication_factor,
-            "desired": desired_settings(source, include=link.topic_config_sync.include, overrides=mirror.overrides),
-        }
+        seed = Seed(has_head=bool(begin.first_offsets), seed_until=begin.seed_until, seeded_settings=settings)
+        return partial(
+            transitions.created,
+            topic_id=topic.topic_id,
+            replication_factor=topic.replication_factor,
+            first_offsets=begin.first_offsets,
+            desired=desired_settings(source, include=link.topic_config_sync.include, overrides=mirror.overrides),
+            seed=seed if begin.settings else None,
+        )
 
     async def _settings(self, mirror: MirrorTopic, flow: ReplicationFlow, source: Mapping[str, str]) -> dict[str, str]:
         """Return the settings of a mirror topic while it is mirrored. `source` contains the settings of its source topic."""
@@ -184,14 +185,14 @@ class Creation:
             self._seedings[mirror.topic_id] = seeding, asyncio.ensure_future(seeding.run())
             self._tasks.start(f"seed {name}", self._watch(mirror))
         seeding, running = self._seedings[mirror.topic_id]
-        if running.done() and mirror.seeded_settings:
+        if running.done() and mirror.seed.seeded_settings:
             source = await flow.source.admin.settings([mirror.source_topic])
             await seeding.end(await self._settings(mirror, flow, source[mirror.source_topic]))
-            await store_step(self._state, mirror, {"phase": Phase.ACTIVE, "seeded_settings": {}})
+            await store_step(self._state, mirror, transitions.seeded)
             flow.config_sync.run_now_for(name)
             log.info("mirror topic %s is seeded", name)
             return ""
-        if not mirror.seeded_settings:
+        if not mirror.seed.seeded_settings:
             await self._store_settings(mirror, flow)
         return seeding.waits_for
 
@@ -199,11 +200,13 @@ class Creation:
         """Store the settings that a failover needs without the source. Versions before 7 of the state did not have them."""
         source = (await flow.source.admin.settings([mirror.source_topic]))[mirror.source_topic]
         include = link_of(self._state, mirror.link).topic_config_sync.include
-        values = {
-            "seeded_settings": await self._settings(mirror, flow, source),
-            "desired": desired_settings(source, include=include, overrides=mirror.overrides),
-        }
-        await store_step(self._state, mirror, values)
+        seeded = {"seeded_settings": await self._settings(mirror, flow, source)}
+        desired = desired_settings(source, include=include, overrides=mirror.overrides)
+        await store_step(
+            self._state,
+            mirror,
+            lambda stored: stored.changed(seed=stored.seed.model_copy(update=seeded), desired=desired),
+        )
 
     async def _watch(self, mirror: MirrorTopic) -> None:
         """Cancel the seeding of a topic when its mirror topic leaves the phase, is deleted, or gets another topic."""

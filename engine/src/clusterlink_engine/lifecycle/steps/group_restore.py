@@ -13,7 +13,7 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterUnavailableError, KafkaError
 from clusterlink_engine.lifecycle.steps.storing import store_step
-from clusterlink_engine.model.resources import MirrorTopic, Phase, SavedOffsets
+from clusterlink_engine.model.resources import MirrorTopic, Phase, Replacement, SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.group_offsets import with_restored
@@ -50,7 +50,7 @@ class GroupRestore:
         await store_step(
             self._state,
             mirror,
-            {"restoring": False, "replaces": ""},
+            lambda stored: stored.changed(replacement=Replacement()),
             others={key_of("offsets", mirror.name): None},
         )
         log.info("mirror topic %s is restored", mirror.name)
@@ -152,7 +152,7 @@ def _without_end(mirror: MirrorTopic) -> set[int]:
 
     An offset above it would make consumers follow `auto.offset.reset`.
     """
-    return set(mirror.unsealed) - mirror.end_offsets.keys()
+    return set(mirror.stopping.unsealed) - mirror.end_offsets.keys()
 
 
 def clamped(committed: Committed, end: int) -> tuple[int, str]:

@@ -68,11 +68,13 @@ class LateSeals:
         cluster = self._local_worker.flow(mirror).destination.cluster
         topic = await self._local_worker.flow(mirror).destination.topics.find(mirror.name)
         if topic is None or topic.topic_id != mirror.topic_id:
-            await self._store(mirror, dict.fromkeys(mirror.unsealed, -1))  # The topic was deleted or re-created.
+            await self._store(
+                mirror, dict.fromkeys(mirror.stopping.unsealed, -1)
+            )  # The topic was deleted or re-created.
             return ""
         led = [
             _Partition(mirror.name, index, topic.partitions[index].leader)
-            for index in mirror.unsealed
+            for index in mirror.stopping.unsealed
             if index in topic.partitions and topic.partitions[index].leader >= 0
         ]
         results = await asyncio.gather(*(self._seal(mirror, cluster, one) for one in led), return_exceptions=True)
@@ -85,7 +87,7 @@ class LateSeals:
             else:
                 sealed[one.index] = result
         await self._store(mirror, sealed)
-        return describe_unsealed([index for index in mirror.unsealed if index not in sealed])
+        return describe_unsealed([index for index in mirror.stopping.unsealed if index not in sealed])
 
     async def _seal(self, mirror: MirrorTopic, cluster: Cluster, at: _Partition) -> int:
         """Write the seal of one partition, and return the end of the records that came from the source.
@@ -108,7 +110,7 @@ class LateSeals:
         assignment = self._state.allocations.get(ASSIGNMENT)
         generation = assignment.generation if assignment is not None else 0
         writers = {producer_id, *(assignment.gap_producer_ids if assignment is not None else ())}
-        first = mirror.start_offsets.get(at.index, 0)
+        first = mirror.origin.start_offsets.get(at.index, 0)
         mirrored_until = await _end_of_writers(cluster, at, mirror.topic_id, writers, first, end.offset)
         try:
             await write_marker(cluster, at.leader, Marker(producer_id, epoch, generation, (key,)))
@@ -131,8 +133,8 @@ class LateSeals:
         key = (at.topic, at.index)
         progress = self._state.progress(mirror.name, mirror.topic_id, at.index)
         (first, until), earlier_end = progress.fillers, progress.trimmed_to
-        if until <= mirror.first_offsets.get(at.index, 0):
-            first, until, earlier_end = 0, mirror.first_offsets.get(at.index, 0), 0
+        if until <= mirror.origin.first_offsets.get(at.index, 0):
+            first, until, earlier_end = 0, mirror.origin.first_offsets.get(at.index, 0), 0
         until = min(until, log_end)
         start = (await partitions.log_starts(cluster, at.leader, [key]))[key]
         if start.error or start.offset >= until:
@@ -172,8 +174,9 @@ class LateSeals:
                     )
                     earlier = warnings.get(MirrorWarning.RECORDS_MAY_BE_MISSING, "")
                     warnings[MirrorWarning.RECORDS_MAY_BE_MISSING] = f"{earlier} {text}".strip()
-            left = tuple(index for index in stored.unsealed if index not in sealed)
-            return stored.model_copy(update={"end_offsets": ends, "unsealed": left, "warnings": warnings})
+            left = tuple(index for index in stored.stopping.unsealed if index not in sealed)
+            stopping = stored.stopping.model_copy(update={"unsealed": left})
+            return stored.changed(end_offsets=ends, stopping=stopping, warnings=warnings)
 
         stored = await self._state.change(self._state.mirrors, mirror.name, change)
         if stored is not None and stored.warnings != mirror.warnings:

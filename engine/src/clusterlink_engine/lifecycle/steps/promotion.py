@@ -1,146 +1,342 @@
-"""Stop mirroring a topic by promote, failover or reverse: the steps of the phases PROMOTING, SEALING and RELEASING.
+"""Find the moment at which a promote or reverse loses nothing: the step of the phase PROMOTING.
 
-1. Promote and reverse wait until the mirror has all records of its source. Failover does not wait. A
-   reverse also blocks the producers of the source, so that both topics are equal at the end.
-2. The engine stops fetching and seals each partition. The seal is a marker in a new epoch that takes
-   one more offset. From then on, the broker rejects late batches of an earlier owner.
-3. The topic gets its own values of the settings that mirroring had overridden.
-4. After this is stored, the write guard is removed, and other clients can write to the topic. No process
-   may look at the partitions from then on, because it would take their records for foreign writes.
+One round judges all such mirror topics of a link and direction, because applications connect them. It reads the log
+ends of the sources first and last. If they have not changed, everything that it has found out in between was true at
+one moment: the mirrors had all records, the groups had processed them, and their offsets were copied.
 """
 
+import asyncio
 import logging
-from collections.abc import Mapping
+import time
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
 
-from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.admin.topics import read_offsets
+from clusterlink_engine.admin.open_transactions import described, open_transactions
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError, NotLeadingError, is_retriable
-from clusterlink_engine.lifecycle.steps.late_seals import FILLERS_REMAIN
-from clusterlink_engine.lifecycle.steps.reversal import Reversal
-from clusterlink_engine.lifecycle.steps.storing import store_step
-from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
-from clusterlink_engine.lifecycle.write_guard import WriteGuard
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.errors import KafkaError, NotLeadingError
+from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
+from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
+from clusterlink_engine.lifecycle.steps.rounds import Round
+from clusterlink_engine.lifecycle.steps.storing import store_steps
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.applications import GroupWatch, Verdict
+from clusterlink_engine.model.properties import GROUP_WAIT_MS, value_of
+from clusterlink_engine.model.resources import MIRRORED, Direction, MirrorTopic, Phase, Stored
 from clusterlink_engine.model.states import MirrorWarning
-from clusterlink_engine.model.topic_settings import FORCED, own_settings
-from clusterlink_engine.printable import counted, some_of
-from clusterlink_engine.replication.status import PartitionStatus
+from clusterlink_engine.printable import counted, duration, some_of
+from clusterlink_engine.replication.status import PartitionStatus, silence_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.task import task_error
 from clusterlink_engine.wire.error_codes import name_of
 
 log = logging.getLogger(__name__)
 
-# Time limit for sealing all partitions. If a broker dies, another replica becomes the leader sooner.
-_SEAL_SECONDS = 15.0
-
-# Time after which the ends of the partitions that are sealed already are stored. Usually all are by then.
-_SLOW_SEAL_SECONDS = 1.0
-
-# Time limit until each partition is assigned to an engine process. After a crash of the engine, its
-# session must end first.
-_OWNER_SECONDS = 60.0
-
 # Time for which a promote repeats the syncs of settings and offsets that a cluster rejects.
 _SYNC_SECONDS = 10.0
-
-_BLOCKING = "producers at the source are being blocked"
 
 # Maximum number of errors of one kind that a warning quotes.
 _MAX_QUOTED = 5
 
-# A reverse blocks producers when the mirror lags by at most this number of offsets. While they write,
-# the mirror may never have all records.
+# Producers are blocked when the mirror lags by at most this number of offsets. While they write, the mirror may
+# never have all records.
 _BLOCK_OFFSETS = 10_000
+
+# Time without new records at a blocked source, because very small batches pass the block.
+_BLOCKED_QUIET_SECONDS = 1.0
+
+# Times for a reverse, during which producers have no topic to write to: how long it waits for groups, how long it blocks
+# producers if it cannot continue, and how long it releases them then.
+_GROUPS_SECONDS, _LONGEST_SECONDS, _BREAK_SECONDS = 10.0, 15.0, 5.0
+
+# What is known of groups is forgotten after this time without a promote.
+_FORGET_SECONDS = 60.0
+
+_BLOCKING = "producers at the source are being blocked"
+_WRITING = "producers are still writing to the source"
+
+Ends = Mapping[str, dict[int, int]]
+"""Log ends of the sources, by mirror topic and partition."""
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+@dataclass(slots=True)
+class _Progress:
+    """What this process knows of one promote or reverse. Times are on the clock of the event loop.
+
+    Attributes:
+        ends: Log ends of the source when they were last read.
+        quiet_since: Time of their last change, or of the first round.
+        is_live: Whether they have changed.
+        failing_since: Time since which a check has failed that is only repeated for a while, by its name.
+        warnings: Errors of the last syncs.
+        blocked_since: Time at which producers were blocked. None if they are not.
+        block_after: Earliest time at which they may be blocked again.
+    """
+
+    ends: Mapping[int, int] = field(default_factory=dict)
+    quiet_since: float = field(default_factory=_now)
+    is_live: bool = False
+    failing_since: dict[str, float] = field(default_factory=dict)
+    warnings: dict[MirrorWarning, str] = field(default_factory=dict)
+    blocked_since: float | None = None
+    block_after: float = 0.0
+
+    def is_blocked_for(self, seconds: float) -> bool:
+        """Return whether producers have been blocked for longer than this."""
+        return self.blocked_since is not None and _now() - self.blocked_since > seconds
+
+    def may_retry(self, check: str) -> bool:
+        """Note that a check has failed, and return whether to wait for it."""
+        return _now() - self.failing_since.setdefault(check, _now()) < _SYNC_SECONDS
+
+
+@dataclass(slots=True)
+class _Groups:
+    """What is known of the groups at one source, and the time at which they were last judged."""
+
+    backlogs: Backlogs
+    watch: GroupWatch = field(default_factory=GroupWatch)
+    judged_at: float = 0.0
 
 
 class Promotion:
-    """Steps of mirror topics in the phases PROMOTING, SEALING and RELEASING."""
+    """Step of mirror topics in the phase PROMOTING."""
 
     def __init__(
-        self,
-        state: StateStore,
-        local_worker: LocalWorker,
-        coordinator: Coordinator,
-        guard: WriteGuard,
-        reversal: Reversal,
+        self, state: StateStore, local_worker: LocalWorker, coordinator: Coordinator, blocks: ProducerBlocks
     ) -> None:
         self._state = state
         self._local_worker = local_worker
         self._coordinator = coordinator
-        self._guard = guard
-        self._reversal = reversal
-        self._timers = WaitTimers()
-        # Errors of the last syncs before a promote, by mirror topic.
-        self._refusals: dict[str, dict[MirrorWarning, str]] = {}
+        self._blocks = blocks
+        self._progress: defaultdict[str, _Progress] = defaultdict(_Progress)
+        self._groups: dict[tuple[str, Direction], _Groups] = {}
+        state.listeners.append(self._forget)
 
-    # Phase PROMOTING: wait for all records.
-
-    async def catch_up(self, mirror: MirrorTopic) -> str:
-        """Start to seal the mirror topic if it has all records of its source. Otherwise return what is missing.
+    async def catch_up(self, mirrors: Sequence[MirrorTopic]) -> Mapping[str, str | Exception]:
+        """Start to seal those mirror topics of one link and direction that are ready, and return what the others wait for.
 
         Raises:
-            KafkaError: A cluster does not respond, or rejects a request.
+            KafkaError: The source does not respond.
+            StateError: Nothing was stored.
         """
-        if self._state.failures(mirror):
-            # A failed partition will never have all records. The state shows why, and a failover is still possible.
-            await store_step(self._state, mirror, mirror.resumed())
-            log.warning(
-                "the promote or reverse of mirror topic %s was cancelled, because a partition has failed", mirror.name
+        if await self._cancel_hopeless(mirrors):
+            return {}
+        this = Round(mirrors)
+        overdue = [
+            one
+            for one in mirrors
+            if one.is_being_reversed and self._progress[one.name].is_blocked_for(_LONGEST_SECONDS)
+        ]
+        await this.ask(overdue, self._take_a_break)
+        ends = await this.ask(mirrors, self._source_ends)
+        this.hold_if(lambda mirror: self._missing(mirror, ends, may_block=mirror.needs_block) or self._noise(mirror))
+        verdict = await self._judge_groups(this, mirrors, ends)
+        this.hold_if(lambda mirror: self._working_group(mirror, verdict, may_block=mirror.needs_block))
+        await self._block_producers(this)
+        this.hold_if(lambda mirror: self._missing(mirror, ends) or self._working_group(mirror, verdict))
+        await self._await_transactions(this)
+        this.hold(await this.ask(this.ready, self._last_syncs))
+        await self._check_unchanged(this, mirrors, ends, verdict)
+        if this.ready:
+            await store_steps(
+                self._state,
+                [
+                    (one, partial(transitions.caught_up, ends=ends[one.name], warnings=self._warnings(one, verdict)))
+                    for one in this.ready
+                ],
             )
-            return ""
-        before = await self._source_ends(mirror)
-        obstacle = await self._obstacle(mirror, before)
-        if obstacle:
-            await self._reversal.release_overdue_block(mirror)
-            return obstacle
-        refusals = self._refusals.pop(mirror.name, {})
-        await store_step(self._state, mirror, {"phase": Phase.SEALING, "end_offsets": before}, warnings=refusals)
-        return ""
+        return this.waits
 
-    async def _obstacle(self, mirror: MirrorTopic, before: Mapping[int, int]) -> str:
-        """Return what a mirror topic waits for. Empty if it has all records of its source, and no more can arrive.
+    async def _cancel_hopeless(self, mirrors: Sequence[MirrorTopic]) -> bool:
+        """Cancel the operations that can never be completed, and return whether there were any."""
+        # A failed partition will never have all records. The state shows why, and a failover is still possible.
+        failed = {mirror.name for mirror in mirrors if self._state.failures(mirror)}
+        sizes = Counter(mirror.cohort for mirror in mirrors if mirror.name not in failed)
+        hopeless = [
+            one for one in mirrors if one.name in failed or (one.cohort and sizes[one.cohort] < one.cohort.size)
+        ]
+        if hopeless:
+            for name in await store_steps(self._state, [(mirror, transitions.abandoned) for mirror in hopeless]):
+                why = (
+                    "a partition has failed" if name in failed else "a topic that was to stop together with it has left"
+                )
+                log.warning("the promote or reverse of mirror topic %s was cancelled, because %s", name, why)
+        return bool(hopeless)
 
-        Args:
-            mirror: Stored record of the mirror topic.
-            before: Log ends of its source.
-        """
-        is_reverse = mirror.stop is not None and mirror.stop.is_reverse
-        statuses, is_paused = self._coordinator.statuses(mirror.name), self._state.links[mirror.link].paused
-        missing, count = (
-            ("the link is paused", 0) if is_paused else missing_offsets(mirror.partition_count, statuses, before)
+    def _forget(self, changes: Mapping[str, Stored | None]) -> None:
+        for key, record in changes.items():
+            if key.startswith("mirror/") and not (isinstance(record, MirrorTopic) and record.phase is Phase.PROMOTING):
+                self._progress.pop(key.partition("/")[2], None)
+
+    # Records.
+
+    async def _source_ends(self, mirror: MirrorTopic) -> dict[int, int]:
+        topics = self._local_worker.flow(mirror).source.topics
+        topic = await topics.described(mirror.source_topic)
+        if topic is None or topic.error or topic.topic_id != mirror.source_topic_id:
+            raise NotLeadingError(f'The source topic "{mirror.source_topic}" does not exist any more.')
+        ends, progress = await topics.log_ends(topic), self._progress[mirror.name]
+        if progress.ends and ends != progress.ends:
+            progress.quiet_since, progress.is_live = _now(), True
+        progress.ends = ends
+        return ends
+
+    def _missing(self, mirror: MirrorTopic, ends: Ends, *, may_block: bool = False) -> str:
+        """Return which records a mirror topic lacks. With `may_block`, a few do not count."""
+        if self._state.links[mirror.link].paused:
+            return "the link is paused"
+        statuses = self._coordinator.statuses(mirror.name)
+        text, count = missing_offsets(mirror.partition_count, statuses, ends[mirror.name])
+        return "" if may_block and 0 < count <= _BLOCK_OFFSETS else text
+
+    def _noise(self, mirror: MirrorTopic) -> str:
+        """Return why the source has not been quiet for as long as the user wants."""
+        wanted, quiet = mirror.stopping.terms.quiet_ms / 1000, _now() - self._progress[mirror.name].quiet_since
+        return (
+            f"the source has to be quiet for {duration(wanted)}, and has been for {duration(quiet)}"
+            if quiet < wanted
+            else ""
         )
-        if missing and not (is_reverse and 0 < count <= _BLOCK_OFFSETS):
-            return missing
-        refusals, may_pass = await self._last_syncs(mirror)
-        self._refusals[mirror.name] = refusals
-        if not refusals:
-            self._timers.reset(mirror.name, "syncs")
-        elif may_pass and not self._timers.has_expired(mirror.name, "syncs", _SYNC_SECONDS):
-            return next(iter(refusals.values()))
-        if is_reverse and not await self._reversal.block_producers(mirror):
-            return missing or _BLOCKING
-        if missing:
-            return missing
-        if is_reverse and (unfinished := await self._reversal.open_transactions(mirror)):
-            return unfinished
-        # Records may have arrived during the syncs.
-        after = await self._source_ends(mirror)
-        is_quiet = not is_reverse or self._reversal.is_quiet(mirror, after)
-        if after != before:
-            return "producers are still writing to the source"
-        return "" if is_quiet else _BLOCKING
 
-    async def _last_syncs(self, mirror: MirrorTopic) -> tuple[dict[MirrorWarning, str], bool]:
-        """Synchronize the settings of the topic and the offsets of consumer groups for the last time.
+    async def _check_unchanged(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends, verdict: Verdict) -> None:
+        """Hold back the mirror topics for which records have arrived during the round."""
+        if not this.ready:
+            return
+        inputs = [mirror for mirror in mirrors if mirror.source_topic in verdict.inputs and mirror.name in ends]
+        after = await this.ask({one.name: one for one in (*this.ready, *inputs)}.values(), self._source_ends)
+        this.hold_if(lambda mirror: _WRITING if after[mirror.name] != ends[mirror.name] else self._trickle(mirror))
+        if fed := [mirror.source_topic for mirror in inputs if after.get(mirror.name) != ends[mirror.name]]:
+            text = f"groups at the source are getting new records in {some_of(fed, 3)}"
+            this.hold_if(lambda mirror: "" if self._ignores_groups(mirror) else text)
 
-        Returns:
-            The errors as one text for each kind, and whether a retry may help.
+    def _trickle(self, mirror: MirrorTopic) -> str:
+        """Return a reason to wait if a blocked source was written a moment ago."""
+        if not mirror.needs_block:
+            return ""
+        progress, last_write = (
+            self._progress[mirror.name],
+            silence_of(self._coordinator.statuses(mirror.name).values())[1],
+        )
+        quiet = min(
+            time.time() - last_write / 1000, _now() - progress.quiet_since if progress.is_live else float("inf")
+        )
+        return _BLOCKING if quiet < _BLOCKED_QUIET_SECONDS else ""
+
+    # Consumer groups.
+
+    async def _judge_groups(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends) -> Verdict:
+        link, flow = self._state.links[mirrors[0].link], self._local_worker.flow(mirrors[0])
+        waiting = [mirror for mirror in this.ready if not self._ignores_groups(mirror)]
+        if not link.consumer_offset_sync.enable or not waiting:
+            return Verdict()
+        followed = {
+            mirror.source_topic: mirror.name
+            for mirror in self._state.mirrors_of(link.name)
+            if mirror.direction is flow.direction and mirror.phase in MIRRORED
+        }
+        try:
+            positions = await working_groups(flow.source.cluster, link.consumer_offset_sync.group_filters, followed)
+        except KafkaError as error:
+            this.hold({one.name: error for one in waiting if self._progress[one.name].may_retry("groups")})
+            text = f"It is unknown whether consumer groups were still working at the source. {error}"
+            return Verdict(warnings={mirror.source_topic: text for mirror in waiting})
+        for mirror in waiting:
+            self._progress[mirror.name].failing_since.pop("groups", None)
+        if not positions:
+            return Verdict()
+        groups = self._groups.get((link.link_id, flow.direction))
+        if (
+            groups is None
+            or _now() - groups.judged_at > _FORGET_SECONDS
+            or groups.backlogs.topics is not flow.source.topics
+        ):
+            groups = self._groups[link.link_id, flow.direction] = _Groups(Backlogs(flow.source.topics))
+        exact = {mirror.source_topic: ends[mirror.name] for mirror in mirrors if mirror.name in ends}
+        rough = {
+            topic: {
+                index: one.source_high_watermark for index, one in self._coordinator.statuses(followed[topic]).items()
+            }
+            for topic in set().union(*positions.values()) - exact.keys()
+        }
+        patience = value_of(link.config, GROUP_WAIT_MS) / 1000
+        activities, groups.judged_at = await groups.backlogs.of(positions, exact, rough), _now()
+        return groups.watch.judge(
+            activities,
+            {mirror.source_topic for mirror in mirrors},
+            recent={mirror.source_topic for mirror in mirrors if self._silent_seconds(mirror) < patience},
+            live={mirror.source_topic for mirror in mirrors if self._progress[mirror.name].is_live},
+            now=_now(),
+            patience=patience,
+        )
+
+    def _silent_seconds(self, mirror: MirrorTopic) -> float:
+        return time.time() - silence_of(self._coordinator.statuses(mirror.name).values()).since / 1000
+
+    def _ignores_groups(self, mirror: MirrorTopic) -> bool:
+        is_overdue = mirror.is_being_reversed and self._progress[mirror.name].is_blocked_for(_GROUPS_SECONDS)
+        return mirror.stopping.terms.ignores_groups or is_overdue
+
+    def _working_group(self, mirror: MirrorTopic, verdict: Verdict, *, may_block: bool = False) -> str:
+        """Return the group that a mirror topic waits for. With `may_block`, only a group that can finish counts.
+
+        The block would end an application that is working off a backlog, because it cannot write its results.
         """
-        flow = self._local_worker.flow(mirror)
-        refusals: dict[MirrorWarning, str] = {}
+        is_pointless = may_block and (mirror.source_topic in verdict.futile or bool(mirror.producer_block))
+        return "" if is_pointless or self._ignores_groups(mirror) else verdict.waits.get(mirror.source_topic, "")
+
+    def _warnings(self, mirror: MirrorTopic, verdict: Verdict) -> dict[MirrorWarning, str]:
+        text = "" if self._ignores_groups(mirror) else verdict.warnings.get(mirror.source_topic, "")
+        return self._progress[mirror.name].warnings | ({MirrorWarning.GROUPS_STILL_ACTIVE: text} if text else {})
+
+    # Producers.
+
+    async def _block_producers(self, this: Round) -> None:
+        def blocking() -> list[MirrorTopic]:
+            return [mirror for mirror in this.ready if mirror.needs_block]
+
+        this.hold_if(lambda mirror: _BLOCKING if _now() < self._progress[mirror.name].block_after else "", blocking())
+        # Whatever can be done or can fail before producers have to wait, happens before.
+        this.hold(await this.ask([mirror for mirror in blocking() if not mirror.producer_block], self._last_syncs))
+        present = await this.ask(blocking(), self._blocks.present)
+        announced = await self._blocks.announce(blocking(), present)
+        this.hold_if(lambda mirror: "" if mirror.name in announced else _BLOCKING, blocking())
+
+        async def block(mirror: MirrorTopic) -> str:
+            progress = self._progress[mirror.name]
+            progress.blocked_since = progress.blocked_since or _now()
+            return "" if await self._blocks.block(mirror, present[mirror.name]) else _BLOCKING
+
+        this.hold(await this.ask(blocking(), block))
+
+    async def _take_a_break(self, mirror: MirrorTopic) -> None:
+        """Release producers for a while. An open transaction may need them to end."""
+        await self._blocks.release(mirror)
+        progress = self._progress[mirror.name]
+        progress.blocked_since, progress.block_after = None, _now() + _BREAK_SECONDS
+
+    async def _await_transactions(self, this: Round) -> None:
+        """Hold back a reverse while a transaction is open. Its marker would be written to the new mirror."""
+        if reversed_ones := [mirror for mirror in this.ready if mirror.is_being_reversed]:
+            try:
+                found = await open_transactions(self._local_worker.flow(reversed_ones[0]).source.cluster)
+            except KafkaError as error:
+                this.hold({mirror.name: error for mirror in reversed_ones})
+            else:
+                this.hold_if(lambda mirror: described(found.get(mirror.source_topic, ())), reversed_ones)
+
+    # Settings and offsets.
+
+    async def _last_syncs(self, mirror: MirrorTopic) -> str:
+        """Synchronize settings and offsets for the last time. Return an error for as long as a retry may help."""
+        flow, progress = self._local_worker.flow(mirror), self._progress[mirror.name]
+        warnings: dict[MirrorWarning, str] = {}
         may_pass = False
         for task, kind in (
             (flow.config_sync, MirrorWarning.SETTINGS_REFUSED),
@@ -153,136 +349,11 @@ class Promotion:
                     errors = [task_error(error)]
                 may_pass = may_pass or any(error.is_retriable for error in errors)
                 if errors:
-                    refusals[kind] = " ".join(error.message for error in errors[:_MAX_QUOTED])
-        return refusals, may_pass
-
-    async def _source_ends(self, mirror: MirrorTopic) -> dict[int, int]:
-        cluster = self._local_worker.flow(mirror).source.cluster
-        topic = (await cluster.metadata([mirror.source_topic])).topics.get(mirror.source_topic)
-        if topic is None or topic.error or topic.topic_id != mirror.source_topic_id:
-            raise NotLeadingError(f'The source topic "{mirror.source_topic}" does not exist any more.')
-        return await read_offsets(cluster, topic, logs.log_ends)
-
-    # Phase SEALING: end the mirroring.
-
-    async def seal(self, mirror: MirrorTopic) -> str:
-        """Wait until the partitions are sealed, and give the topic its own settings.
-
-        A partition that cannot be sealed does not delay the others, and is sealed later. Settings that
-        the cluster rejects are stored as a warning.
-
-        Raises:
-            KafkaError: The cluster of the mirror does not respond.
-        """
-        is_reverse = mirror.stop is not None and mirror.stop.is_reverse
-        # If the cluster refuses to remove the write guard, the guard also rejects late batches of the engine. So no seal is
-        # necessary.
-        is_guarded = not is_reverse and self._guard.is_stuck(mirror.name)
-        unsealed = [] if is_guarded else self._unsealed(mirror)
-        if unsealed:
-            is_owned = self._coordinator.statuses(mirror.name).keys() >= set(unsealed)
-            what, seconds = ("seals", _SEAL_SECONDS) if is_owned else ("owners", _OWNER_SECONDS)
-            if not self._timers.has_expired(mirror.name, what, seconds):
-                if self._timers.has_expired(mirror.name, "ends", _SLOW_SEAL_SECONDS):
-                    await self._store_ends(mirror)
-                return "the partitions are being sealed"
-            if is_reverse:
-                return f"{len(unsealed)} partitions reject writes; a failover would not wait for them"
-        await self._local_worker.flow(mirror).config_sync.settle()
-        warnings = await self._restore_settings(mirror)
-        if mirror.seeded_settings and mirror.seed_until:
-            warnings[MirrorWarning.FILLERS_MAY_REMAIN] = FILLERS_REMAIN
-        await self._local_worker.flow(mirror).offset_sync.settle()
-        ends = await self._ends(mirror)
-        self._timers.reset(mirror.name, "seals", "owners", "ends", "syncs")
-        sealed = {"phase": Phase.RELEASING, "end_offsets": ends, "unsealed": tuple(unsealed), "seeded_settings": {}}
-        await store_step(self._state, mirror, sealed, warnings=warnings)
-        return ""
-
-    # Phase RELEASING: make the topic a normal topic, or reverse it.
-
-    async def release(self, mirror: MirrorTopic) -> str:
-        """Wait until no process looks at the topic and the write guard is removed. Then the topic is STOPPED or reversed.
-
-        Raises:
-            KafkaError: The direction cannot be reversed now, because a cluster does not respond.
-        """
-        await self._coordinator.wait_until_stopped(mirror.name)
-        is_reverse = mirror.stop is not None and mirror.stop.is_reverse
-        # After a reverse, producers must be able to write to this topic. So a reverse waits until the guard is removed.
-        obstacle = self._guard.lifting(mirror.name, give_up=not is_reverse)
-        if obstacle:
-            return obstacle
-        if is_reverse:
-            await self._reversal.switch_direction(mirror)
-            return ""
-        await store_step(self._state, mirror, {"phase": Phase.STOPPED})
-        log.info("mirror topic %s is a normal topic now (%s)", mirror.name, mirror.stop)
-        if obstacle := self._guard.obstacle(mirror):
-            log.warning("producers cannot write to the topic %s: %s", mirror.name, obstacle)
-        return ""
-
-    def _unsealed(self, mirror: MirrorTopic) -> list[int]:
-        """Return the partitions that still need a seal. Failed ones do not."""
-        statuses, failures = self._coordinator.statuses(mirror.name), self._state.failures(mirror)
-        return [
-            index
-            for index in range(mirror.partition_count)
-            if index not in failures and (index not in statuses or not statuses[index].is_sealed)
-        ]
-
-    async def _restore_settings(self, mirror: MirrorTopic) -> dict[MirrorWarning, str]:
-        """Give the topic its own settings. Return a warning if the cluster rejects some of them.
-
-        A mirror topic that was being seeded also gets the synchronized settings as of its creation.
-        """
-        try:
-            refusals = await self._change_settings(mirror)
-        except BrokerRefusedError as error:
-            if is_retriable(error):
-                raise
-            refusals = dict.fromkeys(mirror.desired, error)
-        if not refusals:
-            return {}
-        reasons = " ".join(dict.fromkeys(map(str, refusals.values())))
-        text = (
-            f"The cluster rejected the topic's own values of these settings: {', '.join(sorted(refusals))}. {reasons}"
-        )
-        return {MirrorWarning.SETTINGS_REFUSED: text}
-
-    async def _change_settings(self, mirror: MirrorTopic) -> dict[str, BrokerRefusedError]:
-        admin = self._local_worker.flow(mirror).destination.admin
-        present, explicit = await admin.settings_and_own(mirror.name)
-        following = {name: value for name, value in mirror.seeded_settings.items() if name not in FORCED}
-        wanted = own_settings({**following, **mirror.desired}, present)
-        changes = {name: value for name, value in wanted.items() if explicit.get(name) != value}
-        return await admin.alter_what_is_allowed(mirror.name, changes)
-
-    async def _store_ends(self, mirror: MirrorTopic) -> None:
-        """Store the ends of the partitions that are sealed, while others are not.
-
-        If a process dies now, the next one seals its partitions again, and their logs do not show where the first
-        seal is.
-        """
-        sealed = {index for index, status in self._coordinator.statuses(mirror.name).items() if status.is_sealed}
-        if sealed - mirror.end_offsets.keys():
-            ends = {index: end for index, end in self._known_ends(mirror).items() if index in sealed}
-            await store_step(self._state, mirror, {"end_offsets": {**ends, **mirror.end_offsets}})
-
-    def _known_ends(self, mirror: MirrorTopic) -> dict[int, int]:
-        statuses = self._coordinator.statuses(mirror.name)
-        read = {index: status.log_end - status.is_sealed for index, status in statuses.items() if status.log_end >= 0}
-        return {**read, **mirror.end_offsets}
-
-    async def _ends(self, mirror: MirrorTopic) -> dict[int, int]:
-        """Return the end of the records that came from the source, by partition. Unknown ones are omitted."""
-        ends = self._known_ends(mirror)
-        if len(ends) == mirror.partition_count:
-            return ends
-        topics = self._local_worker.flow(mirror).destination.topics
-        topic = await topics.find(mirror.name)
-        # The log ends of unsealed partitions are read later.
-        return {**(await topics.reachable_log_ends(topic) if topic is not None else {}), **ends}
+                    warnings[kind] = " ".join(error.message for error in errors[:_MAX_QUOTED])
+        progress.warnings = warnings
+        if not warnings:
+            progress.failing_since.pop("syncs", None)
+        return next(iter(warnings.values())) if may_pass and progress.may_retry("syncs") else ""
 
 
 def missing_offsets(

@@ -7,7 +7,8 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, KafkaError, is_retriable
 from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
-from clusterlink_engine.model.resources import DetachedMirror, Direction, MirrorTopic, Phase
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.resources import DetachedMirror, Direction, MirrorTopic
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 
@@ -33,8 +34,8 @@ class Removal:
         await self._coordinator.wait_until_stopped(mirror.name)
         topics = self._local_worker.flow(mirror).destination.topics
         try:
-            if mirror.replaces and not mirror.topic_id:
-                await topics.delete_by_id(mirror.replaces)
+            if mirror.replacement.replaces and not mirror.topic_id:
+                await topics.delete_by_id(mirror.replacement.replaces)
             await topics.delete(mirror)
         except BrokerRefusedError as error:
             await undo_step(self._state, mirror, error)
@@ -57,15 +58,14 @@ class Removal:
         """
         await self._coordinator.wait_until_stopped(mirror.name)
         if mirror.direction is Direction.LOCAL_TO_REMOTE:
-            await store_step(self._state, mirror, None, others=removal_changes(self._state, mirror))
+            await store_step(self._state, mirror, lambda _: None, others=removal_changes(self._state, mirror))
             log.info("mirror topic %s removed; its topic on the remote cluster remains", mirror.name)
             return ""
         try:
             return await self._store_detached(mirror)
         except ClusterlinkError as error:
             if not is_retriable(error):
-                before = {"phase": Phase.ACTIVE} if mirror.before is None else dict(mirror.before)
-                await store_step(self._state, mirror, before)
+                await store_step(self._state, mirror, transitions.refused)
             raise
 
     async def _store_detached(self, mirror: MirrorTopic) -> str:
@@ -73,7 +73,9 @@ class Removal:
         topics = self._local_worker.flow(mirror).destination.topics
         present = await topics.find(mirror.name)
         if present is None or present.topic_id != mirror.topic_id:
-            await store_step(self._state, mirror, None, others=dict.fromkeys(record_keys(self._state, mirror)))
+            await store_step(
+                self._state, mirror, lambda _: None, others=dict.fromkeys(record_keys(self._state, mirror))
+            )
             return ""
         try:
             log_ends = await topics.log_ends(present)
@@ -85,7 +87,9 @@ class Removal:
             if not log_ends:
                 return f"the mirror topic is detached as soon as a log end can be read: {error}"
         link, assignment = link_of(self._state, mirror.link), self._state.allocations.get(ASSIGNMENT)
-        unread = {index: mirror.start_offsets.get(index, 0) for index in present.partitions.keys() - log_ends.keys()}
+        unread = {
+            index: mirror.origin.start_offsets.get(index, 0) for index in present.partitions.keys() - log_ends.keys()
+        }
         failures = [f"{failure.error}: {failure.message}" for failure in self._state.failures(mirror).values()]
         record = DetachedMirror(
             name=mirror.name,
@@ -100,6 +104,6 @@ class Removal:
             else (),
             failure=failures[0] if failures else "",
         )
-        await store_step(self._state, mirror, None, others={key_of("detached", mirror.name): record})
+        await store_step(self._state, mirror, lambda _: None, others={key_of("detached", mirror.name): record})
         log.info("mirror topic %s detached", mirror.name)
         return ""

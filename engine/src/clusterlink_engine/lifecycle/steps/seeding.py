@@ -130,7 +130,7 @@ class Seeding:
 
     async def run(self) -> None:
         """Run until all fillers are removed permanently. Errors of the cluster are retried."""
-        if self._mirror.has_head:
+        if self._mirror.seed.has_head:
             await self._remove_heads()
         while not self._is_copied():
             if self._is_keyless_rejected():
@@ -176,9 +176,9 @@ class Seeding:
                     "at their next retention check (log.retention.check.interval.ms, 5 minutes by default)"
                 )
             await backoff.wait()
-        settings = COMPACTED_SETTINGS if self._mirror.seed_until else _KEEP
+        settings = COMPACTED_SETTINGS if self._mirror.seed.seed_until else _KEEP
         await self._retry(lambda: self._alter_and_wait(settings))
-        await self._retry(lambda: self._state.change_mirror(self._name, {"has_head": False}))
+        await self._retry(lambda: self._state.change(self._state.mirrors, self._name, _without_head))
         self.waits_for = ""
 
     def _has_heads(self) -> bool:
@@ -188,7 +188,7 @@ class Seeding:
 
     async def _are_heads_gone(self, seconds: float) -> bool:
         """Return whether no replica has files of a head any more. The heads were written `seconds` ago."""
-        name, heads = self._name, self._mirror.first_offsets.keys()
+        name, heads = self._name, self._mirror.origin.first_offsets.keys()
         try:
             metadata = await self._cluster.metadata([name])
             partitions = metadata.topics[name].partitions
@@ -357,6 +357,10 @@ class Seeding:
                 await backoff.wait()
             else:
                 return
+
+
+def _without_head(mirror: MirrorTopic) -> MirrorTopic:
+    return mirror.changed(seed=mirror.seed.model_copy(update={"has_head": False}))
 
 
 def _has_head(status: PartitionStatus) -> bool:

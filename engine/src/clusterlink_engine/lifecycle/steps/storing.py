@@ -1,57 +1,69 @@
 """Functions that the steps of the reconciler share."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import NoReturn
 
 from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError, is_retriable
+from clusterlink_engine.model import transitions
 from clusterlink_engine.model.resources import FormerMirror, Link, MirrorTopic, Stored
-from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
 
 
+Change = Callable[[MirrorTopic], MirrorTopic | None]
+"""Result of a step, applied to the stored record. It returns None to delete the record."""
+
+
 async def store_step(
+    state: StateStore, mirror: MirrorTopic, change: Change, *, others: Mapping[str, Stored | None] | None = None
+) -> bool:
+    """Store the result of a step for one mirror topic, and return whether it was stored. See `store_steps`."""
+    return bool(await store_steps(state, [(mirror, change)], others=others))
+
+
+async def store_steps(
     state: StateStore,
-    mirror: MirrorTopic,
-    values: Mapping[str, object] | None,
+    results: Sequence[tuple[MirrorTopic, Change]],
     *,
     others: Mapping[str, Stored | None] | None = None,
-    warnings: Mapping[MirrorWarning, str] | None = None,
-) -> MirrorTopic | None:
-    """Store the result of a step, unless a command has changed the phase of the mirror topic in the meantime.
+) -> set[str]:
+    """Store the results of a step in one transaction, and return the names of the changed mirror topics.
+
+    A mirror topic is left alone if a command has changed its course since the step began, and so is its cohort.
 
     Args:
         state: State store.
-        mirror: Record with which the step started.
-        values: New values by field name. None deletes the record.
-        others: Other records to store in the same transaction, by key. None deletes a record.
-        warnings: Reasons why the mirror topic may differ from its source because of this step, as whole sentences.
-            They are part of the same write. Otherwise they would remain if the process died before the step was
-            stored, although the next attempt may succeed.
-
-    Returns:
-        The mirror topic as it is stored now, or None if it was deleted.
+        results: Each record with which the step began, and its change.
+        others: Other records to store if any mirror topic is changed, by key. None deletes a record.
 
     Raises:
         StateError: Nothing was stored.
     """
+    changed: dict[str, MirrorTopic | None] = {}
 
     def decide() -> Mapping[str, Stored | None]:
-        stored = state.mirrors.get(mirror.name)
-        if stored is None or stored.phase is not mirror.phase:
-            return {}
-        if values is None:
-            return {**(others or {}), key_of("mirror", mirror.name): None}
-        for warning, text in (warnings or {}).items():
-            log.warning("mirror topic %s: %s: %s", mirror.name, warning, text)
-        known = {"warnings": {**stored.warnings, **warnings}} if warnings else {}
-        return {**(others or {}), key_of("mirror", mirror.name): stored.model_copy(update={**values, **known})}
+        overtaken = [mirror for mirror, _ in results if _course(state.mirrors.get(mirror.name)) != _course(mirror)]
+        names, cohorts = {mirror.name for mirror in overtaken}, {mirror.cohort for mirror in overtaken} - {None}
+        changed.clear()
+        for mirror, change in results:
+            if mirror.name not in names and mirror.cohort not in cohorts:
+                changed[mirror.name] = change(state.mirrors[mirror.name])
+        records = {key_of("mirror", name): record for name, record in changed.items()}
+        return {**(others or {}), **records} if records else {}
 
     await state.transact(decide)
-    return state.mirrors.get(mirror.name)
+    for mirror, _ in results:
+        after = changed.get(mirror.name) or mirror
+        for warning, text in after.warnings.items() - mirror.warnings.items():
+            log.warning("mirror topic %s: %s: %s", mirror.name, warning, text)
+    return set(changed)
+
+
+def _course(mirror: MirrorTopic | None) -> object:
+    return mirror and (mirror.phase, mirror.stopping, mirror.cohort)
 
 
 async def undo_step(state: StateStore, mirror: MirrorTopic, error: BrokerRefusedError) -> NoReturn:
@@ -65,9 +77,9 @@ async def undo_step(state: StateStore, mirror: MirrorTopic, error: BrokerRefused
     if is_retriable(error) or mirror.before is None:
         raise error
     # Delete the saved offsets, unless consumer groups still need them after an earlier restore.
-    is_saved = mirror.name in state.offsets and not mirror.before.restoring
+    is_saved = mirror.name in state.offsets and not mirror.before.is_restoring
     saved = [key_of("offsets", mirror.name)] if is_saved else []
-    await store_step(state, mirror, dict(mirror.before), others=dict.fromkeys(saved))
+    await store_step(state, mirror, transitions.refused, others=dict.fromkeys(saved))
     raise FailedPreconditionError(
         f'{error} The mirror topic "{mirror.name}" was not changed.', field="name", reason=error.name
     ) from error

@@ -392,6 +392,8 @@ class _MirrorTopicActionEnumTypeWrapper(google.protobuf.internal.enum_type_wrapp
     MIRROR_TOPIC_ACTION_DELETE: _MirrorTopicAction.ValueType  # 7
     MIRROR_TOPIC_ACTION_CANCEL: _MirrorTopicAction.ValueType  # 8
     """Cancels a promote or a reverse that is still waiting."""
+    MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: _MirrorTopicAction.ValueType  # 9
+    MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: _MirrorTopicAction.ValueType  # 10
 
 class MirrorTopicAction(_MirrorTopicAction, metaclass=_MirrorTopicActionEnumTypeWrapper): ...
 
@@ -405,6 +407,8 @@ MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE: MirrorTopicAction.ValueType  # 6
 MIRROR_TOPIC_ACTION_DELETE: MirrorTopicAction.ValueType  # 7
 MIRROR_TOPIC_ACTION_CANCEL: MirrorTopicAction.ValueType  # 8
 """Cancels a promote or a reverse that is still waiting."""
+MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: MirrorTopicAction.ValueType  # 9
+MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: MirrorTopicAction.ValueType  # 10
 global___MirrorTopicAction = MirrorTopicAction
 
 class _Severity:
@@ -1234,13 +1238,20 @@ class DeleteLinkRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     NAME_FIELD_NUMBER: builtins.int
+    DETACH_AUTOMATIC_MIRROR_TOPICS_FIELD_NUMBER: builtins.int
     name: builtins.str
+    detach_automatic_mirror_topics: builtins.bool
+    """Whether to detach the mirror topics that the link has created automatically, as TOPIC_DISPOSAL_KEEP_TOPIC
+    does. Nothing is changed if the link has other live mirror topics. If the call fails later, the link
+    creates no more mirror topics, and the call can be repeated.
+    """
     def __init__(
         self,
         *,
         name: builtins.str = ...,
+        detach_automatic_mirror_topics: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["name", b"name"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["detach_automatic_mirror_topics", b"detach_automatic_mirror_topics", "name", b"name"]) -> None: ...
 
 global___DeleteLinkRequest = DeleteLinkRequest
 
@@ -1433,6 +1444,11 @@ class MirrorTopic(google.protobuf.message.Message):
     WARNINGS_FIELD_NUMBER: builtins.int
     LAG_FIELD_NUMBER: builtins.int
     MISSING_AT_FAILOVER_FIELD_NUMBER: builtins.int
+    PRODUCERS_BLOCKED_FIELD_NUMBER: builtins.int
+    LAST_WRITE_AT_FIELD_NUMBER: builtins.int
+    QUIET_SINCE_FIELD_NUMBER: builtins.int
+    STOP_OPTIONS_FIELD_NUMBER: builtins.int
+    NOTE_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -1464,6 +1480,10 @@ class MirrorTopic(google.protobuf.message.Message):
     """Shows which of the two topics is the mirror. Ids, partitions and offsets of "source" and
     "mirror" follow this direction, but `name` and `source_topic` never change. Output only.
     """
+    producers_blocked: builtins.bool
+    """Whether the engine has blocked the producers of the source topic, or is doing so. Output only."""
+    note: builtins.str
+    """Only in the response to a command that succeeded without a change: why there was nothing to do."""
     @property
     def config(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
         """Settings that the link does not copy from the source. Contains only settings that were set."""
@@ -1492,6 +1512,22 @@ class MirrorTopic(google.protobuf.message.Message):
         those of the failover. Only set after a failover. Output only.
         """
 
+    @property
+    def last_write_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time of the last write to the source topic that the engine has seen. Not set if it has seen none
+        since `quiet_since`. Output only.
+        """
+
+    @property
+    def quiet_since(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time since which the engine has seen no write to the source topic. Not set if it does not read the
+        topic. Output only.
+        """
+
+    @property
+    def stop_options(self) -> global___StopOptions:
+        """Options of the promote or reverse that stops or has stopped the mirror topic. Output only."""
+
     def __init__(
         self,
         *,
@@ -1516,11 +1552,48 @@ class MirrorTopic(google.protobuf.message.Message):
         warnings: collections.abc.Iterable[global___MirrorTopicWarning] | None = ...,
         lag: global___MirrorLag | None = ...,
         missing_at_failover: global___MirrorLag | None = ...,
+        producers_blocked: builtins.bool = ...,
+        last_write_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        quiet_since: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        stop_options: global___StopOptions | None = ...,
+        note: builtins.str = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["lag", b"lag", "missing_at_failover", b"missing_at_failover", "state_since", b"state_since"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["automatic", b"automatic", "config", b"config", "direction", b"direction", "error", b"error", "error_message", b"error_message", "lag", b"lag", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "replication_factor", b"replication_factor", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["automatic", b"automatic", "config", b"config", "direction", b"direction", "error", b"error", "error_message", b"error_message", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
 
 global___MirrorTopic = MirrorTopic
+
+@typing.final
+class StopOptions(google.protobuf.message.Message):
+    """Options of a promote or reverse. If it is repeated while it waits, the options that are set are added."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    QUIET_FOR_MS_FIELD_NUMBER: builtins.int
+    BLOCK_PRODUCERS_FIELD_NUMBER: builtins.int
+    IGNORE_GROUPS_FIELD_NUMBER: builtins.int
+    quiet_for_ms: builtins.int
+    """Time in milliseconds for which nothing may be written to the source topic, counted from the
+    request on. At most one day.
+    """
+    block_producers: builtins.bool
+    """Whether to block the producers of the source topic, as a reverse does, and to leave them blocked
+    until UnblockProducers. Needs ALTER_CONFIGS and WRITE on the source topic.
+    """
+    ignore_groups: builtins.bool
+    """Whether to go on while synchronized consumer groups still work at the source. They process records
+    again when they move.
+    """
+    def __init__(
+        self,
+        *,
+        quiet_for_ms: builtins.int = ...,
+        block_producers: builtins.bool = ...,
+        ignore_groups: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["block_producers", b"block_producers", "ignore_groups", b"ignore_groups", "quiet_for_ms", b"quiet_for_ms"]) -> None: ...
+
+global___StopOptions = StopOptions
 
 @typing.final
 class MirrorLag(google.protobuf.message.Message):
@@ -1890,19 +1963,24 @@ class PromoteMirrorTopicRequest(google.protobuf.message.Message):
     NAME_FIELD_NUMBER: builtins.int
     LINK_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    OPTIONS_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """If it is set, the mirror topic must belong to this link."""
     validate_only: builtins.bool
     """Only validates the request, and returns the mirror topic with the lag of its partitions."""
+    @property
+    def options(self) -> global___StopOptions: ...
     def __init__(
         self,
         *,
         name: builtins.str = ...,
         link: builtins.str = ...,
         validate_only: builtins.bool = ...,
+        options: global___StopOptions | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "options", b"options", "validate_only", b"validate_only"]) -> None: ...
 
 global___PromoteMirrorTopicRequest = PromoteMirrorTopicRequest
 
@@ -1957,6 +2035,8 @@ class ReverseMirrorTopicRequest(google.protobuf.message.Message):
     PAUSED_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     DIRECTION_FIELD_NUMBER: builtins.int
+    OPTIONS_FIELD_NUMBER: builtins.int
+    IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     paused: builtins.bool
@@ -1968,6 +2048,12 @@ class ReverseMirrorTopicRequest(google.protobuf.message.Message):
     nothing is changed, so a repeated call does not reverse it back. If it is not set, every call
     reverses the direction.
     """
+    ignore_transactions: builtins.bool
+    """Whether to go on although the engine may not describe all transactional ids on the source cluster,
+    so that it cannot wait for open transactions.
+    """
+    @property
+    def options(self) -> global___StopOptions: ...
     def __init__(
         self,
         *,
@@ -1976,10 +2062,31 @@ class ReverseMirrorTopicRequest(google.protobuf.message.Message):
         paused: builtins.bool = ...,
         validate_only: builtins.bool = ...,
         direction: global___MirrorDirection.ValueType = ...,
+        options: global___StopOptions | None = ...,
+        ignore_transactions: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["direction", b"direction", "link", b"link", "name", b"name", "paused", b"paused", "validate_only", b"validate_only"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["direction", b"direction", "ignore_transactions", b"ignore_transactions", "link", b"link", "name", b"name", "options", b"options", "paused", b"paused", "validate_only", b"validate_only"]) -> None: ...
 
 global___ReverseMirrorTopicRequest = ReverseMirrorTopicRequest
+
+@typing.final
+class UnblockProducersRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    LINK_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    link: builtins.str
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        link: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name"]) -> None: ...
+
+global___UnblockProducersRequest = UnblockProducersRequest
 
 @typing.final
 class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
@@ -1989,12 +2096,22 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     LINK_FIELD_NUMBER: builtins.int
     START_OFFSET_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
+    SAVED_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     start_offset: builtins.str
     """Start of the re-created topic: "earliest" (the default), "latest" or an RFC 3339 time."""
     validate_only: builtins.bool
     """Only validates the request, and returns what would be discarded."""
+    ignore_transactions: builtins.bool
+    """As in ReverseMirrorTopicRequest."""
+    @property
+    def saved(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
+        """`partitions` of an earlier response, whose records the caller has saved. If any are given, the call
+        fails with RECORDS_NOT_SAVED if it would discard others.
+        """
+
     def __init__(
         self,
         *,
@@ -2002,10 +2119,118 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
         link: builtins.str = ...,
         start_offset: builtins.str = ...,
         validate_only: builtins.bool = ...,
+        ignore_transactions: builtins.bool = ...,
+        saved: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["ignore_transactions", b"ignore_transactions", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
 
 global___TruncateAndRestoreMirrorTopicRequest = TruncateAndRestoreMirrorTopicRequest
+
+@typing.final
+class ReadDiscardedRecordsRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    LINK_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    OFFSET_FIELD_NUMBER: builtins.int
+    END_OFFSET_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    link: builtins.str
+    partition: builtins.int
+    offset: builtins.int
+    """First offset to return: `offset_truncated_to` at first, then `next_offset`."""
+    end_offset: builtins.int
+    """Offset to stop before: `offset_truncated_to` plus `messages_truncated`."""
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        link: builtins.str = ...,
+        partition: builtins.int = ...,
+        offset: builtins.int = ...,
+        end_offset: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["end_offset", b"end_offset", "link", b"link", "name", b"name", "offset", b"offset", "partition", b"partition"]) -> None: ...
+
+global___ReadDiscardedRecordsRequest = ReadDiscardedRecordsRequest
+
+@typing.final
+class ReadDiscardedRecordsResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    RECORDS_FIELD_NUMBER: builtins.int
+    NEXT_OFFSET_FIELD_NUMBER: builtins.int
+    next_offset: builtins.int
+    """Offset for the next request. The partition is complete when this is `end_offset`."""
+    @property
+    def records(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___DiscardedRecord]: ...
+    def __init__(
+        self,
+        *,
+        records: collections.abc.Iterable[global___DiscardedRecord] | None = ...,
+        next_offset: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["next_offset", b"next_offset", "records", b"records"]) -> None: ...
+
+global___ReadDiscardedRecordsResponse = ReadDiscardedRecordsResponse
+
+@typing.final
+class DiscardedRecord(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    OFFSET_FIELD_NUMBER: builtins.int
+    TIMESTAMP_MS_FIELD_NUMBER: builtins.int
+    KEY_FIELD_NUMBER: builtins.int
+    VALUE_FIELD_NUMBER: builtins.int
+    HEADERS_FIELD_NUMBER: builtins.int
+    offset: builtins.int
+    timestamp_ms: builtins.int
+    """Milliseconds since 1970, as a consumer sees them."""
+    key: builtins.bytes
+    """Not set if it is null."""
+    value: builtins.bytes
+    """Not set if it is null."""
+    @property
+    def headers(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordHeader]: ...
+    def __init__(
+        self,
+        *,
+        offset: builtins.int = ...,
+        timestamp_ms: builtins.int = ...,
+        key: builtins.bytes | None = ...,
+        value: builtins.bytes | None = ...,
+        headers: collections.abc.Iterable[global___RecordHeader] | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_key", b"_key", "_value", b"_value", "key", b"key", "value", b"value"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_key", b"_key", "_value", b"_value", "headers", b"headers", "key", b"key", "offset", b"offset", "timestamp_ms", b"timestamp_ms", "value", b"value"]) -> None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_key", b"_key"]) -> typing.Literal["key"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_value", b"_value"]) -> typing.Literal["value"] | None: ...
+
+global___DiscardedRecord = DiscardedRecord
+
+@typing.final
+class RecordHeader(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: builtins.int
+    VALUE_FIELD_NUMBER: builtins.int
+    key: builtins.str
+    value: builtins.bytes
+    """Not set if it is null."""
+    def __init__(
+        self,
+        *,
+        key: builtins.str = ...,
+        value: builtins.bytes | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_value", b"_value", "value", b"value"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_value", b"_value", "key", b"key", "value", b"value"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_value", b"_value"]) -> typing.Literal["value"] | None: ...
+
+global___RecordHeader = RecordHeader
 
 @typing.final
 class TruncateAndRestoreMirrorTopicResponse(google.protobuf.message.Message):
@@ -2065,12 +2290,17 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     TOPIC_DISPOSAL_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     DIRECTION_FIELD_NUMBER: builtins.int
+    OPTIONS_FIELD_NUMBER: builtins.int
+    TOGETHER_FIELD_NUMBER: builtins.int
+    IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
+    START_OFFSET_FIELD_NUMBER: builtins.int
     action: global___MirrorTopicAction.ValueType
     link: builtins.str
     """Required with `all`. Otherwise, if it is set, every named mirror topic must belong to this link."""
     all: builtins.bool
     """Whether to change all mirror topics of the link. Mirror topics that are already STOPPED are left
-    out, except for DELETE. CANCEL only includes those that wait.
+    out, except for DELETE. CANCEL only includes those that wait, UNBLOCK_PRODUCERS those that are STOPPED
+    with blocked producers, and TRUNCATE_AND_RESTORE those that are STOPPED or being restored.
     """
     topic_disposal: global___TopicDisposal.ValueType
     """Required for DELETE, and not allowed for other actions."""
@@ -2080,9 +2310,22 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     """
     direction: global___MirrorDirection.ValueType
     """As in ReverseMirrorTopicRequest. Not allowed for other actions."""
+    together: builtins.bool
+    """Whether all mirror topics are promoted or reversed, or none. They must have the same link and
+    direction, and pass their point of no return in one step. If one is refused, the others get the
+    reason NOT_TOGETHER. If one fails or is cancelled while they wait, all are cancelled.
+    """
+    ignore_transactions: builtins.bool
+    """As in ReverseMirrorTopicRequest. Only allowed for a reverse or restore."""
+    start_offset: builtins.str
+    """As in TruncateAndRestoreMirrorTopicRequest. Not allowed for other actions."""
     @property
     def names(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Names of the mirror topics, at most 10000. Must be empty with `all`."""
+
+    @property
+    def options(self) -> global___StopOptions:
+        """Only allowed for a promote or reverse."""
 
     def __init__(
         self,
@@ -2094,8 +2337,13 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
         topic_disposal: global___TopicDisposal.ValueType = ...,
         validate_only: builtins.bool = ...,
         direction: global___MirrorDirection.ValueType = ...,
+        options: global___StopOptions | None = ...,
+        together: builtins.bool = ...,
+        ignore_transactions: builtins.bool = ...,
+        start_offset: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "link", b"link", "names", b"names", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "ignore_transactions", b"ignore_transactions", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
 
 global___ChangeMirrorTopicsRequest = ChangeMirrorTopicsRequest
 
@@ -2104,18 +2352,68 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: builtins.int
+    GROUPS_FIELD_NUMBER: builtins.int
+    GROUPS_ERROR_FIELD_NUMBER: builtins.int
+    groups_error: builtins.str
+    """Why `groups` may be incomplete. Empty if it is complete."""
     @property
     def results(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MirrorTopicResult]:
         """Results in the order of the names. With `all`, in alphabetical order."""
+
+    @property
+    def groups(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___AffectedGroup]:
+        """Only with `validate_only`: at most 1000 consumer groups that the action concerns. For a promote or
+        reverse, those that have members on these topics at the source. For a failover, those whose offsets
+        were copied.
+        """
 
     def __init__(
         self,
         *,
         results: collections.abc.Iterable[global___MirrorTopicResult] | None = ...,
+        groups: collections.abc.Iterable[global___AffectedGroup] | None = ...,
+        groups_error: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["results", b"results"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["groups", b"groups", "groups_error", b"groups_error", "results", b"results"]) -> None: ...
 
 global___ChangeMirrorTopicsResponse = ChangeMirrorTopicsResponse
+
+@typing.final
+class AffectedGroup(google.protobuf.message.Message):
+    """Consumer group in the preview of a promote, reverse or failover."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    SYNCHRONIZED_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    OFFSETS_AGE_MS_FIELD_NUMBER: builtins.int
+    MAY_SKIP_RECORDS_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    """Name at the source for a promote or reverse, and on the cluster of the mirror for a failover."""
+    synchronized: builtins.bool
+    """Whether the link copies its offsets. A promote waits only for such groups."""
+    records: builtins.int
+    """For a promote or reverse, the offsets of these topics that it has not processed. For a failover, the
+    offsets of these mirror topics after its copied ones: it processes at most these a second time.
+    -1 if it is unknown.
+    """
+    offsets_age_ms: builtins.int
+    """Only for a failover. As in ConsumerGroup."""
+    may_skip_records: builtins.bool
+    """Only for a failover. As in ConsumerGroup."""
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        synchronized: builtins.bool = ...,
+        records: builtins.int = ...,
+        offsets_age_ms: builtins.int = ...,
+        may_skip_records: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["may_skip_records", b"may_skip_records", "name", b"name", "offsets_age_ms", b"offsets_age_ms", "records", b"records", "synchronized", b"synchronized"]) -> None: ...
+
+global___AffectedGroup = AffectedGroup
 
 @typing.final
 class MirrorTopicResult(google.protobuf.message.Message):
@@ -2127,16 +2425,21 @@ class MirrorTopicResult(google.protobuf.message.Message):
     MIRROR_TOPIC_FIELD_NUMBER: builtins.int
     REASON_FIELD_NUMBER: builtins.int
     MESSAGE_FIELD_NUMBER: builtins.int
+    TRUNCATIONS_FIELD_NUMBER: builtins.int
     name: builtins.str
     reason: builtins.str
     """Stable reason of the error, such as MIRROR_TOPIC_STOPPED. Empty if the action succeeded.
     UNFINISHED means that the action takes longer than 30 seconds, and continues.
     """
     message: builtins.str
-    """Error message. Empty if the action succeeded."""
+    """Error message. Empty if the action succeeded. If it had nothing to do, `mirror_topic.note` says why."""
     @property
     def mirror_topic(self) -> global___MirrorTopic:
         """The mirror topic as it is now, also if the action failed. Not set if it was deleted."""
+
+    @property
+    def truncations(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
+        """Only for TRUNCATE_AND_RESTORE: the offsets that are discarded."""
 
     def __init__(
         self,
@@ -2145,9 +2448,10 @@ class MirrorTopicResult(google.protobuf.message.Message):
         mirror_topic: global___MirrorTopic | None = ...,
         reason: builtins.str = ...,
         message: builtins.str = ...,
+        truncations: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["message", b"message", "mirror_topic", b"mirror_topic", "name", b"name", "reason", b"reason"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["message", b"message", "mirror_topic", b"mirror_topic", "name", b"name", "reason", b"reason", "truncations", b"truncations"]) -> None: ...
 
 global___MirrorTopicResult = MirrorTopicResult
 
@@ -2426,8 +2730,16 @@ class ConsumerGroup(google.protobuf.message.Message):
 
     NAME_FIELD_NUMBER: builtins.int
     OFFSETS_FIELD_NUMBER: builtins.int
+    OFFSETS_AGE_MS_FIELD_NUMBER: builtins.int
+    MAY_SKIP_RECORDS_FIELD_NUMBER: builtins.int
     name: builtins.str
     """Name on the cluster of the mirror."""
+    offsets_age_ms: builtins.int
+    """Milliseconds since the source was last known to have the oldest of these offsets. What the group has
+    processed in this time is processed again after a failover. -1 if it is unknown.
+    """
+    may_skip_records: builtins.bool
+    """Whether the offsets were copied before the mirror topics had what the group had written by then."""
     @property
     def offsets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ConsumerGroupOffset]:
         """Offsets by mirror topic and partition. Partitions in which the group has committed an offset on the
@@ -2439,8 +2751,10 @@ class ConsumerGroup(google.protobuf.message.Message):
         *,
         name: builtins.str = ...,
         offsets: collections.abc.Iterable[global___ConsumerGroupOffset] | None = ...,
+        offsets_age_ms: builtins.int = ...,
+        may_skip_records: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["name", b"name", "offsets", b"offsets"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["may_skip_records", b"may_skip_records", "name", b"name", "offsets", b"offsets", "offsets_age_ms", b"offsets_age_ms"]) -> None: ...
 
 global___ConsumerGroup = ConsumerGroup
 

@@ -1,0 +1,72 @@
+"""Check that a link can write to the topic that a reverse or a restore makes the mirror."""
+
+from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin.markers import may_write_markers
+from clusterlink_engine.admin.open_transactions import sees_all_transactions
+from clusterlink_engine.coordination.worker import LocalWorker
+from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.model.resources import Direction, LinkMode, MirrorTopic
+from clusterlink_engine.state.store import StateStore
+
+
+async def prepare_failback(
+    state: StateStore,
+    local_worker: LocalWorker,
+    mirror: MirrorTopic,
+    *,
+    ignores_transactions: bool,
+    validate_only: bool,
+) -> None:
+    """Check what does not depend on the topic, so one call is enough for all mirror topics of a link and direction.
+
+    Args:
+        state: State store. The producer id that the link needs on the remote cluster is stored there.
+        local_worker: Local worker of the leader.
+        mirror: Current record of a mirror topic.
+        ignores_transactions: Whether to go on although open transactions may be invisible.
+        validate_only: Only check the requirements.
+
+    Raises:
+        FailedPreconditionError: The link is not BIDIRECTIONAL, or lacks permissions.
+        KafkaError: The source does not respond.
+    """
+    link = state.link(mirror.link, "link")
+    if link.mode is not LinkMode.BIDIRECTIONAL:
+        remedy = (
+            "A link with a topic prefix cannot become one."
+            if link.topic_prefix
+            else f"Change it with `clusterlink link update {link.name} --mode BIDIRECTIONAL`, or with `mode` in Terraform."
+        )
+        raise FailedPreconditionError(
+            f'The mode of the link "{link.name}" is {link.mode}; only a BIDIRECTIONAL link can reverse its mirror topics. '
+            + remedy,
+            field="name",
+            reason="LINK_NOT_BIDIRECTIONAL",
+        )
+    cluster = local_worker.flow(mirror).source.cluster
+    is_remote = mirror.direction is Direction.REMOTE_TO_LOCAL  # The link has written to the local cluster before.
+    if is_remote and not await may_write_markers(cluster, mirror.source_topic):
+        raise FailedPreconditionError(
+            "The link has no permission to fill gaps on the remote cluster. Grant ALTER on the cluster, and DESCRIBE, READ, "
+            "WRITE, DELETE, ALTER, ALTER_CONFIGS and DESCRIBE_CONFIGS on the source topics.",
+            field="name",
+            reason="CLUSTER_AUTHORIZATION_FAILED",
+        )
+    if not ignores_transactions and not await sees_all_transactions(cluster):
+        raise FailedPreconditionError(
+            f"The engine cannot see open transactions on the {cluster.side} cluster. If one of them ends later, its marker "
+            "is written to the new mirror, which then fails. Grant DESCRIBE on the transactional id *. If no producer of "
+            "these topics uses transactions, go on with --ignore-transactions (`ignore_transactions` in the API and in "
+            "Terraform).",
+            field="ignore_transactions",
+            reason="TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+        )
+    if is_remote and link.remote_producer_id < 0 and not validate_only:
+        producer_id = await partitions.init_producer_id(cluster)
+        await state.change(
+            state.links,
+            link.name,
+            lambda stored: (
+                stored.model_copy(update={"remote_producer_id": producer_id}) if stored.remote_producer_id < 0 else None
+            ),
+        )

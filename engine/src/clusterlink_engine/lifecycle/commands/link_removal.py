@@ -1,0 +1,32 @@
+"""Delete a link together with the mirror topics that it has created by itself."""
+
+from clusterlink_engine.aio import all_of
+from clusterlink_engine.lifecycle.commands.links import Links
+from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
+from clusterlink_engine.model.resources import Phase, TopicDisposal
+
+# Number of mirror topics that are detached at the same time.
+_AT_ONCE = 200
+
+
+async def delete_with_automatic_topics(links: Links, topics: MirrorTopics, name: str) -> None:
+    """Detach the automatic mirror topics of a link, and delete it. This can be repeated after an error.
+
+    Raises:
+        RequestError: The link does not exist, or has other mirror topics. Nothing was changed.
+        KafkaError: The local cluster does not respond. The link creates no more mirror topics.
+    """
+
+    def live() -> list[str]:
+        return [one.name for one in topics.list(name) if one.automatic and one.phase is not Phase.STOPPED]
+
+    link = links.get(name)
+    links.check_empty(name, except_automatic=True)
+    for topic in live():
+        await topics.delete(topic, name, TopicDisposal.KEEP_TOPIC, validate_only=True)
+    if link.auto_create_mirror_topics.enable:
+        disabled = {"auto_create_mirror_topics": link.auto_create_mirror_topics.model_copy(update={"enable": False})}
+        await links.update(link.model_copy(update=disabled), disabled.keys(), validate_only=False)
+    while some := live()[:_AT_ONCE]:
+        await all_of(topics.delete(topic, name, TopicDisposal.KEEP_TOPIC) for topic in some)
+    await links.delete(name)

@@ -1,0 +1,112 @@
+"""Store the transitions of commands, and report what happened to each mirror topic."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from clusterlink_engine.errors import ClusterlinkError, RequestError
+from clusterlink_engine.model.resources import MirrorTopic, Stored
+from clusterlink_engine.model.transitions import Unchanged
+from clusterlink_engine.state.records import key_of
+from clusterlink_engine.state.store import StateStore
+
+Transition = Callable[[MirrorTopic], MirrorTopic | Unchanged]
+"""A command of `model.transitions` with its arguments."""
+
+Decision = MirrorTopic | Unchanged | ClusterlinkError
+
+
+class Truncation(NamedTuple):
+    """Records that a partition loses by a restore: `size` offsets, starting at `offset`."""
+
+    offset: int
+    size: int
+
+
+class Outcome(NamedTuple):
+    """Result of a command for one mirror topic.
+
+    Attributes:
+        name: Name of the mirror topic.
+        mirror: Its current record. None if it does not exist any more.
+        error: Reason why it was not changed. None if the command succeeded.
+        note: Why a command that succeeded had nothing to do. Empty if it had.
+        truncations: Records that a restore discards, by partition.
+    """
+
+    name: str
+    mirror: MirrorTopic | None
+    error: ClusterlinkError | None = None
+    note: str = ""
+    truncations: Mapping[int, Truncation] | None = None
+
+    def record(self) -> MirrorTopic:
+        """Return the record after a command that does not delete it, or raise the error."""
+        if self.error is not None:
+            raise self.error
+        assert self.mirror is not None, self.name  # noqa: S101 - a missing mirror topic is an error
+        return self.mirror
+
+
+def decide(state: StateStore, name: str, link: str, transition: Transition) -> Decision:
+    """Return what a transition does with the stored record of a mirror topic, without storing it."""
+    try:
+        return transition(state.mirror(name, link))
+    except RequestError as error:
+        return error
+
+
+async def carry_out(
+    state: StateStore, decide_all: Callable[[], Mapping[str, Decision]], *, validate_only: bool
+) -> list[Outcome]:
+    """Store the decisions about mirror topics in one transaction. `decide_all` sees the state right before it.
+
+    Raises:
+        StateError: Nothing was stored.
+    """
+    decisions: Mapping[str, Decision] = {}
+    earlier: dict[str, MirrorTopic | None] = {}
+
+    def changes() -> Mapping[str, Stored | None]:
+        nonlocal decisions, earlier
+        decisions = decide_all()
+        earlier = {name: state.mirrors.get(name) for name in decisions}
+        return {key_of("mirror", name): one for name, one in decisions.items() if isinstance(one, MirrorTopic)}
+
+    if changes() and not validate_only:  # A command without an effect does not wait for the state topic.
+        await state.transact(changes)
+    return [
+        Outcome(
+            name,
+            one if isinstance(one, MirrorTopic) and not validate_only else earlier[name],
+            one if isinstance(one, ClusterlinkError) else None,
+            one.note if isinstance(one, Unchanged) else "",
+        )
+        for name, one in decisions.items()
+    ]
+
+
+async def apply(
+    state: StateStore, names: Sequence[str], link: str, transition: Transition, *, validate_only: bool = False
+) -> list[Outcome]:
+    """Apply a transition to each of some mirror topics, in one transaction.
+
+    Raises:
+        StateError: Nothing was stored.
+    """
+    return await carry_out(
+        state, lambda: {name: decide(state, name, link, transition) for name in names}, validate_only=validate_only
+    )
+
+
+async def apply_one(
+    state: StateStore, name: str, link: str, transition: Transition, *, validate_only: bool = False
+) -> Outcome:
+    """Apply a transition to one mirror topic.
+
+    Raises:
+        RequestError: The mirror topic does not exist, or its state does not allow this.
+        StateError: Nothing was stored.
+    """
+    (outcome,) = await apply(state, [name], link, transition, validate_only=validate_only)
+    outcome.record()
+    return outcome

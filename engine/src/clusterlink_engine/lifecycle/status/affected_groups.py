@@ -1,0 +1,94 @@
+"""Consumer groups that a promote, reverse or failover concerns, for their previews."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple
+
+from clusterlink_engine.admin.topics import Topics
+from clusterlink_engine.aio import Turns
+from clusterlink_engine.coordination.worker import LocalWorker
+from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
+from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.lag import PartitionLag
+from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.state.view import View
+
+# Time limit for asking a source. An operator waits for the preview.
+_ASK_SECONDS = 5.0
+
+LagsByTopic = Mapping[str, Mapping[int, PartitionLag]]
+
+
+class AffectedGroup(NamedTuple):
+    """Consumer group in a preview. See the message of this name in the API."""
+
+    name: str
+    is_synced: bool
+    records: int
+    age: float | None = None
+    may_skip: bool = False
+
+
+async def groups_with_members(
+    view: View, local_worker: LocalWorker, mirrors: Collection[MirrorTopic], lags: LagsByTopic
+) -> tuple[list[AffectedGroup], str]:
+    """Return the groups that have members on the sources of mirror topics, and why some may be missing."""
+    found: list[AffectedGroup] = []
+    error = ""
+    for some in _by_flow(mirrors):
+        runtime, sync = local_worker[some[0].link], view.links[some[0].link].consumer_offset_sync
+        source, failure = (
+            runtime.flow(some[0].direction).source,
+            runtime.flow(some[0].direction).replication.watch.error,
+        )
+        ends = {one.source_topic: {index: lag.source_end for index, lag in lags[one.name].items()} for one in some}
+        try:
+            backlogs = {} if failure else await asyncio.wait_for(_backlogs(source.topics, ends), _ASK_SECONDS)
+        except KafkaError as refusal:
+            error = str(refusal)
+        except TimeoutError:
+            error = f"The {source.cluster.side} cluster did not respond within {_ASK_SECONDS:g} s."
+        else:
+            error = str(failure or error)
+            synced = set(select(sync.group_filters, backlogs) if sync.enable else ())
+            found += [AffectedGroup(name, name in synced, records) for name, records in backlogs.items()]
+    return found, error
+
+
+async def _backlogs(source: Topics, ends: Mapping[str, Mapping[int, int]]) -> dict[str, int]:
+    activities = await Backlogs(source).of(await working_groups(source.cluster, None, ends), ends, {})
+    return {one.name: sum(one.backlog.values()) if all(map(ends.get, one.offsets)) else -1 for one in activities}
+
+
+async def copied_groups(
+    view: View, local_worker: LocalWorker, mirrors: Collection[MirrorTopic], lags: LagsByTopic
+) -> list[AffectedGroup]:
+    """Return the groups whose offsets were copied to mirror topics, with what they process again after a failover."""
+    found: list[AffectedGroup] = []
+    turns = Turns()
+    for some in _by_flow(mirrors):
+        ids, sync = {one.name: one.topic_id for one in some}, local_worker.flow(some[0]).offset_sync
+        repeated: defaultdict[str, list[int]] = defaultdict(list)
+        for key, record in list(view.groups.items()):
+            await turns.share()
+            topic, _, group = key.partition("/")
+            if ids.get(topic) == record.topic_id and record.written:
+                # The last stored commit may not have arrived, and a partition without one is read from its start.
+                copied = sync.ages.offsets(group, topic) or {
+                    index: min(marks)[0] for index, marks in record.written.items()
+                }
+                repeated[group] += [max(lag.mirror_end - copied.get(index, 0), 0) for index, lag in lags[topic].items()]
+                repeated[group] += [-1] * bool(copied.keys() - lags[topic].keys())
+        for group, counts in sorted(repeated.items()):
+            records = -1 if -1 in counts else sum(counts)
+            found.append(AffectedGroup(group, True, records, sync.age(group, ids), sync.ages.is_ahead(group, ids)))
+    return found
+
+
+def _by_flow(mirrors: Iterable[MirrorTopic]) -> Iterable[list[MirrorTopic]]:
+    flows: defaultdict[object, list[MirrorTopic]] = defaultdict(list)
+    for mirror in mirrors:
+        flows[mirror.link, mirror.direction].append(mirror)
+    return flows.values()

@@ -1,0 +1,147 @@
+"""Read which consumer groups work on the source topics of a link, and how many records they have left."""
+
+import asyncio
+from collections.abc import Collection, Mapping
+from contextlib import aclosing, suppress
+from typing import NamedTuple
+
+from clusterlink_engine.admin.consumer_groups import SHARE, assigned_topics, describe_listed
+from clusterlink_engine.admin.group_offsets import by_topic, fetch_offsets
+from clusterlink_engine.admin.log_reader import committed_batches
+from clusterlink_engine.admin.partitions import LogOffset
+from clusterlink_engine.admin.share_offsets import fetch_start_offsets, has_share_groups
+from clusterlink_engine.admin.topics import Topics
+from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.model.applications import Activity
+from clusterlink_engine.model.filters import Filter, select
+from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.records.batch import TornBatchError
+
+Positions = Mapping[str, Mapping[int, int]]
+"""An offset by topic and partition."""
+
+# Time limit to find out whether the end of a partition has records. Without a result, it counts as having some.
+_READ_SECONDS = 3.0
+
+
+async def working_groups(
+    cluster: Cluster, filters: Collection[Filter] | None, topics: Collection[str]
+) -> dict[str, Positions]:
+    """Return the groups with members that read some of these topics, with their committed offsets on them.
+
+    Args:
+        cluster: Source cluster.
+        filters: Filters that select the groups. None for all.
+        topics: Topics of interest.
+
+    Raises:
+        KafkaError: A request failed, so some groups are unknown.
+    """
+    brokers = (await cluster.metadata([])).brokers
+    found = await asyncio.gather(*(_working_at(cluster, node, filters, topics) for node in brokers))
+    return {name: positions for groups in found for name, positions in groups.items()}
+
+
+async def _working_at(
+    cluster: Cluster, node: int, filters: Collection[Filter] | None, topics: Collection[str]
+) -> dict[str, Positions]:
+    listed = {group.group_id: group for group in await describe_listed(cluster, node) if group.has_members}
+    names = list(listed) if filters is None else await asyncio.to_thread(select, filters, listed)
+    assigned = await assigned_topics(cluster, node, [listed[name] for name in names])
+    readers = {name for name, read in assigned.items() if read is None or not read.isdisjoint(topics)}
+    shared = {name for name in readers if listed[name].type == SHARE}
+    committed, _ = await fetch_offsets(cluster, node, readers - shared, stable=False)
+    if shared and await has_share_groups(cluster, node):
+        committed |= (await fetch_start_offsets(cluster, node, shared, topics))[0]
+    found: dict[str, Positions] = {}
+    for name in readers:
+        offsets, read = by_topic(committed.get(name, {})), assigned[name]
+        if read is None:
+            # An application that is just starting may read any topic. A share group has start offsets by then.
+            read = frozenset(offsets or (() if name in shared else topics))
+        positions = {
+            topic: {index: value.offset for index, value in offsets.get(topic, {}).items()}
+            for topic in read
+            if topic in topics
+        }
+        if positions:
+            found[name] = positions
+    return found
+
+
+class _Range(NamedTuple):
+    """Offsets of a partition from `start` up to `end`."""
+
+    topic: str
+    partition: int
+    start: int
+    end: int
+
+
+class Backlogs:
+    """Counts what groups have left to do on one cluster. Offsets without records are nothing to do.
+
+    Many consumers do not commit past the marker of the last transaction, or past aborted records.
+
+    Attributes:
+        topics: Topics of the cluster.
+    """
+
+    def __init__(self, topics: Topics) -> None:
+        self.topics = topics
+        self._has_records: dict[_Range, bool] = {}
+        self._earlier: dict[_Range, bool] = {}
+
+    async def of(self, groups: Mapping[str, Positions], exact: Positions, rough: Positions) -> list[Activity]:
+        """Return the activity of groups.
+
+        Args:
+            groups: Result of `working_groups`.
+            exact: Log ends of the topics for which every record counts.
+            rough: Log ends of other topics. One offset is taken for a marker there.
+        """
+        self._earlier, self._has_records = self._has_records, {}
+        found = []
+        for name, positions in sorted(groups.items()):
+            backlog = {}
+            for topic, offsets in positions.items():
+                ends = exact.get(topic) or rough.get(topic, {})
+                left = [_Range(topic, index, max(offsets.get(index, 0), 0), end) for index, end in ends.items()]
+                left = [one for one in left if one.end - one.start > (topic not in exact)]
+                if left and (count := await self._count(left) if topic in exact else _size(left)):
+                    backlog[topic] = count
+            found.append(Activity(name, positions, backlog))
+        return found
+
+    async def _count(self, ranges: list[_Range]) -> int:
+        """Return the number of offsets in ranges of one topic, or 0 if they have no record."""
+        with suppress(KafkaError, TornBatchError, TimeoutError):
+            async with asyncio.timeout(_READ_SECONDS):
+                topic = await self.topics.visible(ranges[0].topic)
+                starts = await self.topics.log_starts(topic)
+                ranges = [one._replace(start=max(one.start, starts.get(one.partition, 0))) for one in ranges]
+                ranges = [one for one in ranges if one.start < one.end and one.partition in topic.partitions]
+                for one in sorted(ranges, key=lambda one: one.start - one.end):
+                    known = self._has_records.get(one, self._earlier.get(one))
+                    if known is None:
+                        at = LogOffset(one.topic, topic.topic_id, one.partition, one.start)
+                        known = await self._read(topic.partitions[one.partition].leader, at, one.end)
+                    self._has_records[one] = known
+                    if known:
+                        return _size(ranges)
+                return 0
+        return _size(ranges)
+
+    async def _read(self, leader: int, at: LogOffset, end: int) -> bool:
+        async def go_on(_size: int, _throttle_ms: int) -> None:
+            """Read without a pause."""
+
+        async with aclosing(committed_batches(self.topics.cluster, leader, at, end, go_on)) as portions:
+            async for batches in portions:
+                if batches:
+                    return True
+        return False
+
+
+def _size(ranges: Collection[_Range]) -> int:
+    return sum(one.end - one.start for one in ranges)

@@ -1,0 +1,193 @@
+"""End the mirroring of a topic after a promote, failover or reverse: the steps of the phases SEALING and RELEASING.
+
+1. The engine stops fetching and seals each partition. The seal is a marker in a new epoch that takes
+   one more offset. From then on, the broker rejects late batches of an earlier owner.
+2. The topic gets its own values of the settings that mirroring had overridden.
+3. After this is stored, the write guard is removed, and other clients can write to the topic. No process
+   may look at the partitions from then on, because it would take their records for foreign writes.
+
+Each step gets one mirror topic, or a cohort. A cohort enters the next phase as a whole.
+"""
+
+import logging
+from collections.abc import Sequence
+from functools import partial
+
+from clusterlink_engine.aio import all_of
+from clusterlink_engine.coordination.coordinator import Coordinator
+from clusterlink_engine.coordination.worker import LocalWorker
+from clusterlink_engine.errors import BrokerRefusedError, is_retriable
+from clusterlink_engine.lifecycle.steps.late_seals import FILLERS_REMAIN
+from clusterlink_engine.lifecycle.steps.reversal import Reversal
+from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
+from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
+from clusterlink_engine.lifecycle.write_guard import WriteGuard
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.topic_settings import FORCED, own_settings
+from clusterlink_engine.state.store import StateStore
+
+log = logging.getLogger(__name__)
+
+# Time limit for sealing all partitions. If a broker dies, another replica becomes the leader sooner.
+_SEAL_SECONDS = 15.0
+
+# Time after which the ends of the partitions that are sealed already are stored. Usually all are by then.
+_SLOW_SEAL_SECONDS = 1.0
+
+# Time limit until each partition is assigned to an engine process. After a crash of the engine, its
+# session must end first.
+_OWNER_SECONDS = 60.0
+
+# Time for which one attempt waits for the news that the partitions are sealed.
+_NEWS_SECONDS = 0.3
+
+
+class Sealing:
+    """Steps of mirror topics in the phases SEALING and RELEASING."""
+
+    def __init__(
+        self,
+        state: StateStore,
+        local_worker: LocalWorker,
+        coordinator: Coordinator,
+        guard: WriteGuard,
+        reversal: Reversal,
+    ) -> None:
+        self._state = state
+        self._local_worker = local_worker
+        self._coordinator = coordinator
+        self._guard = guard
+        self._reversal = reversal
+        self._timers = WaitTimers()
+
+    async def seal(self, mirrors: Sequence[MirrorTopic]) -> str:
+        """Wait until the partitions are sealed, and give the topics their own settings.
+
+        A partition that cannot be sealed does not delay the others, and is sealed later. Settings that
+        the cluster rejects are stored as a warning.
+
+        Raises:
+            KafkaError: The cluster of the mirror does not respond.
+        """
+        await self._coordinator.wait_until(lambda: not any(map(self._unsealed, mirrors)), _NEWS_SECONDS)
+        unsealed = {mirror.name: self._unsealed(mirror) for mirror in mirrors}
+        obstacles = await all_of(self._obstacle(mirror, unsealed[mirror.name]) for mirror in mirrors)
+        if any(obstacles):
+            return next(filter(None, obstacles))
+        flow = self._local_worker.flow(mirrors[0])
+        await flow.config_sync.settle()
+        changes = await all_of(self._end_mirroring(mirror, unsealed[mirror.name]) for mirror in mirrors)
+        await flow.offset_sync.settle()
+        await store_steps(self._state, list(zip(mirrors, changes, strict=True)))
+        for mirror in mirrors:
+            self._timers.reset(mirror.name, "seals", "owners", "ends")
+        return ""
+
+    async def release(self, mirrors: Sequence[MirrorTopic]) -> str:
+        """Wait until no process looks at the topics and the write guard is removed. Then they are STOPPED or reversed.
+
+        Raises:
+            KafkaError: The direction cannot be reversed now, because a cluster does not respond.
+        """
+        for mirror in mirrors:
+            await self._coordinator.wait_until_stopped(mirror.name)
+        is_reverse = mirrors[0].is_being_reversed
+        # After a reverse, producers must be able to write to this topic. So a reverse waits until the guard is removed.
+        obstacles = [self._guard.lifting(mirror.name, give_up=not is_reverse) for mirror in mirrors]
+        if any(obstacles):
+            return next(filter(None, obstacles))
+        if is_reverse:
+            await self._reversal.switch_direction(mirrors)
+            return ""
+        stopped = await store_steps(self._state, [(mirror, transitions.released) for mirror in mirrors])
+        for mirror in (self._state.mirrors[name] for name in sorted(stopped & self._state.mirrors.keys())):
+            log.info("mirror topic %s is a normal topic now (%s)", mirror.name, mirror.stop)
+            if obstacle := self._guard.obstacle(mirror):
+                log.warning("producers cannot write to the topic %s: %s", mirror.name, obstacle)
+        return ""
+
+    async def _obstacle(self, mirror: MirrorTopic, unsealed: Sequence[int]) -> str:
+        """Return what a mirror topic with these unsealed partitions waits for. Empty if it does not wait for them."""
+        if not unsealed:
+            return ""
+        is_owned = self._coordinator.statuses(mirror.name).keys() >= set(unsealed)
+        what, seconds = ("seals", _SEAL_SECONDS) if is_owned else ("owners", _OWNER_SECONDS)
+        if not self._timers.has_expired(mirror.name, what, seconds):
+            if self._timers.has_expired(mirror.name, "ends", _SLOW_SEAL_SECONDS):
+                await self._store_ends(mirror)
+            return "the partitions are being sealed"
+        if mirror.is_being_reversed:
+            return f"{len(unsealed)} partitions of {mirror.name} reject writes; a failover would not wait for them"
+        return ""
+
+    async def _end_mirroring(self, mirror: MirrorTopic, unsealed: Sequence[int]) -> Change:
+        warnings = await self._restore_settings(mirror)
+        if mirror.seed.seeded_settings and mirror.seed.seed_until:
+            warnings[MirrorWarning.FILLERS_MAY_REMAIN] = FILLERS_REMAIN
+        return partial(transitions.sealed, ends=await self._ends(mirror), unsealed=tuple(unsealed), warnings=warnings)
+
+    def _unsealed(self, mirror: MirrorTopic) -> list[int]:
+        """Return the partitions that still need a seal. Failed ones do not."""
+        if not mirror.is_being_reversed and self._guard.is_stuck(mirror.name):
+            return []  # The guard cannot be removed, so it also rejects late batches of the engine.
+        statuses, failures = self._coordinator.statuses(mirror.name), self._state.failures(mirror)
+        return [
+            index
+            for index in range(mirror.partition_count)
+            if index not in failures and (index not in statuses or not statuses[index].is_sealed)
+        ]
+
+    async def _restore_settings(self, mirror: MirrorTopic) -> dict[MirrorWarning, str]:
+        """Give the topic its own settings. Return a warning if the cluster rejects some of them.
+
+        A mirror topic that was being seeded also gets the synchronized settings as of its creation.
+        """
+        try:
+            refusals = await self._change_settings(mirror)
+        except BrokerRefusedError as error:
+            if is_retriable(error):
+                raise
+            refusals = dict.fromkeys(mirror.desired, error)
+        if not refusals:
+            return {}
+        reasons = " ".join(dict.fromkeys(map(str, refusals.values())))
+        text = (
+            f"The cluster rejected the topic's own values of these settings: {', '.join(sorted(refusals))}. {reasons}"
+        )
+        return {MirrorWarning.SETTINGS_REFUSED: text}
+
+    async def _change_settings(self, mirror: MirrorTopic) -> dict[str, BrokerRefusedError]:
+        admin = self._local_worker.flow(mirror).destination.admin
+        present, explicit = await admin.settings_and_own(mirror.name)
+        following = {name: value for name, value in mirror.seed.seeded_settings.items() if name not in FORCED}
+        wanted = own_settings({**following, **mirror.desired}, present)
+        changes = {name: value for name, value in wanted.items() if explicit.get(name) != value}
+        return await admin.alter_what_is_allowed(mirror.name, changes)
+
+    async def _store_ends(self, mirror: MirrorTopic) -> None:
+        """Store the ends of the partitions that are sealed, while others are not.
+
+        If a process dies now, the next one seals its partitions again, and their logs do not show where the first
+        seal is.
+        """
+        sealed = {index for index, status in self._coordinator.statuses(mirror.name).items() if status.is_sealed}
+        if sealed - mirror.end_offsets.keys():
+            ends = {index: end for index, end in self._known_ends(mirror).items() if index in sealed}
+            await store_step(self._state, mirror, lambda stored: stored.changed(end_offsets=ends | stored.end_offsets))
+
+    def _known_ends(self, mirror: MirrorTopic) -> dict[int, int]:
+        statuses = self._coordinator.statuses(mirror.name)
+        read = {index: status.log_end - status.is_sealed for index, status in statuses.items() if status.log_end >= 0}
+        return {**read, **mirror.end_offsets}
+
+    async def _ends(self, mirror: MirrorTopic) -> dict[int, int]:
+        """Return the end of the records that came from the source, by partition. Unknown ones are omitted."""
+        ends = self._known_ends(mirror)
+        if len(ends) == mirror.partition_count:
+            return ends
+        topics = self._local_worker.flow(mirror).destination.topics
+        topic = await topics.find(mirror.name)
+        # The log ends of unsealed partitions are read later.
+        return {**(await topics.reachable_log_ends(topic) if topic is not None else {}), **ends}

@@ -1,0 +1,441 @@
+"""Commit the source offsets of consumer groups on the mirror topics.
+
+Offsets are the same on both clusters, so they need no translation. Kafka has no conditional commit.
+To avoid overwriting offsets that a group has committed on the mirror itself:
+
+* the engine stores its commits before it sends them (`group_offsets`);
+* it reads the offsets of a group again right before it commits;
+* the group coordinator rejects commits of other clients while a group has members.
+"""
+
+import asyncio
+from collections import defaultdict, deque
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass, field
+from functools import partial
+from sys import maxsize
+
+from clusterlink_engine.admin.consumer_groups import describe_listed
+from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
+from clusterlink_engine.admin.group_offsets import (
+    Committed,
+    Offsets,
+    by_topic,
+    commit_offsets,
+    fetch_offsets,
+    is_in_use,
+    read_offsets,
+)
+from clusterlink_engine.admin.share_offsets import alter_start_offsets, read_start_offsets, started
+from clusterlink_engine.aio import Turns
+from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.model.resources import Link, LinkMode, MirrorTopic, SyncedGroup
+from clusterlink_engine.printable import some_of
+from clusterlink_engine.sync.group_offsets import LogRange, Plan, known_commits, plan, with_changes
+from clusterlink_engine.sync.offset_ages import OffsetAges
+from clusterlink_engine.sync.source_offsets import Snapshot, read_share_groups, reading_errors, without_share_groups
+from clusterlink_engine.sync.task import (
+    CONSUMER_GROUP_IN_USE_ERROR,
+    OFFSET_METADATA_TOO_LARGE,
+    TaskError,
+    task_error,
+)
+from clusterlink_engine.sync.unused_groups import UnusedGroups
+from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.connection import Connection
+from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_engine.wire.protocol.types import TopicPartition
+
+# The offsets of a group that never had a member expire offsets.retention.minutes (7 days by
+# default) after their last commit, so they are committed again long before.
+_REPEAT_SECONDS = 3600.0
+
+# Delay before metadata that was too long for the destination is tried again. The offset waits for the run after that.
+_LONG_AGAIN_SECONDS = 600.0
+
+# A broker handles the requests of a connection one after another, and delays each commit by some
+# milliseconds to batch it.
+_CONNECTIONS = 8
+
+# Maximum number of records in one transaction of the state topic, because other changes of the
+# state wait for it.
+_STORED_AT_ONCE = 500
+
+
+@dataclass(frozen=True, slots=True)
+class Mirrors:
+    """Access to the mirror topics of one direction.
+
+    Attributes:
+        all: Returns the mirror topics to synchronize now.
+        following: Returns the mirror topics that follow their sources, also paused ones.
+        is_synced: Returns whether a mirror topic is still synchronized.
+        copying: Returns the partitions of a mirror topic that are expected to catch up. None after a failover.
+        logs: Returns log start and log end of the partitions of a mirror topic, without failed
+            partitions.
+        group: Returns the stored record of a group on a mirror topic.
+        store: Stores such records.
+        groups: Returns the names of all stored records.
+        forget: Deletes records by name.
+    """
+
+    all: Callable[[], Sequence[MirrorTopic]]
+    following: Callable[[], Collection[str]]
+    is_synced: Callable[[str], bool]
+    copying: Callable[[str], Collection[int] | None]
+    logs: Callable[[str], Mapping[int, LogRange]]
+    group: Callable[[str, str], SyncedGroup | None]
+    store: Callable[[Sequence[SyncedGroup]], Awaitable[None]]
+    groups: Callable[[], Collection[str]]
+    forget: Callable[[Sequence[str]], Awaitable[None]]
+
+
+@dataclass(slots=True)
+class _Group:
+    """Consumer group during its synchronization.
+
+    Attributes:
+        name: Name of the group on the cluster of the mirror.
+        source: Offsets of the group at the source, by mirror topic and partition.
+        records: Commits that the engine may replace, by mirror topic.
+        plan: Offsets to commit.
+        is_shared: Whether it is a share group.
+        is_in_use: Whether it has members on the cluster of the mirror.
+        lacking: Mirror topics on which it does not have the planned offsets yet.
+    """
+
+    name: str
+    source: Mapping[str, Mapping[int, Committed]]
+    records: dict[str, SyncedGroup]
+    plan: Plan
+    is_shared: bool = False
+    is_in_use: bool = False
+    lacking: set[str] = field(default_factory=set)
+
+
+class OffsetWriter:
+    """Commits offsets on the cluster of the mirror topics of one link and direction."""
+
+    def __init__(
+        self,
+        destination: Cluster,
+        link: Callable[[], Link],
+        mirrors: Mirrors,
+        ages: OffsetAges,
+        may_write: Callable[[], Awaitable[bool]],
+    ) -> None:
+        """Configure the writer. See `ConsumerOffsetSync`. It notes in `ages` what it has copied."""
+        self._destination = destination
+        self._link = link
+        self._mirrors = mirrors
+        self._ages = ages
+        self._may_write = may_write
+        self._unused = UnusedGroups(destination)
+        self._forgetting = asyncio.Lock()
+        self._turns: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)  # By coordinator.
+        self._in_flight: set[asyncio.Future[None]] = set()
+        # Time of the last commit of this process, by group and partition, on the clock of the event
+        # loop.
+        self._committed_at: dict[str, dict[TopicPartition, float]] = {}
+        self._settled: set[str] = set()  # Groups whose last commit got a response, so no commit is pending in a broker.
+        # Length of the shortest metadata that the destination has rejected, and when longer metadata is tried again,
+        # because an operator may have raised the limit.
+        self._too_long, self._long_again_at = maxsize, 0.0
+
+    async def coordinators(self, groups: Collection[str]) -> tuple[dict[int, list[str]], list[TaskError]]:
+        """Return groups by their coordinator, and errors for those that have none.
+
+        Raises:
+            KafkaError: The cluster does not respond.
+        """
+        found, refusals = await self._destination.hedged(partial(find_coordinators, self._destination, groups, GROUP))
+        by_node: dict[int, list[str]] = {}
+        for group, node in found.items():
+            by_node.setdefault(node, []).append(group)
+        return by_node, reading_errors(self._destination, refusals)
+
+    async def write(
+        self,
+        node: int,
+        names: Collection[str],
+        snapshot: Snapshot,
+        mirrors: Sequence[MirrorTopic],
+        *,
+        is_ahead: bool = False,
+    ) -> list[TaskError]:
+        """Commit the offsets of some groups of a snapshot, and return one error for each group and reason.
+
+        Args:
+            node: Coordinator of the groups.
+            names: The groups.
+            snapshot: Their offsets at the source.
+            mirrors: Mirror topics for which the snapshot was read.
+            is_ahead: Whether mirror topics lack records that were written before these offsets.
+
+        Raises:
+            KafkaError: The coordinator does not respond.
+            StateUnavailableError: The state topic is not writable at the moment. All commits so far are stored.
+        """
+        errors: list[TaskError] = []
+        async with self._turns[node]:
+            wanted = {name: self._ages.newer(name, snapshot.offsets[name], snapshot.read_at) for name in names}
+            async with self._forgetting:
+                wanted = {name: offsets for name, offsets in wanted.items() if offsets}
+            used = {topic for offsets in wanted.values() for topic, _ in offsets}
+            logs = {(topic, index): log for topic in used for index, log in self._mirrors.logs(topic).items()}
+            groups = await self._plan(node, wanted, snapshot.shared, {one.name: one for one in mirrors}, logs, errors)
+            await self._store(groups)
+            await self._carry_out(node, groups, logs, errors)
+            for group in groups:
+                self._note(group, by_topic(wanted[group.name]), logs, snapshot.read_at, is_ahead=is_ahead)
+        return errors
+
+    def _note(
+        self,
+        group: _Group,
+        source: Mapping[str, Mapping[int, Committed]],
+        logs: Mapping[TopicPartition, LogRange],
+        read_at: float,
+        *,
+        is_ahead: bool,
+    ) -> None:
+        kept = {topic for topic, _ in group.plan.kept}
+        for topic, offsets in source.items():
+            if group.is_in_use or topic in kept:
+                self._ages.left_alone(group.name, topic)
+            elif topic not in group.lacking:
+                is_whole = all(value.offset <= logs.get((topic, index), (0, -1))[1] for index, value in offsets.items())
+                self._ages.copied(group.name, topic, offsets if is_whole else None, read_at, is_ahead=is_ahead)
+
+    async def forget_unused(self, topics: Collection[str]) -> None:
+        """Delete the records of groups that have no offsets on these mirror topics any more.
+
+        Raises:
+            KafkaError: The cluster does not respond.
+            StateUnavailableError: The state topic is not writable at the moment.
+        """
+        found = await self._unused.find([name for name in self._mirrors.groups() if name.partition("/")[0] in topics])
+        async with self._forgetting:  # No record is used for a commit in the meantime.
+            unused = [name for name in found if not self._ages.knows(name.partition("/")[2], name.partition("/")[0])]
+            for start in range(0, len(unused), _STORED_AT_ONCE):
+                await self._mirrors.forget(unused[start : start + _STORED_AT_ONCE])
+        for name in unused:
+            group = name.partition("/")[2]
+            self._committed_at.pop(group, None)
+            self._settled.discard(group)
+
+    async def settle(self) -> None:
+        """Wait for the commits that were sent. A topic that is not synchronized any more gets no further one."""
+        if self._in_flight:
+            await asyncio.wait(set(self._in_flight))
+
+    async def _plan(
+        self,
+        node: int,
+        wanted: Mapping[str, Offsets],
+        shared: Collection[str],
+        mirrors: Mapping[str, MirrorTopic],
+        logs: Mapping[TopicPartition, LogRange],
+        errors: list[TaskError],
+    ) -> list[_Group]:
+        """Plan the commits for the groups of one coordinator, and report the groups that are not changed."""
+        listed = {group.group_id: group for group in await describe_listed(self._destination, node)}
+        present, refusals = await fetch_offsets(self._destination, node, wanted.keys() - shared, with_undecided=True)
+        errors.extend(reading_errors(self._destination, refusals))
+        if share_groups := wanted.keys() & shared:
+            starts, refused = await read_share_groups(self._destination, node, share_groups)
+            present |= {name: started(offsets) for name, offsets in starts.items()}
+            errors.extend(refused)
+        found: list[_Group] = []
+        turns = Turns()
+        for name, offsets in sorted(present.items()):
+            await turns.share()
+            source, there = by_topic(self._acceptable(name, wanted[name], errors)), by_topic(offsets)
+            at_rest = listed.get(name)
+            records = {
+                topic: known_commits(
+                    mirrors[topic],
+                    self._mirrors.group(topic, name),
+                    name,
+                    committed,
+                    there.get(topic, {}),
+                    may_have_worked=at_rest is None or bool(at_rest.protocol_type),
+                )
+                for topic, committed in source.items()
+            }
+            group = _Group(name, source, records, Plan(), is_shared=name in shared)
+            group.plan = self._planned(group, offsets, logs)
+            if at_rest is not None and at_rest.has_members:
+                errors.extend([self._in_use(name)] if group.plan.changes else [])
+                group.plan = Plan(kept=group.plan.kept)  # Remember only that the group is in use on this cluster.
+                group.is_in_use = True
+            else:
+                errors.extend(self._kept(group, group.plan))
+            group.lacking = {topic for topic, _ in group.plan.changes}
+            self._prepare(group, there)
+            found.append(group)
+        return found
+
+    def _acceptable(self, group: str, source: Offsets, errors: list[TaskError]) -> Offsets:
+        """Return the offsets without metadata that is longer than the destination allows."""
+        if asyncio.get_running_loop().time() >= self._long_again_at:
+            self._too_long = maxsize
+        if all(len(value.metadata) < self._too_long for value in source.values()):
+            return source
+        errors.append(self._without_metadata(group, is_retriable=False))
+        return {
+            key: value if len(value.metadata) < self._too_long else Committed(value.offset, "")
+            for key, value in source.items()
+        }
+
+    def _planned(self, group: _Group, present: Offsets, logs: Mapping[TopicPartition, LogRange]) -> Plan:
+        now = asyncio.get_running_loop().time()
+        committed_at = self._committed_at.get(group.name, {})
+        return plan(
+            {(topic, index): value for topic, offsets in group.source.items() for index, value in offsets.items()},
+            present,
+            logs,
+            {
+                (topic, index): marks
+                for topic, record in group.records.items()
+                for index, marks in record.written.items()
+            },
+            lambda key: now - committed_at.get(key, -_REPEAT_SECONDS) >= _REPEAT_SECONDS,
+        )
+
+    def _prepare(self, group: _Group, present: Mapping[str, Mapping[int, Committed]]) -> None:
+        """Add the planned commits to the records of the group."""
+        changes, kept = by_topic(group.plan.changes), by_topic(group.plan.kept)
+        for topic, record in group.records.items():
+            group.records[topic] = with_changes(
+                record,
+                group.source[topic],
+                present.get(topic, {}),
+                changes.get(topic, {}),
+                kept=kept.get(topic, {}),
+                is_settled=group.name in self._settled,
+                may_turn=self._link().mode is LinkMode.BIDIRECTIONAL,
+            )
+
+    async def _store(self, groups: Sequence[_Group]) -> None:
+        """Store the changed records of groups.
+
+        Raises:
+            StateUnavailableError: The state topic is not writable at the moment.
+        """
+        changed = [
+            record
+            for group in groups
+            for topic, record in group.records.items()
+            if (stored := self._mirrors.group(topic, group.name)) != record and (record.written or stored is not None)
+        ]
+        for start in range(0, len(changed), _STORED_AT_ONCE):
+            await self._mirrors.store(changed[start : start + _STORED_AT_ONCE])
+
+    async def _carry_out(
+        self, node: int, groups: Sequence[_Group], logs: Mapping[TopicPartition, LogRange], errors: list[TaskError]
+    ) -> None:
+        """Commit the offsets of the groups of one coordinator, over temporary connections."""
+        waiting = deque(group for group in groups if group.plan.changes or group.plan.repeats)
+
+        async def work() -> None:
+            try:
+                with closing(await self._destination.open(node)) as connection:
+                    while waiting:
+                        errors.extend(await self._commit(connection, waiting.popleft(), logs))
+            except KafkaError as error:
+                errors.append(task_error(error))
+
+        await asyncio.gather(*(work() for _ in range(min(_CONNECTIONS, len(waiting)))))
+
+    async def _commit(
+        self, connection: Connection, group: _Group, logs: Mapping[TopicPartition, LogRange]
+    ) -> list[TaskError]:
+        """Commit the planned offsets of a group, unless the group has committed new ones in the meantime.
+
+        If a consumer joins, commits and leaves between this check and the commit, within one round
+        trip, its offset is overwritten.
+        """
+        # It may take seconds until the coordinator has confirmed the lease. The group could commit in the meantime, so its
+        # offsets are read afterwards.
+        read, commit = (read_start_offsets, alter_start_offsets) if group.is_shared else (read_offsets, commit_offsets)
+        present = await read(connection, group.name) if await self._may_write() else None
+        if present is None:
+            return []  # The coordinator has moved, and the next run uses the new one. Or another process leads now.
+        now = self._planned(group, started(present) if group.is_shared else present, logs)
+        errors = self._kept(group, now) if now.kept.keys() - group.plan.kept.keys() else []
+        if not (now.changes or now.repeats) or not await self._may_write():
+            return errors
+        offsets = {
+            key: value
+            for key, value in [*group.plan.changes.items(), *group.plan.repeats.items()]
+            if (key in now.changes or key in now.repeats) and self._mirrors.is_synced(key[0])
+        }
+        if not offsets:
+            return errors
+        self._settled.discard(group.name)
+        sent: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._in_flight.add(sent)
+        try:
+            codes = await commit(connection, group.name, offsets)
+        finally:
+            self._in_flight.discard(sent)
+            sent.set_result(None)
+        self._settled.add(group.name)
+        group.lacking = {key[0] for key in group.plan.changes if codes.get(key) != 0}
+        at = asyncio.get_running_loop().time()
+        self._committed_at.setdefault(group.name, {}).update((key, at) for key, code in codes.items() if not code)
+        return [*errors, *self._refused(group.name, offsets, codes)]
+
+    # Reports.
+
+    def _refused(self, group: str, offsets: Offsets, codes: Mapping[TopicPartition, int]) -> Iterator[TaskError]:
+        """Report the rejected offsets of a group, with one error for each reason."""
+        for code in sorted({code for code in codes.values() if code}):
+            partitions = [key for key, found in codes.items() if found == code]
+            if is_in_use(code):
+                yield self._in_use(group)
+            elif code == Code.UNSUPPORTED_VERSION:
+                yield without_share_groups(self._destination, group)
+            elif code == Code.OFFSET_METADATA_TOO_LARGE:
+                self._too_long = min(self._too_long, *(len(offsets[key].metadata) for key in partitions))
+                self._long_again_at = asyncio.get_running_loop().time() + _LONG_AGAIN_SECONDS
+                yield self._without_metadata(group, is_retriable=True)
+            else:
+                what = f'Committing offsets of the group "{group}" on {_some(partitions)}'
+                yield task_error(broker_error(code, what, self._destination.side))
+
+    def _in_use(self, group: str) -> TaskError:
+        text = (
+            f'The group "{group}" has members on the {self._destination.side} cluster, so its offsets there are '
+            "not changed. Stop the members, or exclude the group from the group filters."
+        )
+        return TaskError(CONSUMER_GROUP_IN_USE_ERROR, text, is_retriable=False)
+
+    def _kept(self, group: _Group, found: Plan) -> list[TaskError]:
+        if not found.kept:
+            return []
+        side = self._destination.side
+        first, tool = min(found.kept), "kafka-share-groups.sh" if group.is_shared else "kafka-consumer-groups.sh"
+        is_ahead = found.kept[first].offset > group.source[first[0]][first[1]].offset
+        text = (
+            f'The group "{group.name}" has committed offsets of its own on the {side} cluster, which are '
+            f"{'ahead of' if is_ahead else 'behind'} the source in {_some(found.kept)}. They are not changed. To "
+            "synchronize the "
+            f"group again, delete its offsets for the topic there ({tool} --delete-offsets). "
+            "Otherwise exclude "
+            "the group from the group filters."
+        )
+        return [TaskError(CONSUMER_GROUP_IN_USE_ERROR, text, is_retriable=False)]
+
+    def _without_metadata(self, group: str, *, is_retriable: bool) -> TaskError:
+        text = (
+            f'The group "{group}" commits more metadata than the {self._destination.side} cluster allows, so its '
+            "offsets are committed there without metadata. To include it, raise offset.metadata.max.bytes there."
+        )
+        return TaskError(OFFSET_METADATA_TOO_LARGE, text, is_retriable=is_retriable)
+
+
+def _some(partitions: Collection[TopicPartition]) -> str:
+    return some_of([f"{topic}-{index}" for topic, index in sorted(partitions)], 1)

@@ -1,0 +1,107 @@
+"""Keep the copied offsets of groups from getting ahead of what these groups have written.
+
+An application commits an offset after it has written the results of the records before it. So the results of all offsets
+that were read are below the log ends that are read afterwards. If the mirror topics have reached these ends, a failover
+makes the application process some records again, and skip none.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin.joint_requests import JointRequests
+from clusterlink_engine.aio import Backoff, Turns
+from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.sync.group_offsets import LogRange
+from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.protocol.types import TopicPartition
+
+# Time limit for the response of a leader. Its partitions are asked for again, perhaps at another broker.
+_LEADER_SECONDS = 2.0
+
+# Shortest and longest pause between two checks.
+_FIRST_SECONDS, _LONGEST_SECONDS = 0.02, 0.5
+
+Ends = dict[TopicPartition, int]
+"""High watermarks of the source, by mirror topic and partition."""
+
+
+class OutputLostError(Exception):
+    """A mirror topic was failed over before it had the results of the offsets. They must not be copied."""
+
+
+class OutputGate:
+    """Waits for the mirror topics of one link and direction."""
+
+    def __init__(
+        self,
+        source: Cluster,
+        copying: Callable[[str], Collection[int] | None],
+        logs_of: Callable[[str], Mapping[int, LogRange]],
+    ) -> None:
+        """Configure the gate.
+
+        Args:
+            source: Source cluster.
+            copying: Returns the partitions of a mirror topic that are expected to catch up. None after a failover.
+            logs_of: Returns log start and log end of the partitions of a mirror topic.
+        """
+        self._source = source
+        self._copying = copying
+        self._logs_of = logs_of
+        self._reads = JointRequests(self._read_ends)
+
+    async def wait(self, mirrors: Sequence[MirrorTopic], seconds: float) -> list[str]:
+        """Wait until mirror topics have what their sources have now. Return those that do not after some time.
+
+        Raises:
+            OutputLostError: See there.
+        """
+        until = asyncio.get_running_loop().time() + seconds
+        backoff, turns = Backoff(_FIRST_SECONDS, _LONGEST_SECONDS), Turns()
+        ends: Ends = {}
+        behind = unknown = list(mirrors)
+        while True:
+            if unknown:
+                # Calls that wait for the same request share it.
+                ends = {**await self._reads.ask(",".join(one.name for one in unknown), unknown), **ends}
+            lagging, unknown = [], []
+            for mirror in behind:
+                await turns.share()
+                if (partitions := self._copying(mirror.name)) is None:
+                    raise OutputLostError(mirror.name)
+                wanted = [(index, ends.get((mirror.name, index))) for index in partitions]
+                present = self._logs_of(mirror.name) if any(end for _, end in wanted) else {}
+                if any(end is None or end > present.get(index, (0, 0))[1] for index, end in wanted):
+                    lagging.append(mirror)
+                if any(end is None for _, end in wanted):
+                    unknown.append(mirror)
+            behind = lagging
+            if not behind or asyncio.get_running_loop().time() >= until:
+                return [mirror.name for mirror in behind]
+            await backoff.wait()
+
+    async def _read_ends(self, calls: Mapping[str, Sequence[MirrorTopic]]) -> dict[str, Ends]:
+        """Return the ends of the sources of mirror topics. Those whose leader does not respond are missing."""
+        mirrors = {mirror.source_topic: mirror for some in calls.values() for mirror in some}
+        ends: Ends = {}
+
+        async def ask(leader: int, partitions: Collection[TopicPartition]) -> None:
+            with suppress(KafkaError, TimeoutError):
+                found = await asyncio.wait_for(logs.high_watermarks(self._source, leader, partitions), _LEADER_SECONDS)
+                ends.update(
+                    {(mirrors[topic].name, index): end.offset for (topic, index), end in found.items() if not end.error}
+                )
+
+        by_leader: dict[int, list[TopicPartition]] = {}
+        with suppress(KafkaError):
+            for name, topic in (await self._source.hedged(partial(self._source.topics, mirrors.keys()))).items():
+                for index, partition in (
+                    topic.partitions.items() if topic.topic_id == mirrors[name].source_topic_id else ()
+                ):
+                    by_leader.setdefault(partition.leader, []).append((name, index))
+        await asyncio.gather(*(ask(leader, partitions) for leader, partitions in by_leader.items() if leader >= 0))
+        return dict.fromkeys(calls, ends)

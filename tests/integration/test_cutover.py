@@ -1,0 +1,170 @@
+"""A promote or reverse knows about the applications at the source. Real ones are in `tests/applications`."""
+
+import time
+from contextlib import suppress
+
+import grpc
+import pytest
+
+from clusterlink_engine.model.properties import GROUP_WAIT_MS
+from clusterlink_engine.state import records
+from clusterlink_proto import v1
+from tests.support import cutover, groups, produce, reading, topics
+from tests.support.cutover import RECORDS, add_records, as_json, commit, linked, wait_for_detail, wait_for_state
+from tests.support.points import around, in_part
+from tests.support.waiting import wait_until
+
+
+def _accepts(cluster, topic):
+    try:
+        add_records(cluster, topic, 1)
+    except AssertionError:
+        return False
+    return True
+
+
+@pytest.mark.slow_except("classic")
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_no_topic_is_sealed_while_a_group_works_off_records(
+    source_cluster, destination_cluster, start_engine, topic_name, protocol
+):
+    """The output is promoted first and alone, as Terraform may do it."""
+    inbox, output = names = [f"{topic_name}-in", f"{topic_name}-out"]
+    engine = linked(source_cluster, start_engine(), topic_name, names)
+    producer = cutover.transactional(source_cluster, topic_name)
+    producer.begin_transaction()
+    producer.produce(inbox, b"the last record, and a marker behind it")
+    producer.commit_transaction(60)
+    with groups.member(source_cluster.bootstrap_servers, topic_name, inbox, **{"group.protocol": protocol}) as member:
+        commit(member, inbox, 40)
+        engine.wait_until_caught_up(inbox, source_cluster)
+        preview = engine.run("mirror", "promote", *names, "--dry-run").stderr
+        assert f"{topic_name} has 62 records left; the operation waits for it" in preview
+        assert "The last write to the source was" in preview
+        engine.promote(output)
+        wait_for_detail(engine, output, "it may be the writer of this topic")
+        assert "In progress already" in engine.run("mirror", "promote", *names, "--timeout", "1", code=3).stderr
+        commit(member, inbox, RECORDS)
+        for name in names:
+            wait_for_detail(
+                engine, name, f'the group "{topic_name}" has members at the source and has not processed 2 records'
+            )
+        add_records(source_cluster, output, 7)
+        commit(member, inbox, RECORDS + 1)
+        wait_for_state(engine, names, "STOPPED")
+    there = destination_cluster.bootstrap_servers
+    assert groups.committed(there, topic_name, inbox, 1) == {0: RECORDS + 1}
+    assert topics.log_ends(there, output) == {0: RECORDS + 7 + 1}
+    assert not any(engine.mirror(name).warnings for name in names)
+    assert "unchanged" in engine.run("mirror", "promote", *names).stdout
+    assert not cutover.logged_errors(engine)
+
+
+def test_a_group_without_progress_is_named_after_a_while_unless_groups_are_ignored(
+    source_cluster, start_engine, topic_name
+):
+    stalled, ignored = names = [f"{topic_name}-a", f"{topic_name}-b"]
+    engine = linked(source_cluster, start_engine(), topic_name, names, config={GROUP_WAIT_MS: "2000"})
+    with groups.member(source_cluster.bootstrap_servers, topic_name, stalled) as member:
+        commit(member, stalled, 40)
+        began = time.monotonic()
+        (result,) = as_json(engine, "mirror", "promote", stalled)["results"]
+        assert time.monotonic() - began >= 2
+        (warning,) = result["mirror_topic"]["warnings"]
+        assert warning["code"] == "GROUPS_STILL_ACTIVE"
+        assert f'"{topic_name}" (60 records)' in warning["message"]
+        engine.run("link", "update", "link", "--config", f"{GROUP_WAIT_MS}=600000")
+        member.subscribe([ignored])
+        wait_until(lambda: member.poll(0.2) and member.assignment()[0].topic == ignored, 60, "the other topic")
+        engine.run("mirror", "promote", ignored, "--timeout", "0", code=3)
+        wait_for_detail(engine, ignored, "has not processed 100 records")
+        engine.run("mirror", "promote", ignored, "--ignore-groups", "--timeout", "60")
+    assert not engine.mirror(ignored).warnings
+
+
+def test_a_producer_that_writes_now_and_then_loses_nothing(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    quiet, blocked = names = [f"{topic_name}-quiet", f"{topic_name}-blocked"]
+    here, there = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
+    engine = linked(source_cluster, start_engine(), topic_name, names)
+    limit = topics.settings(here, blocked)["max.message.bytes"]
+    engine.run("mirror", "promote", quiet, "--quiet-for", "1h", "--no-wait")
+    wait_for_detail(engine, quiet, "has to be quiet for 60 min")
+    add_records(source_cluster, quiet, 1)
+    engine.run("mirror", "promote", quiet, "--quiet-for", "2s", "--timeout", "60")
+    assert topics.log_ends(there, quiet) == {0: RECORDS + 1 + 1}
+
+    writer = produce.Writer(here, blocked, 1, b"a record that is too large for the block: %d")
+    try:
+        assert "stay blocked" in engine.run("mirror", "promote", blocked, "--block-producers", "--timeout", "60").stderr
+        wait_until(lambda: writer.refused, 30, "the producer to be refused")
+    finally:
+        writer.stop()
+    assert topics.log_ends(there, blocked) == {0: RECORDS + len(writer.acknowledged) + 1}
+    engine.kill()
+    engine.start()
+    assert engine.mirror(blocked).producers_blocked
+    assert (_accepts(source_cluster, blocked), _accepts(destination_cluster, blocked)) == (False, True)
+    assert [
+        one["name"] for one in as_json(engine, "mirror", "unblock-producers", "--link", "link", "--all")["results"]
+    ] == [blocked]
+    wait_until(lambda: _accepts(source_cluster, blocked), 30, "the source to accept records")
+    assert topics.settings(here, blocked)["max.message.bytes"] == limit
+    assert "its producers were not blocked" in engine.run("mirror", "unblock-producers", blocked).stdout
+
+
+def test_topics_stop_together_or_not_at_all(source_cluster, destination_cluster, start_engine, topic_name):
+    first, held, last = names = [f"{topic_name}-{letter}" for letter in "abc"]
+    engine = linked(source_cluster, start_engine(), topic_name, names, mode=v1.LINK_MODE_BIDIRECTIONAL)
+    refused = engine.run("mirror", "promote", *names, "missing", "--together", "--dry-run", code=1).stdout
+    assert 'were to stop together, and "missing" cannot' in " ".join(refused.split())
+    producer = cutover.transactional(source_cluster, topic_name)
+    producer.begin_transaction()
+    producer.produce(held, b"x")
+    producer.flush(30)
+
+    engine.run("mirror", "promote", *names, "--together", "--no-wait")
+    wait_for_detail(engine, first, f'it stops together with "{held}"')
+    engine.cancel_promote(last)
+    wait_for_state(engine, names, "ACTIVE")
+
+    engine.run("mirror", "reverse-and-start", *names, "--together", "--no-wait")
+    wait_for_detail(engine, last, f'it stops together with "{held}"')
+    assert {engine.state(name) for name in names} == {"PENDING_SYNCHRONIZE"}
+    producer.commit_transaction(60)
+    wait_for_state(engine, names, "ACTIVE")
+    assert {engine.mirror(name).direction for name in names} == {v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE}
+    for name in names:
+        add_records(destination_cluster, name, 5)
+        engine.wait_until_caught_up(name, destination_cluster)
+    assert not cutover.logged_errors(engine)
+
+
+@pytest.mark.parametrize("point", in_part(around(*(f"write:{number}" for number in range(1, 8))), "write:4:after"))
+def test_topics_that_are_reversed_together_never_have_different_phases(
+    source_cluster, destination_cluster, start_engine, topic_name, point
+):
+    """The engine dies before or after each of its writes to the state."""
+    names = [f"{topic_name}-{letter}" for letter in "abc"]
+    engine = linked(source_cluster, start_engine(), topic_name, names, mode=v1.LINK_MODE_BIDIRECTIONAL)
+    request = v1.ChangeMirrorTopicsRequest(
+        action=v1.MIRROR_TOPIC_ACTION_REVERSE_AND_START,
+        names=names,
+        together=True,
+        direction=v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE,
+    )
+    engine.crash_at(point)
+    with suppress(grpc.RpcError):
+        engine.mirror_topics.ChangeMirrorTopics(request, timeout=60)
+    engine.wait(60)
+    stored = dict(reading.keys_and_values(destination_cluster.bootstrap_servers, engine.state_topic))
+    mirrors = [records.decode(f"mirror/{name}", stored[f"mirror/{name}".encode()]) for name in names]
+    assert len({(mirror.phase, mirror.direction, mirror.cohort) for mirror in mirrors}) == 1
+    engine.start()
+    assert not any(result.reason for result in engine.mirror_topics.ChangeMirrorTopics(request, timeout=60).results)
+    wait_for_state(engine, names, "ACTIVE")
+    for name in names:
+        add_records(destination_cluster, name, 5)
+        engine.wait_until_caught_up(name, destination_cluster)
+        assert len(reading.visible(source_cluster.bootstrap_servers, name)) == RECORDS + 5

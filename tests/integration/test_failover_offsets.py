@@ -1,0 +1,134 @@
+"""After a failover, groups repeat records and never skip them."""
+
+import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AclOperation, AclPermissionType
+
+from clusterlink_engine.model.properties import OFFSET_WAIT_MS
+from tests.support import cutover, groups, rights, topics, ways
+from tests.support.cutover import add_records, as_json, linked, offset_errors
+from tests.support.waiting import wait_until
+
+
+def _age(engine):
+    (group,) = as_json(engine, "link", "group", "list", "link")["groups"]
+    return group["offsets_age_ms"]
+
+
+def test_offsets_are_never_ahead_of_the_output(source_cluster, destination_cluster, start_engine, topic_name):
+    inbox, output = names = [f"{topic_name}-in", f"{topic_name}-out"]
+    here, there = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
+    engine = linked(source_cluster, start_engine(), topic_name, names)
+
+    def wait_until_copied(offset):
+        wait_until(lambda: groups.committed(there, topic_name, inbox, 1) == {0: offset}, 60, f"the offset {offset}")
+
+    groups.commit(here, topic_name, inbox, {0: 20})
+    wait_until_copied(20)
+    other = cutover.transactional(source_cluster, topic_name)
+    other.begin_transaction()
+    other.produce(output, b"holds the partition back")
+    other.flush(30)
+    add_records(source_cluster, output, 40)
+    groups.commit(here, topic_name, inbox, {0: 60})
+    wait_until(lambda: _age(engine) > 3000, 60, "the offsets to grow old")
+    assert groups.committed(there, topic_name, inbox, 1) == {0: 20}
+    ages = [
+        float(line.split()[1])
+        for line in engine.metrics().splitlines()
+        if line.startswith("clusterlink_consumer_offsets_age")
+    ]
+    assert ages[0] > 2
+    preview = engine.run("mirror", "failover", *names, "--dry-run").stderr
+    assert f"{topic_name} may process up to 80 records again" in preview
+    assert "SKIP" not in preview
+
+    engine.pause(output)  # A paused mirror holds nothing back.
+    wait_until_copied(60)
+    engine.resume(output)
+    engine.run("link", "update", "link", "--config", f"{OFFSET_WAIT_MS}=500")
+    groups.commit(here, topic_name, inbox, {0: 70})
+    wait_until_copied(70)
+    wait_until(lambda: output in offset_errors(engine).get("OFFSETS_AHEAD", ""), 30, "the report")
+    assert "MAY SKIP RECORDS" in engine.run("mirror", "failover", *names, "--dry-run").stderr
+    other.commit_transaction(60)
+    wait_until(lambda: not offset_errors(engine), 30, "the report to end")
+    assert "SKIP" not in engine.run("mirror", "failover", *names, "--dry-run").stderr
+
+
+def test_the_last_committed_offset_is_copied_while_the_next_transaction_is_open(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    here, there = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
+    topics.create(here, topic_name)
+    producer = cutover.transactional(source_cluster, topic_name)
+    with groups.member(here, topic_name, topic_name) as member:
+        for offset in (30, 50):
+            producer.begin_transaction()
+            producer.send_offsets_to_transaction(
+                [TopicPartition(topic_name, 0, offset)], member.consumer_group_metadata(), 60
+            )
+            if offset == 30:
+                producer.commit_transaction(60)
+        linked(source_cluster, start_engine(), topic_name, [topic_name])
+        wait_until(lambda: groups.committed(there, topic_name, topic_name, 1) == {0: 30}, 30, "the committed offset")
+        producer.abort_transaction(60)
+
+
+def test_a_failover_asks_the_source_how_much_is_missing(source_cluster, secured_clusters, start_engine, topic_name):
+    """The engine has stopped fetching, because it has lost its permissions on the mirror."""
+    local, state_topic = secured_clusters[1], f"_state-{topic_name}"
+    rights.grant(local.bootstrap_servers, "alice", rights.local(topic_name, state_topic))
+    engine = start_engine(
+        local.sasl_bootstrap_servers,
+        state_topic=state_topic,
+        settings=ways.plain_text("alice", "s", "PLAIN").settings(),
+    )
+    linked(source_cluster, engine, topic_name, [topic_name])
+    denied = rights.acl(topic_name, "User:alice", AclOperation.ALL, AclPermissionType.DENY)
+    rights.create(local.bootstrap_servers, denied)
+    add_records(source_cluster, topic_name, 1)
+    wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 2000, 60, "the fetches to stop")
+    add_records(source_cluster, topic_name, 99)
+    assert engine.mirror(topic_name).lag.records <= 1
+    assert "100 records of 1 partition are missing" in engine.run("mirror", "failover", topic_name, "--no-wait").stderr
+    rights.delete(local.bootstrap_servers, denied)
+    cutover.wait_for_state(engine, [topic_name], "STOPPED")
+    assert engine.mirror(topic_name).missing_at_failover.records == 100
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("side", ["source", "destination"])
+def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, start_engine, topic_name, side):
+    """Its requests for groups get no response, while it stays in its cluster."""
+    clusters = {role: start_cluster(nodes=2 if role == side else 1, name=role) for role in ("source", "destination")}
+    here, there = (cluster.bootstrap_servers for cluster in clusters.values())
+    names = [f"{topic_name}-{number}" for number in range(12)]
+    with cutover.behind_proxies(clusters[side]) as proxies:
+        through = ",".join(proxy.bootstrap_servers for proxy in proxies.values())
+        engine = start_engine(through if side == "destination" else there)
+        linked(clusters["source"], engine, topic_name, [topic_name], bootstrap=through if side == "source" else "")
+
+        def at(offset):
+            return {name for name in names if groups.committed(there, name, topic_name, 1) == {0: offset}}
+
+        for name in names:
+            groups.commit(here, name, topic_name, {0: 1})
+        wait_until(lambda: at(1) == set(names), 60, "all groups")
+        admin = topics.admin(clusters[side].bootstrap_servers)
+        nodes = {name: found.result(30).coordinator.id for name, found in admin.describe_consumer_groups(names).items()}
+        hanging = nodes[names[0]]
+        others = {name for name in names if nodes[name] != hanging}
+        assert others
+        proxies[hanging].stall(frozenset({8, 9, 16}))  # OffsetCommit, OffsetFetch and ListGroups
+        wait_until(lambda: proxies[hanging].held, 30, "a request to hang")
+        for offset in (2, 3, 4):
+            for name in names:
+                groups.commit(here, name, topic_name, {0: offset})
+            wait_until(lambda offset=offset: at(offset) == others, 25, "the groups of the other coordinator")
+        ages = {
+            one["name"]: one["offsets_age_ms"] for one in as_json(engine, "link", "group", "list", "link")["groups"]
+        }
+        assert ages[names[0]] > max(ages[name] for name in others)
+        proxies[hanging].heal()
+        wait_until(lambda: at(4) == set(names), 60, "all groups")

@@ -1,0 +1,103 @@
+"""A failback on a link that was not made for one, without losing the records that only the former source has."""
+
+import base64
+import json
+
+import grpc
+import pytest
+
+from clusterlink_proto import v1
+from tests.support import cutover, produce, reading, topics
+from tests.support.cutover import RECORDS, add_records, as_json, linked, wait_for_state
+from tests.support.mirrored import refused
+from tests.support.waiting import wait_until
+
+
+def _saved(path):
+    def decoded(text):
+        return None if text is None else base64.b64decode(text)
+
+    return [
+        (line["offset"], decoded(line["key"]), decoded(line["value"]), line["timestamp"],
+         [(header["key"], decoded(header["value"])) for header in line["headers"]])
+        for line in map(json.loads, path.read_text().splitlines())
+    ]  # fmt: skip
+
+
+def _consumed(bootstrap, topic, start):
+    found = []
+    with reading.consumer(bootstrap, "read_committed") as reader:
+        reader.assign([cutover.TopicPartition(topic, 0, start)])
+        while (message := reader.poll(30)).error() is None:
+            found.append(
+                (message.offset(), message.key(), message.value(), message.timestamp()[1], message.headers() or [])
+            )
+    return found
+
+
+def test_a_link_becomes_bidirectional_after_a_failover_and_discarded_records_are_saved(
+    source_cluster, destination_cluster, start_engine, topic_name, tmp_path
+):
+    diverged, same = names = [f"{topic_name}-a", f"{topic_name}-b"]
+    here = source_cluster.bootstrap_servers
+    engine = linked(source_cluster, start_engine(), topic_name, names)
+    hint = "clusterlink link update link --mode BIDIRECTIONAL"
+    assert hint in engine.run("mirror", "failover", *names).stderr
+    produce.write_every_kind(here, diverged, 300)
+    produce.write(here, diverged, produce.random_bytes(2500), "lz4")  # several responses
+    producer = cutover.transactional(source_cluster, topic_name)
+    for end in (producer.abort_transaction, producer.commit_transaction):
+        producer.begin_transaction()
+        producer.produce(diverged, end.__name__.encode(), headers=[("empty", None), ("ä", b"\xff")])
+        producer.flush(30)
+        end(60)
+    add_records(destination_cluster, diverged, 9)
+    restore = ["mirror", "truncate-and-restore", "--link", "link", "--all", "--yes"]
+    assert hint in engine.run(*restore, code=1).stderr
+    engine.run("link", "update", "link", "--mode", "BIDIRECTIONAL")
+    assert "cannot become DESTINATION" in engine.run("link", "update", "link", "--mode", "DESTINATION", code=1).stderr
+
+    (tmp_path / "file").touch()
+    assert "nothing was changed" in engine.run(*restore, "--save-to", str(tmp_path / "file"), code=2).stderr
+    preview = engine.restore(diverged, validate_only=True)
+    add_records(source_cluster, diverged, 1)
+    with refused("RECORDS_NOT_SAVED"):
+        engine.restore(diverged, saved=preview.partitions)
+    with pytest.raises(grpc.RpcError, match="would not discard"):
+        engine.mirror_topics.ReadDiscardedRecords(
+            v1.ReadDiscardedRecordsRequest(name=diverged, end_offset=5), timeout=30
+        )
+
+    expected, folder = _consumed(here, diverged, RECORDS), tmp_path / "saved"
+    engine.run(*restore, "--save-to", str(folder), "--dry-run")
+    assert {engine.state(name) for name in names} == {"STOPPED"}
+    assert [one["mirror_topic"]["state"] for one in as_json(engine, *restore, "--save-to", str(folder))["results"]] == [
+        "ACTIVE"
+    ] * 2
+    assert sorted(path.name for path in folder.iterdir()) == [f"{diverged}.jsonl", f"{diverged}~2.jsonl"]
+    assert _saved(folder / f"{diverged}~2.jsonl") == expected
+    for name in names:
+        engine.wait_until_caught_up(name, destination_cluster)
+    assert "it was restored already" in engine.run("mirror", "truncate-and-restore", same).stderr
+    engine.run("mirror", "reverse-and-start", *names, "--together")
+    assert not cutover.logged_errors(engine)
+
+
+def test_a_link_is_deleted_by_detaching_its_automatic_mirror_topics(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    names = [f"{topic_name}-auto-{number}" for number in range(3)]
+    topics.create_many(source_cluster.bootstrap_servers, names)
+    automatic = v1.AutoCreateMirrorTopics(
+        enable=True, filters=[v1.Filter(name=f"{topic_name}-auto", pattern_type="PREFIXED")]
+    )
+    engine = linked(source_cluster, start_engine(), topic_name, [topic_name], auto_create_mirror_topics=automatic)
+    wait_until(lambda: len(as_json(engine, "mirror", "list")["mirror_topics"]) == 4, 60, "the automatic mirror topics")
+    wait_for_state(engine, names, "ACTIVE")
+    assert f"has 1 mirror topics ({topic_name})" in engine.run("link", "delete", "link", "--detach", code=1).stderr
+    assert as_json(engine, "link", "describe", "link")["auto_create_mirror_topics"]["enable"]
+    engine.delete_mirror(topic_name)
+    assert "--detach" in engine.run("link", "delete", "link", code=1).stderr
+    assert "3 topics keep their data" in engine.run("link", "delete", "link", "--detach").stderr
+    assert not as_json(engine, "link", "list")["links"]
+    assert all(topics.exists(destination_cluster.bootstrap_servers, name) for name in names)

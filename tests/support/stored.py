@@ -1,0 +1,46 @@
+"""Stored records for tests."""
+
+import asyncio
+from unittest.mock import Mock
+
+from clusterlink_engine.model.resources import Link, MirrorTopic, RemoteCluster
+from clusterlink_engine.state import records
+from clusterlink_engine.state.store import StateStore
+
+LINK = Link(name="l", link_id="id", remote=RemoteCluster(bootstrap_servers=("a:1",), cluster_id="c"), producer_id=7)
+
+_FIELDS = {"link": "l", "source_topic_id": "s", "topic_id": "m", "partition_count": 1, "replication_factor": 1}
+
+
+def mirror_topic(name="t", **fields):
+    """Return a mirror topic with fields that are named as in the state topic, without their groups."""
+    return MirrorTopic.model_validate(records.grouped({"name": name, "source_topic": name, **_FIELDS, **fields}))
+
+
+def with_fields(mirror, **fields):
+    """Return a mirror topic with other values. See `mirror_topic`."""
+    return mirror_topic(**{**records._flat(mirror.model_dump()), **fields})
+
+
+class StateTopicInMemory:
+    """A state topic that keeps each transaction. After each of them, the process could have died."""
+
+    can_encrypt = True
+    topic = "_state"
+
+    def __init__(self):
+        self.transactions = []
+
+    async def write(self, changes):
+        await asyncio.sleep(0)
+        self.transactions.append(dict(changes))
+
+    async def ensure(self):
+        return "id"
+
+
+def state_of(*mirrors, link=LINK):
+    """Return a state with a link and mirror topics, and its topic."""
+    topic = StateTopicInMemory()
+    stored = {f"link/{link.name}": link, **{f"mirror/{mirror.name}": mirror for mirror in mirrors}}
+    return StateStore(topic, topic, stored, "id", Mock(side_effect=AssertionError)), topic
