@@ -22,6 +22,7 @@ FOLDERS = {
         "disaster-recovery",
         "promote-and-failover",
         "consumer-groups",
+        "stream-processing",
         "terraform",
         "comparison",
         "glossary",

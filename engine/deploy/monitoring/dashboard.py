@@ -345,7 +345,7 @@ def _sync_tasks() -> list[timeseries.Panel]:
     return [
         _graph(
             "Age of the last run without errors",
-            "After a failover, consumers continue at the offsets of the last run of ConsumerOffsetSync.",
+            "For ConsumerOffsetSync it is the age of the oldest offset. After a failover, groups repeat that much.",
             [(f"time() - {latest('clusterlink_task_last_success_timestamp_seconds')}", "{{link}}: {{task}}")],
             _SECONDS,
         ),

@@ -105,7 +105,7 @@ _WRITING = (
 )
 
 # When a topic becomes a mirror, the end of an open transaction would still be written to it.
-_OPEN_TRANSACTIONS = (AclOperation.DESCRIBE, "without it a reverse or restore does not wait for open transactions")
+_OPEN_TRANSACTIONS = (AclOperation.DESCRIBE, "without it a reverse or restore needs --ignore-transactions")
 
 RIGHTS: tuple[Permission, ...] = (
     *_on(
