@@ -10,7 +10,7 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.model.lag import PartitionLag
+from clusterlink_engine.model.lag import SILENT_MS, PartitionLag
 from clusterlink_engine.model.resources import MIRRORED, MirrorTopic
 from clusterlink_engine.replication.lag import Lag
 from clusterlink_engine.replication.metadata import MetadataWatch
@@ -62,7 +62,8 @@ class Lags:
                 found[index] = lag
         asked = self.asked(mirror)
         for index, end in asked.ends.items():
-            if index in found and end > found[index].source_end:
+            # A fetch counts as current for a while after the last one, and then it is the newer knowledge.
+            if index in found and end > found[index].source_end and found[index].heard_at <= asked.at + 2 * SILENT_MS:
                 found[index] = PartitionLag(
                     found[index].mirror_end, end, found[index].behind_since or asked.at, asked.at
                 )
@@ -70,7 +71,7 @@ class Lags:
 
     def asked(self, mirror: MirrorTopic) -> AskedEnds:
         """Return what `ask_sources` has found out lately."""
-        return self._asked.get(_key(mirror), _NOT_ASKED)
+        return self._asked.get(_source_key(mirror), _NOT_ASKED)
 
     async def ask_sources(self, mirrors: Collection[MirrorTopic]) -> None:
         """Ask the sources once more for their log ends, for at most a second.
@@ -85,7 +86,7 @@ class Lags:
             for mirror in some:
                 keys = ((mirror.source_topic, index) for index in range(mirror.partition_count))
                 if found := {key[1]: ends[key] for key in keys if key in ends}:
-                    self._asked[_key(mirror)] = AskedEnds(found, now)
+                    self._asked[_source_key(mirror)] = AskedEnds(found, now)
 
         flows = self._by_flow([mirror for mirror in mirrors if mirror.phase in MIRRORED])
         await asyncio.gather(
@@ -192,3 +193,7 @@ async def _ends(
 
 def _key(mirror: MirrorTopic) -> tuple[str, str]:
     return mirror.name, mirror.topic_id
+
+
+def _source_key(mirror: MirrorTopic) -> tuple[str, str]:
+    return mirror.name, mirror.source_topic_id
