@@ -327,7 +327,7 @@ def _wait(
                     {name: change_report.judge(what, before[name], found.get(name), name) for name in waiting}
                 )
                 waiting = [name for name in waiting if results[name].reason == UNFINISHED]
-                if waiting and (heard - began > _LOOK_SECONDS or options.timeout is not None):  # Most end sooner.
+                if waiting:
                     line.print(change_report.progress([results[name] for name in before]))
             if options.timeout is not None and time.monotonic() - began >= options.timeout:
                 break
