@@ -129,7 +129,11 @@ def _(s: Scene) -> None:
 
 @scene("Invalid mirror topic")
 def _(s: Scene) -> None:
-    s.write(mirror('status = "GONE"', label="a") + mirror("replication_factor = 0", label="b"))
+    s.write(
+        mirror('status = "GONE"', label="a")
+        + mirror("replication_factor = 0", label="b")
+        + mirror('promote = { quiet_for = "25h" }', label="c")
+    )
     s.show("validate")
     s.engine.links["from-primary"] = v1.Link(name="from-primary", topic_prefix="p.", mode=v1.LINK_MODE_DESTINATION)
     s.engine.create_source_topic("taken")
@@ -413,11 +417,72 @@ def _(s: Scene) -> None:
     s.engine.waits_for = "For the records up to offset 7 of partition 0."
     s.write(config + mirror('status = "PROMOTED"\n  timeouts = { update = "1s" }', link_name=name))
     s.show("apply")
+    s.show("plan")
     s.engine.waits_for = ""
     s.terraform.apply()
     s.write(config + mirror(link_name=name))
     s.show("plan")
     s.show("apply")
+
+
+@scene("A promote or failover with applications at the source")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    name = "clusterlink_link.x.name"
+    s.make(link() + mirror(link_name=name))
+    s.engine.topics["orders"].last_write_at.GetCurrentTime()
+    s.engine.topics["orders"].last_write_at.seconds += 3600  # So the age does not depend on the speed of the test.
+    s.engine.groups = [
+        v1.AffectedGroup(name="billing", synchronized=True, records=1200, offsets_age_ms=4000),
+        v1.AffectedGroup(name="audit", records=0, offsets_age_ms=-1),
+    ]
+    s.write(link() + mirror('status = "PROMOTED"', link_name=name))
+    s.show("plan")
+    s.engine.groups[0].may_skip_records = True
+    s.write(link() + mirror('status = "FAILED_OVER"', link_name=name))
+    s.show("plan")
+    s.engine.inject("ChangeMirrorTopics(validate_only)", Fault(grpc.StatusCode.INTERNAL, message="It was broken off"))
+    hasty = 'status = "PROMOTED"\n  promote = { quiet_for = "5m" }\n  timeouts = { update = "2m" }'
+    s.write(link() + mirror(hasty, link_name=name))
+    s.show("plan")
+
+
+@scene("Producers that a promote blocks")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    name = "clusterlink_link.x.name"
+    blocking = link() + mirror('status = "PROMOTED"\n  promote = { block_producers = true }', link_name=name)
+    s.make(link() + mirror(link_name=name))
+    s.engine.warnings = [
+        v1.MirrorTopicWarning(code="GROUPS_STILL_ACTIVE", message="billing committed nothing for 45 s.")
+    ]
+    s.write(blocking)
+    s.show("apply")
+    s.write("")
+    s.show("plan")
+    s.write(link() + mirror('status = "PROMOTED"', link_name=name))
+    s.show("apply")
+    s.write(blocking)
+    s.show("plan")
+
+
+@scene("A link with automatic mirror topics is destroyed")
+def _(s: Scene) -> None:
+    s.make(link())
+    for name, state in (("orders", v1.MIRROR_TOPIC_STATE_ACTIVE), ("trades", v1.MIRROR_TOPIC_STATE_SEEDING)):
+        s.engine.topics[name] = v1.MirrorTopic(name=name, link="from-primary", automatic=True, state=state)
+    s.write("")
+    s.show("plan")
+    s.make(link('on_destroy = "DETACH"'))
+    s.write("")
+    s.show("plan")
+
+
+@scene("A link that an operator has made BIDIRECTIONAL")
+def _(s: Scene) -> None:
+    s.make(link())
+    s.engine.links["from-primary"].mode = v1.LINK_MODE_BIDIRECTIONAL
+    s.show("plan")
 
 
 @scene("A mirror topic that was reversed or restored")

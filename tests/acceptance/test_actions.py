@@ -3,6 +3,7 @@
 Actions need Terraform 1.14. These tests use CLUSTERLINK_TEST_TERRAFORM, or `terraform` if it is new enough.
 """
 
+import base64
 import json
 import re
 import secrets
@@ -121,6 +122,27 @@ def test_a_drill(terraform: Terraform, client: EngineClient, engine: RealEngine)
     terraform.expect_no_changes()
 
 
+def test_a_promote_with_a_block_and_a_restore_that_saves(
+    terraform: Terraform, client: EngineClient, engine: RealEngine
+) -> None:
+    discarded = terraform.directory / "discarded"  # The provider of tests does not run in Terraform's folder.
+    terraform.write(
+        action("promote", together=True, quiet_for="1s", block_producers=True)
+        + action("unblock_producers")
+        + action("truncate_and_restore", direction="LOCAL_TO_REMOTE", all=True, save_to=str(discarded))
+    )
+    assert "2 of 2 mirror topics promoted" in invoke(terraform, "promote").output
+    assert "Promote has nothing to do" in invoke(terraform, "promote").output
+    assert [topic.producers_blocked for topic in client.list_mirror_topics()] == [True, True]
+    assert "2 of 2 mirror topics unblocked" in invoke(terraform, "unblock_producers").output
+    produce.write(engine.remote_bootstrap, "orders", [produce.Record(b"key", b"late" * 100)])
+    assert "Saved 1 record of orders" in invoke(terraform, "truncate_and_restore").output
+    (file,) = discarded.iterdir()
+    assert base64.b64decode(json.loads(file.read_text())["value"]) == b"late" * 100
+    assert (states(client), directions(client)) == ({"ACTIVE"}, {"LOCAL_TO_REMOTE"})
+    assert "Restore has nothing to do" in invoke(terraform, "truncate_and_restore").output
+
+
 def test_the_loss_is_shown_before_the_question(terraform: Terraform, client: EngineClient) -> None:
     terraform.write(action("failover"))
     command = [terraform.binary, "apply", "-no-color", "-invoke=action.clusterlink_failover.it"]
@@ -189,6 +211,7 @@ _ACTIONS: dict[str, tuple[str, dict[str, Any]]] = {
         {"direction": "LOCAL_TO_REMOTE", "mirror_topics": _TOPICS},
     ),
     "failover": ("ChangeMirrorTopics", {}),
+    "promote": ("ChangeMirrorTopics", {"together": True}),
     "verify": ("VerifyMirrorTopics", {}),
     "check_link": ("CheckLink", {}),
 }
@@ -251,9 +274,10 @@ def test_each_action_in_the_middle(
             invoke(terraform, kind)
     is_turned = kind in ("reverse", "truncate_and_restore")
     assert directions(client) == {"LOCAL_TO_REMOTE" if is_turned else "REMOTE_TO_LOCAL"}
-    assert states(client) == {"STOPPED" if kind == "failover" else "ACTIVE"}
+    is_stopped = kind in ("failover", "promote")
+    assert states(client) == {"STOPPED" if is_stopped else "ACTIVE"}
     source, mirror = (destination_cluster, source_cluster) if is_turned else (source_cluster, destination_cluster)
-    for name in _TOPICS if kind != "failover" else ():
+    for name in () if is_stopped else _TOPICS:
         assert_becomes_equal(source, mirror, name, raw=False)
 
 

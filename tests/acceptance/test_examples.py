@@ -48,6 +48,7 @@ def test_migration(terraform: Terraform, engine: RealEngine, example: str, serve
         produce.write(remote, name, produce.varied(200, 2))
     _use(terraform, example)
     given = variables({"engine_endpoint": engine.endpoint, servers: [remote], "topics": TOPICS})
+    given += ["-var=quiet_for=100ms"] if example == "migration" else []
     terraform.apply(*given)
     assert terraform.plan(*given).code == 0
     ends = {name: topics.log_ends(remote, name) for name in TOPICS}
@@ -389,6 +390,8 @@ def test_operations_with_the_commands_of_the_readme(
         "reverse.to_remote": lambda: expect("ACTIVE", "REMOTE_TO_LOCAL"),
         "failover.home": lambda: expect("STOPPED", "REMOTE_TO_LOCAL"),
         "truncate_and_restore.home": lambda: expect("ACTIVE", "LOCAL_TO_REMOTE"),
+        "promote.home": lambda: expect("STOPPED", "LOCAL_TO_REMOTE"),
+        "unblock_producers.home": lambda: produce.write(engine.local_bootstrap, topic, produce.varied(10, 2)),
     }
     for command in re.findall(r"^terraform apply(.*)", readme, re.MULTILINE):
         applied = terraform.apply(*shlex.split(command, comments=True))

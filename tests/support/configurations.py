@@ -60,6 +60,7 @@ _VALUES: Mapping[str, "st.SearchStrategy[Any]"] = {
     "create": st.sampled_from(["30s", "1m", "1h30m"]),
     "update": st.sampled_from(["30s", "1m"]),
     "delete": st.sampled_from(["30s", "1m"]),
+    "quiet_for": st.sampled_from(["1s", "2m"]),
     "status": st.sampled_from(["ACTIVE", "ACTIVE", "PAUSED", "PROMOTED", "FAILED_OVER"]),
 }
 

@@ -68,6 +68,10 @@ class FakeEngine:
         passwords: All passwords that a link has received.
         waits_for: Explanation of what operations wait for. While it is set, they do not progress.
         checks: Result of every link check.
+        groups: Consumer groups in every preview, and in the list of groups.
+        warnings: Warnings that a mirror topic gets when it becomes STOPPED.
+        sees_transactions: Whether a reverse or restore works without `ignore_transactions`.
+        changes: All requests for many mirror topics, except previews.
         truncations: Records that a restore discards.
         verifications: Comparisons by id. They end when they are read, unless `waits_for` is set.
         verified: Result of every comparison.
@@ -92,6 +96,10 @@ class FakeEngine:
     disposals: dict[str, v1.TopicDisposal.ValueType] = field(default_factory=dict)
     checks: list[v1.LinkCheck] = field(default_factory=list)
     waits_for: str = ""
+    groups: list[v1.AffectedGroup] = field(default_factory=list)
+    warnings: list[v1.MirrorTopicWarning] = field(default_factory=list)
+    sees_transactions: bool = True
+    changes: list[v1.ChangeMirrorTopicsRequest] = field(default_factory=list)
     truncations: list[v1.PartitionTruncation] = field(default_factory=list)
     verifications: dict[str, v1.Verification] = field(default_factory=dict)
     verified: v1.Verification = field(default_factory=lambda: v1.Verification(state=v1.VERIFICATION_STATE_EQUAL))
@@ -121,7 +129,7 @@ class FakeEngine:
                     services["LinkService"],
                     self._methods(
                         *("CreateLink", "GetLink", "ListLinks", "UpdateLink", "DeleteLink", "PauseLink", "ResumeLink"),
-                        *("CheckLink", "CheckNewLink"),
+                        *("CheckLink", "CheckNewLink", "ListConsumerGroups"),
                     ),
                 ),
                 rpc.handlers(
@@ -129,7 +137,7 @@ class FakeEngine:
                     self._methods(
                         *("CreateMirrorTopic", "GetMirrorTopic", "ListMirrorTopics", "UpdateMirrorTopic"),
                         *("DeleteMirrorTopic", "RebuildMirrorTopic", "PauseMirrorTopic", "ResumeMirrorTopic"),
-                        "ClearMirrorTopicWarnings",
+                        *("ClearMirrorTopicWarnings", "UnblockProducers", "ReadDiscardedRecords"),
                         *("PromoteMirrorTopic", "CancelPromoteMirrorTopic", "FailoverMirrorTopic"),
                         *("ReverseMirrorTopic", "TruncateAndRestoreMirrorTopic", "ChangeMirrorTopics"),
                         *("VerifyMirrorTopics", "GetVerification", "CancelVerification"),
@@ -263,6 +271,10 @@ class FakeEngine:
         for path in request.update_mask.paths:
             _copy_field(request.link, changed, path)
         check_link(changed, self.min_sync_interval_ms)
+        if link.mode == v1.LINK_MODE_BIDIRECTIONAL != changed.mode:
+            raise RefusedError(
+                grpc.StatusCode.INVALID_ARGUMENT, "IMMUTABLE_FIELD", "The mode cannot change.", "link.mode"
+            )
         fill_link(changed)
         if not request.validate_only:
             link.CopyFrom(changed)
@@ -271,10 +283,30 @@ class FakeEngine:
         return shown(changed)
 
     def _delete_link(self, request: v1.DeleteLinkRequest) -> v1.DeleteLinkResponse:
-        if self._link(request.name).mirror_topic_count:
+        detached = [
+            topic.name
+            for topic in self.topics.values()
+            if request.detach_automatic_mirror_topics and topic.link == request.name and topic.automatic
+            if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED
+        ]
+        if self._link(request.name).mirror_topic_count > len(detached):
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "LINK_HAS_MIRROR_TOPICS", "Mirror topics are live.")
+        for name in detached:
+            self._delete_mirror_topic(
+                v1.DeleteMirrorTopicRequest(name=name, topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC)
+            )
         del self.links[request.name]
         return v1.DeleteLinkResponse()
+
+    def _list_consumer_groups(self, request: v1.ListConsumerGroupsRequest) -> v1.ListConsumerGroupsResponse:
+        self._link(request.link)
+        groups = [
+            v1.ConsumerGroup(
+                name=group.name, offsets_age_ms=group.offsets_age_ms, may_skip_records=group.may_skip_records
+            )
+            for group in self.groups
+        ]
+        return v1.ListConsumerGroupsResponse(groups=groups, group_count=len(groups))
 
     def _pause_link(self, request: v1.PauseLinkRequest) -> v1.Link:
         link = self._link(request.name)
@@ -427,13 +459,17 @@ class FakeEngine:
         return self._stop(request, v1.MIRROR_TOPIC_STOP_FAILOVER)
 
     def _stop(self, request: Any, stop: v1.MirrorTopicStop.ValueType) -> v1.MirrorTopic:
-        topic = self._live(request)
+        topic = self._topic(request.name, request.link)
+        if topic.state == v1.MIRROR_TOPIC_STATE_STOPPED and topic.stop == stop:
+            return _noted(topic, "it was a normal topic already")
+        self._live(request)
         if topic.state == v1.MIRROR_TOPIC_STATE_FAILED and stop == v1.MIRROR_TOPIC_STOP_PROMOTE:
             raise RefusedError(
                 grpc.StatusCode.FAILED_PRECONDITION, "MIRROR_TOPIC_FAILED", f"{topic.name} will never have all records."
             )
         if not request.validate_only:
             topic.stop, topic.paused = stop, False
+            topic.stop_options.MergeFrom(getattr(request, "options", v1.StopOptions()))
             self._begin(topic, v1.MIRROR_TOPIC_STATE_PENDING_STOPPED, v1.MIRROR_TOPIC_STATE_STOPPED)
         return topic
 
@@ -442,14 +478,25 @@ class FakeEngine:
         if not self._steps.pop(topic.name, None):
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "NOT_PROMOTING", f"{topic.name} does not wait.")
         topic.state, topic.stop = v1.MIRROR_TOPIC_STATE_ACTIVE, v1.MIRROR_TOPIC_STOP_UNSPECIFIED
+        topic.ClearField("stop_options")
+        return topic
+
+    def _unblock_producers(self, request: v1.UnblockProducersRequest) -> v1.MirrorTopic:
+        topic = self._topic(request.name, request.link)
+        if topic.stop and topic.state != v1.MIRROR_TOPIC_STATE_STOPPED:
+            raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "STOPPING", f"{topic.name} is being stopped.")
+        if not topic.producers_blocked:
+            return _noted(topic, "its producers were not blocked")
+        topic.producers_blocked = topic.stop_options.block_producers = False
         return topic
 
     def _reverse_mirror_topic(self, request: v1.ReverseMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._live(request)
         if getattr(request, "direction", 0) == topic.direction:
             return topic
-        self._check_bidirectional(topic)
+        self._check_failback(topic, request)
         if not request.validate_only:
+            topic.stop_options.MergeFrom(request.options)
             topic.stop, topic.paused = v1.MIRROR_TOPIC_STOP_REVERSE, request.paused
             self._begin(
                 topic,
@@ -463,11 +510,15 @@ class FakeEngine:
         self, request: v1.TruncateAndRestoreMirrorTopicRequest
     ) -> v1.TruncateAndRestoreMirrorTopicResponse:
         topic = self._topic(request.name, request.link)
-        self._check_bidirectional(topic)
+        if topic.state in (v1.MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE, v1.MIRROR_TOPIC_STATE_PENDING_RESTORE):
+            return v1.TruncateAndRestoreMirrorTopicResponse(mirror_topic=_noted(topic, "this is in progress already"))
+        self._check_failback(topic, request)
         if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED:
             raise RefusedError(
                 grpc.StatusCode.FAILED_PRECONDITION, "MIRROR_TOPIC_NOT_STOPPED", f"{topic.name} is not STOPPED."
             )
+        if request.saved and list(request.saved) != self.truncations:
+            raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "RECORDS_NOT_SAVED", "There are more records.")
         if not request.validate_only:
             topic.stop = v1.MIRROR_TOPIC_STOP_UNSPECIFIED
             self._begin(
@@ -481,6 +532,11 @@ class FakeEngine:
             messages_truncated=sum(partition.messages_truncated for partition in self.truncations),
             partitions=self.truncations,
         )
+
+    def _read_discarded_records(self, request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
+        """Return one record at a time."""
+        record = v1.DiscardedRecord(offset=request.offset, value=b"value")
+        return v1.ReadDiscardedRecordsResponse(records=[record], next_offset=request.offset + 1)
 
     def _verify_mirror_topics(self, request: v1.VerifyMirrorTopicsRequest) -> v1.Verification:
         self._link(request.link)
@@ -511,7 +567,10 @@ class FakeEngine:
             self._link(request.link)
         live = [topic for topic in self.topics.values() if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED]
         names = sorted(topic.name for topic in live if topic.link == request.link) if request.all else request.names
-        return v1.ChangeMirrorTopicsResponse(results=[self._change_one(request, name) for name in names])
+        if not request.validate_only:
+            self.changes.append(request)
+        results = [self._change_one(request, name) for name in names]
+        return v1.ChangeMirrorTopicsResponse(results=results, groups=self.groups if request.validate_only else ())
 
     def _change_one(self, request: v1.ChangeMirrorTopicsRequest, name: str) -> v1.MirrorTopicResult:
         action = v1.MirrorTopicAction.Name(request.action).removeprefix("MIRROR_TOPIC_ACTION_").lower()
@@ -522,13 +581,15 @@ class FakeEngine:
             validate_only=request.validate_only,
             paused=action == "reverse_and_pause",
             direction=request.direction,
+            options=request.options,
+            ignore_transactions=request.ignore_transactions,
             topic_disposal=request.topic_disposal,
         )
         result = v1.MirrorTopicResult(name=name)
         try:
             self._topic(name, request.link)
             if not request.validate_only or verb in ("promote", "failover", "reverse"):
-                getattr(self, f"_{verb}_mirror_topic")(single)
+                getattr(self, f"_{verb}" if verb == "unblock_producers" else f"_{verb}_mirror_topic")(single)
         except RefusedError as refusal:
             result.reason, result.message = refusal.reason, refusal.message
         if name in self.topics:
@@ -549,7 +610,11 @@ class FakeEngine:
         if self.waits_for:
             return
         topic.state = steps.pop(0)
-        if not steps and topic.state != v1.MIRROR_TOPIC_STATE_STOPPED:
+        if topic.state == v1.MIRROR_TOPIC_STATE_STOPPED:
+            topic.producers_blocked = topic.stop_options.block_producers
+            topic.warnings.extend(self.warnings)
+        elif not steps:
+            topic.ClearField("stop_options")
             is_reversed = topic.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
             topic.direction = (
                 v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL if is_reversed else v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
@@ -562,7 +627,13 @@ class FakeEngine:
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "MIRROR_TOPIC_STOPPED", f"{topic.name} is STOPPED.")
         return topic
 
-    def _check_bidirectional(self, topic: v1.MirrorTopic) -> None:
+    def _check_failback(self, topic: v1.MirrorTopic, request: Any) -> None:
+        if not (self.sees_transactions or request.ignore_transactions):
+            raise RefusedError(
+                grpc.StatusCode.FAILED_PRECONDITION,
+                "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+                "Transactions are invisible.",
+            )
         if self.links[topic.link].mode != v1.LINK_MODE_BIDIRECTIONAL:
             raise RefusedError(
                 grpc.StatusCode.FAILED_PRECONDITION, "NOT_BIDIRECTIONAL", f"The link {topic.link} has one direction."
@@ -605,6 +676,13 @@ def _copy_field(source: Any, target: Any, path: str) -> None:
         if other.name != last:
             part.ClearField(other.name)
     target.MergeFrom(part)
+
+
+def _noted(topic: v1.MirrorTopic, note: str) -> v1.MirrorTopic:
+    """Return the response to a command that had nothing to do."""
+    copy: v1.MirrorTopic = _copy(topic)
+    copy.note = note
+    return copy
 
 
 def _copy(message: Any) -> Any:

@@ -18,8 +18,8 @@ resource "terraform_data" "repair" {
 
 action "clusterlink_truncate_and_restore" "all" {
   config {
-    link          = "home"
-    direction     = "LOCAL_TO_REMOTE"
-    mirror_topics = ["orders", "payments"]
+    link      = "home"
+    direction = "LOCAL_TO_REMOTE"
+    all       = true
   }
 }

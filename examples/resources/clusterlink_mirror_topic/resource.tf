@@ -19,3 +19,15 @@ resource "clusterlink_mirror_topic" "payments" {
     update = "10m"
   }
 }
+
+# Becomes a normal topic when it has all records, and the consumer groups at the source have processed them.
+resource "clusterlink_mirror_topic" "invoices" {
+  link         = clusterlink_link.primary.name
+  source_topic = "invoices"
+  status       = "ACTIVE" # "PROMOTED" at the cutover
+
+  promote = {
+    quiet_for       = "30s"
+    block_producers = true # remove this later to lift the block
+  }
+}

@@ -37,4 +37,9 @@ resource "clusterlink_mirror_topic" "moved" {
   link         = clusterlink_link.old.name
   source_topic = each.key
   status       = var.cut_over ? "PROMOTED" : "ACTIVE"
+
+  promote = {
+    quiet_for       = var.quiet_for
+    block_producers = var.block_producers
+  }
 }

@@ -19,3 +19,15 @@ variable "cut_over" {
   type        = bool
   default     = false
 }
+
+variable "quiet_for" {
+  description = "Time for which no producer may write to a topic before it is promoted."
+  type        = string
+  default     = "30s"
+}
+
+variable "block_producers" {
+  description = "Whether the promoted topics on the old cluster reject producers. Set it to false again to lift the block."
+  type        = bool
+  default     = false
+}

@@ -29,6 +29,9 @@ resource "clusterlink_link" "home" {
     filters = [for prefix in var.prefixes : { name = prefix, pattern_type = "PREFIXED", filter_type = "INCLUDE" }]
   }
 
+  # The mirror topics are not resources, so destroy would otherwise be refused. Their topics are kept.
+  on_destroy = "DETACH"
+
   lifecycle {
     # Reports missing permissions at once, and not when a promote or a reverse needs them.
     action_trigger {
@@ -55,6 +58,7 @@ action "clusterlink_reverse" "to_local" {
   config {
     link      = "home"
     direction = "LOCAL_TO_REMOTE"
+    together  = true # all topics at one moment, or none
   }
 }
 
@@ -62,6 +66,21 @@ action "clusterlink_reverse" "to_remote" {
   config {
     link      = "home"
     direction = "REMOTE_TO_LOCAL"
+    together  = true
+  }
+}
+
+action "clusterlink_promote" "home" {
+  config {
+    link            = "home"
+    together        = true
+    block_producers = true
+  }
+}
+
+action "clusterlink_unblock_producers" "home" {
+  config {
+    link = "home"
   }
 }
 
@@ -73,8 +92,9 @@ action "clusterlink_failover" "home" {
 
 action "clusterlink_truncate_and_restore" "home" {
   config {
-    link          = "home"
-    direction     = "LOCAL_TO_REMOTE"
-    mirror_topics = var.restored_topics
+    link      = "home"
+    direction = "LOCAL_TO_REMOTE"
+    all       = true
+    save_to   = "${path.root}/discarded"
   }
 }

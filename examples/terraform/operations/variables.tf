@@ -19,9 +19,3 @@ variable "sample_percent" {
   type        = number
   default     = 100
 }
-
-variable "restored_topics" {
-  description = "Topics whose old copies on the remote cluster are replaced after a failover. Records that only the old copies have are lost."
-  type        = set(string)
-  default     = ["none"]
-}

@@ -181,9 +181,18 @@ class EngineClient:
         resume = v1.ResumeLinkRequest(name=name)
         return self._call_for_link(self._links.ResumeLink, resume, name, seconds, f"resume the link {name}")
 
-    def delete_link(self, name: str, *, seconds: float) -> None:
-        """Delete a link. A link that does not exist is not an error."""
-        self._call_or_none(self._links.DeleteLink, v1.DeleteLinkRequest(name=name), seconds, f"delete the link {name}")
+    def delete_link(self, name: str, *, seconds: float, detach: bool = False) -> None:
+        """Delete a link, and with `detach` its automatic mirror topics. A link that does not exist is not an error."""
+        request = v1.DeleteLinkRequest(name=name, detach_automatic_mirror_topics=detach)
+        self._call_or_none(self._links.DeleteLink, request, seconds, f"delete the link {name}")
+
+    def list_consumer_groups(self, link: str, mirror_topic: str) -> v1.ListConsumerGroupsResponse:
+        """Return the groups whose offsets a link has copied. An empty `mirror_topic` matches all."""
+        request = v1.ListConsumerGroupsRequest(link=link, mirror_topic=mirror_topic)
+        response: v1.ListConsumerGroupsResponse = self._call(
+            self._links.ListConsumerGroups, request, READ_SECONDS, f"list the consumer groups of the link {link}"
+        )
+        return response
 
     def get_mirror_topic(self, name: str, link: str = "") -> v1.MirrorTopic | None:
         """Return a mirror topic, or None if it does not exist. An empty `link` matches every link."""
@@ -227,11 +236,20 @@ class EngineClient:
         return self._call_for_topic(self._topics.ResumeMirrorTopic, resume, seconds, f"resume the mirror topic {name}")
 
     def stop_mirror_topic(
-        self, name: str, link: str, stop: v1.MirrorTopicStop.ValueType, *, seconds: float
+        self,
+        name: str,
+        link: str,
+        stop: v1.MirrorTopicStop.ValueType,
+        *,
+        seconds: float,
+        options: v1.StopOptions | None = None,
     ) -> v1.MirrorTopic:
-        """Start to promote or fail over a mirror topic. It is safe to repeat the call."""
+        """Start to promote or fail over a mirror topic. It is safe to repeat the call.
+
+        `options` are only for a promote. If it waits already, they are added to the options that it has.
+        """
         if stop == v1.MIRROR_TOPIC_STOP_PROMOTE:
-            promote = v1.PromoteMirrorTopicRequest(name=name, link=link)
+            promote = v1.PromoteMirrorTopicRequest(name=name, link=link, options=options)
             return self._call_for_topic(
                 self._topics.PromoteMirrorTopic, promote, seconds, f"promote the mirror topic {name}"
             )
@@ -240,29 +258,47 @@ class EngineClient:
             self._topics.FailoverMirrorTopic, failover, seconds, f"fail over the mirror topic {name}"
         )
 
-    def change_mirror_topics(
-        self, request: v1.ChangeMirrorTopicsRequest, *, seconds: float
-    ) -> Sequence[v1.MirrorTopicResult]:
-        """Change many mirror topics, and return the result of each. It is safe to repeat a failover.
+    def cancel_promote(self, name: str, link: str, *, seconds: float) -> v1.MirrorTopic:
+        """Cancel a promote that still waits. It is safe to repeat the call."""
+        request = v1.CancelPromoteMirrorTopicRequest(name=name, link=link)
+        action = f"cancel the promote of the mirror topic {name}"
+        return self._call_for_topic(self._topics.CancelPromoteMirrorTopic, request, seconds, action)
 
-        It is also safe to repeat a reverse if the request has a direction.
-        """
+    def unblock_producers(self, name: str, link: str, *, seconds: float) -> v1.MirrorTopic:
+        """Let producers write to the former source of a mirror topic again. It is safe to repeat the call."""
+        request = v1.UnblockProducersRequest(name=name, link=link)
+        action = f"unblock the producers at the source of {name}"
+        return self._call_for_topic(self._topics.UnblockProducers, request, seconds, action)
+
+    def change_mirror_topics(
+        self, request: v1.ChangeMirrorTopicsRequest, *, seconds: float, retry: bool = True
+    ) -> v1.ChangeMirrorTopicsResponse:
+        """Change many mirror topics. It is safe to repeat the call, except for a reverse without a direction."""
         action = f"change mirror topics of the link {request.link}"
-        response: v1.ChangeMirrorTopicsResponse = self._call(self._topics.ChangeMirrorTopics, request, seconds, action)
-        return response.results
+        response: v1.ChangeMirrorTopicsResponse = self._call(
+            self._topics.ChangeMirrorTopics, request, seconds, action, retry=retry
+        )
+        return response
 
     def truncate_and_restore(
-        self, name: str, link: str, start_offset: str, *, seconds: float, validate_only: bool = False
+        self, request: v1.TruncateAndRestoreMirrorTopicRequest, *, seconds: float
     ) -> v1.TruncateAndRestoreMirrorTopicResponse:
         """Start to make the former source of a stopped mirror topic a mirror of it.
 
-        If the response is lost, a repeated call can be refused, because the mirror topic is not STOPPED any more.
+        It is safe to repeat the call, but only the first response says what was discarded. Later ones have a `note`.
         """
-        request = v1.TruncateAndRestoreMirrorTopicRequest(
-            name=name, link=link, start_offset=start_offset, validate_only=validate_only
-        )
         response: v1.TruncateAndRestoreMirrorTopicResponse = self._call(
-            self._topics.TruncateAndRestoreMirrorTopic, request, seconds, f"restore the mirror topic {name}"
+            self._topics.TruncateAndRestoreMirrorTopic, request, seconds, f"restore the mirror topic {request.name}"
+        )
+        return response
+
+    def read_discarded_records(
+        self, request: v1.ReadDiscardedRecordsRequest, *, seconds: float
+    ) -> v1.ReadDiscardedRecordsResponse:
+        """Return the next records that a restore would discard."""
+        action = f"read the records that a restore of {request.name} would discard"
+        response: v1.ReadDiscardedRecordsResponse = self._call(
+            self._topics.ReadDiscardedRecords, request, seconds, action
         )
         return response
 

@@ -204,7 +204,7 @@ def test_destroying_a_reversed_mirror_topic_keeps_both_topics(
 ) -> None:
     operator.reverse()
     warnings = applied.plan("-destroy").diagnostics("warning")
-    assert [item for item in warnings if item["address"] == ORDERS] == []
+    assert [item["summary"] for item in warnings if item["address"] == ORDERS] == ["Topic keeps unlimited retention"]
     applied.run("destroy", "-auto-approve", f"-target={ORDERS}")
     assert fake_engine.disposals == {"orders": v1.TOPIC_DISPOSAL_KEEP_TOPIC}
 
@@ -287,6 +287,10 @@ data "clusterlink_link" "a" { name = "a" }
             "lag": 0,
             "lag_seconds": 1.5,
             "lag_as_of": "2027-01-15T08:00:00Z",
+            "last_write_at": None,
+            "quiet_since": None,
+            "producers_blocked": False,
+            "warnings": [],
         }
     ]
     links = state["data.clusterlink_links.all"]["links"]

@@ -71,6 +71,18 @@ def test_the_state_of_version_0_plans_clean_and_becomes_today_s(terraform: Terra
     terraform.expect_no_changes()
 
 
+@pytest.mark.slow_except("d84a2196")
+@pytest.mark.parametrize("commit", ["f1aec15", "d84a2196"])
+def test_the_states_of_released_commits_plan_clean(terraform: Terraform, made: EngineClient, commit: str) -> None:
+    """The providers of these commits wrote the states. They have neither `promote` nor `producers_blocked`."""
+    shutil.copy(_STATES / f"version_1_{commit}.tfstate", terraform.directory / "terraform.tfstate")
+    terraform.write(CONFIG)
+    if commit != "f1aec15":  # It stored the default of `topic_config_sync.include`, which only a refresh removes.
+        assert terraform.plan("-refresh=false").code == 0
+    assert not terraform.step(CONFIG, {}).diagnostics("warning")
+    assert (terraform.state[ORDERS]["promote"], terraform.state[ORDERS]["producers_blocked"]) == (None, False)
+
+
 def test_the_state_of_a_newer_provider_is_refused(terraform: Terraform, made: EngineClient) -> None:
     text = (_STATES / "version_0.tfstate").read_text().replace('"schema_version": 0', '"schema_version": 99')
     terraform.write(CONFIG)

@@ -4,9 +4,11 @@ Each action is run, interrupted in each way, repeated, and loses its engine. The
 `tests/acceptance/test_actions.py` runs them with Terraform, and with a real engine.
 """
 
+import json
 import threading
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import grpc
@@ -125,9 +127,10 @@ Case = tuple[str, dict[str, Any]]
 REVERSE: Case = ("reverse", {"direction": "LOCAL_TO_REMOTE"})
 RESTORE: Case = ("truncate_and_restore", {"direction": "LOCAL_TO_REMOTE", "mirror_topics": ["orders", "trades"]})
 FAILOVER: Case = ("failover", {})
+PROMOTE: Case = ("promote", {"together": True})
 VERIFY: Case = ("verify", {})
 CHECK: Case = ("check_link", {})
-CHANGES = [REVERSE, RESTORE, FAILOVER]
+CHANGES = [REVERSE, RESTORE, FAILOVER, PROMOTE]
 ALL = [*CHANGES, VERIFY, CHECK]
 
 # Call of the engine that each action consists of.
@@ -135,6 +138,7 @@ CALLS = {
     "reverse": "ChangeMirrorTopics",
     "truncate_and_restore": "TruncateAndRestoreMirrorTopic",
     "failover": "ChangeMirrorTopics",
+    "promote": "ChangeMirrorTopics",
     "verify": "VerifyMirrorTopics",
     "check_link": "CheckLink",
 }
@@ -146,7 +150,7 @@ def _prepare(engine: FakeEngine, action: str) -> None:
 
 
 def _is_done(engine: FakeEngine, action: str) -> bool:
-    if action == "failover":
+    if action in ("failover", "promote"):
         return all(topic.state == _STOPPED for topic in engine.topics.values())
     return all(
         topic.direction == _REVERSED and topic.state == v1.MIRROR_TOPIC_STATE_ACTIVE for topic in engine.topics.values()
@@ -158,6 +162,7 @@ TEXTS = {
     "reverse": ("Reverse of 2 mirror topics of the link dr: orders, trades: The engine blocks the producers", "2 of 2"),
     "truncate_and_restore": ("Lost records, which only the former source topics have: 6 in 2 partitions.", "2 of 2"),
     "failover": ("They become normal topics now, with the records that they have.", "Missing records: 4, as of 2027"),
+    "promote": ("They become normal topics as soon as they have all records", "2 of 2 mirror topics promoted."),
     "verify": ("The engine reads up to 14 records from each cluster.", "No difference was found."),
     "check_link": ("", "0 requirements of the link dr met"),
 }
@@ -344,6 +349,87 @@ def test_missing_objects_are_found_before_anything_changes(client: Client, engin
 def test_a_plan_with_unknown_values_says_nothing(client: Client) -> None:
     for action, config in ALL:
         assert client.plan(action, **{**config, "link": UNKNOWN}) == ""
+
+
+def test_the_plan_names_the_groups_and_what_a_failback_needs(client: Client, engine: FakeEngine) -> None:
+    assert "groups with members" not in client.plan("promote")
+    engine.groups = [v1.AffectedGroup(name="billing", synchronized=True, records=5, offsets_age_ms=3000)]
+    assert "billing has 5 records left; apply waits for it" in client.plan("reverse", **REVERSE[1])
+    assert "apply does not wait for it" in client.plan("promote", ignore_groups=True)
+    engine.links["dr"].mode = v1.LINK_MODE_DESTINATION
+    client.call("ConfigureProvider", config=_provider(engine.endpoint))
+    planned = client.plan("failover")
+    assert "billing may repeat up to 5 records; its offsets are 3 s old" in planned
+    assert 'A failback needs mode = "BIDIRECTIONAL"' in planned
+
+
+def test_a_promote_that_waits_gets_new_options_and_its_block_can_be_lifted(client: Client, engine: FakeEngine) -> None:
+    engine.waits_for = "a group"
+    for options in ({"quiet_for": "2s"}, {"quiet_for": "2s"}, {"block_producers": True, "together": True}):
+        assert "(timeout)" in client.invoke("promote", **options, timeout="300ms")[1]
+    assert [request.together for request in engine.changes] == [False, True]
+    assert engine.topics["orders"].stop_options == v1.StopOptions(quiet_for_ms=2000, block_producers=True)
+    assert "Promote is in progress" in client.plan("promote")
+    assert "orders is being stopped" in client.invoke("unblock_producers", mirror_topics=["orders"])[1]
+    engine.waits_for, engine.warnings = "", [v1.MirrorTopicWarning(code="GROUPS_STILL_ACTIVE", message="billing")]
+    assert "GROUPS_STILL_ACTIVE: orders, trades: billing." in _text(
+        list(client.begin("promote"))[-1].completed.diagnostics
+    )
+    assert "Unblocking of 2 mirror topics" in client.plan("unblock_producers")
+    for count in (2, 0):
+        progress, errors = client.invoke("unblock_producers")
+        assert (progress.splitlines()[-1], errors) == (f"{count} of {count} mirror topics unblocked.", "")
+    assert not any(topic.producers_blocked for topic in engine.topics.values())
+
+
+def test_a_failover_does_not_count_as_a_promote(client: Client, engine: FakeEngine) -> None:
+    _fail_over(engine)
+    assert "orders is STOPPED" in client.invoke("promote", mirror_topics=["orders"])[1]
+
+
+@pytest.mark.parametrize(("action", "config"), [REVERSE, RESTORE])
+def test_invisible_transactions(client: Client, engine: FakeEngine, action: str, config: dict[str, Any]) -> None:
+    _prepare(engine, action)
+    engine.sees_transactions = False
+    assert "Transactions are invisible" in client.invoke(action, **config)[1]
+    assert client.invoke(action, **config, ignore_transactions=True)[1] == ""
+    assert _is_done(engine, action)
+
+
+def test_a_restore_needs_names_or_all(client: Client, engine: FakeEngine) -> None:
+    _fail_over(engine)
+    for selection in ({}, {"all": False}, {"all": True, "mirror_topics": ["orders"]}):
+        assert "Set either" in client.invoke("truncate_and_restore", direction="LOCAL_TO_REMOTE", **selection)[1]
+    assert "TruncateAndRestoreMirrorTopic" not in engine.calls
+
+
+def test_a_restore_discards_only_what_it_has_saved(client: Client, engine: FakeEngine, tmp_path: Path) -> None:
+    def restore(folder: Path) -> tuple[str, str]:
+        return client.invoke("truncate_and_restore", direction="LOCAL_TO_REMOTE", all=True, save_to=str(folder))
+
+    def write_more(response: Any) -> Any:
+        engine.truncations[0].messages_truncated += 1
+        return response
+
+    engine.topics["orders"].state = _STOPPED
+    engine.truncations = [v1.PartitionTruncation(partition=0, offset_truncated_to=7, messages_truncated=2)]
+    (tmp_path / "file").touch()
+    assert "its records cannot be saved in" in restore(tmp_path / "file")[1]
+    engine.inject("ReadDiscardedRecords", Fault(grpc.StatusCode.PERMISSION_DENIED, message="This needs the role admin"))
+    assert "needs the role admin" in restore(tmp_path / "saved")[1]
+    engine.inject("ReadDiscardedRecords", Fault(change=write_more))
+    assert "There are more records" in restore(tmp_path / "saved")[1]
+    assert engine.topics["orders"].state == _STOPPED
+    progress, errors = restore(tmp_path / "saved")
+    assert (errors, "Saved 3 records of orders" in progress, "1 of 1" in progress) == ("", True, True)
+    lines = (tmp_path / "saved" / "orders~2.jsonl").read_text().splitlines()
+    assert [json.loads(line)["offset"] for line in lines] == [7, 8, 9]
+
+
+def test_a_repeated_restore_does_not_claim_that_nothing_is_lost(client: Client, engine: FakeEngine) -> None:
+    _fail_over(engine)
+    engine.inject("TruncateAndRestoreMirrorTopic", Fault(grpc.StatusCode.UNAVAILABLE, after=True))
+    assert client.invoke(RESTORE[0], **RESTORE[1])[0].endswith("The number of lost records is unknown for 1 partition.")
 
 
 def test_differences_fail_the_run(client: Client, engine: FakeEngine) -> None:

@@ -31,9 +31,17 @@ mock_resource "clusterlink_mirror_topic" {
     on_destroy         = "KEEP_TOPIC"
     on_failed          = "REFUSE"
     partitions         = 1
+    producers_blocked  = false
     replication_factor = 1
     source_topic_id    = "mock-source-topic-id"
     status             = "ACTIVE"
+  }
+}
+
+mock_data "clusterlink_consumer_groups" {
+  defaults = {
+    group_count = 1
+    groups      = []
   }
 }
 
@@ -81,13 +89,17 @@ mock_data "clusterlink_mirror_topic" {
     lag                = 1
     lag_as_of          = "mock-lag-as-of"
     lag_seconds        = 1
+    last_write_at      = "mock-last-write-at"
     observed_status    = "ACTIVE"
     partitions         = []
+    producers_blocked  = false
+    quiet_since        = "mock-quiet-since"
     replication_factor = 1
     source_topic       = "mock-source-topic"
     source_topic_id    = "mock-source-topic-id"
     state_detail       = null
     status             = "ACTIVE"
+    warnings           = []
   }
 }
 

@@ -1,6 +1,7 @@
 """Durations in Terraform's notation: `30s`, `2m`, `1h30m`."""
 
 import re
+from collections.abc import Mapping
 from typing import Final
 
 from clusterlink_provider.framework import cty
@@ -35,8 +36,8 @@ def valid_duration(value: Value, path: Path, diagnostics: Diagnostics) -> None:
         diagnostics.error("Invalid duration", f"{error}.", path)
 
 
-def timeouts_attribute() -> Attribute:
-    """Return the attribute `timeouts` of a resource."""
+def timeouts_attribute(exceptions: Mapping[str, str] | None = None) -> Attribute:
+    """Return the attribute `timeouts` of a resource. `exceptions` continue the sentence about the default of an operation."""
     return Attribute(
         description="Time limits of operations, as durations such as `30s`, `2m` or `1h30m`. A change only updates Terraform's "
         "state.",
@@ -45,8 +46,8 @@ def timeouts_attribute() -> Attribute:
         default=None,
         nested={
             name: Attribute(
-                description=f"Time limit of {name}, including retries. Default `{default}`. A change only updates Terraform's "
-                "state.",
+                description=f"Time limit of {name}, including retries. Default `{default}`{(exceptions or {}).get(name, '')}. "
+                "A change only updates Terraform's state.",
                 type=cty.STRING,
                 optional=True,
                 validators=(valid_duration,),

@@ -18,7 +18,7 @@ _EMPTY: Final = (v1.MIRROR_TOPIC_STATE_CREATING, v1.MIRROR_TOPIC_STATE_PENDING_S
 
 
 def wait_until_stopped(session: Session, topic: v1.MirrorTopic, deadline: float) -> v1.MirrorTopic:
-    """Poll a mirror topic until it is STOPPED, the deadline has passed, or the user asks to stop.
+    """Poll a mirror topic until it is STOPPED or no longer being stopped, the deadline has passed, or the user asks to stop.
 
     Args:
         session: Session with the engine.
@@ -28,21 +28,12 @@ def wait_until_stopped(session: Session, topic: v1.MirrorTopic, deadline: float)
     Returns:
         The mirror topic as it was last read.
     """
-    while (
-        topic.state != v1.MIRROR_TOPIC_STATE_STOPPED
-        and not has_failed_to_promote(topic)
-        and time.monotonic() < deadline
-    ):
+    while not _is_stopped(topic) and topic.stop and time.monotonic() < deadline:
         is_interrupted = session.client.wait(_LOOK_SECONDS)
         topic = session.client.get_mirror_topic(topic.name, topic.link) or topic
         if is_interrupted:
             break
     return topic
-
-
-def has_failed_to_promote(topic: v1.MirrorTopic) -> bool:
-    """Return whether a promote ended because the mirror topic failed."""
-    return topic.state == v1.MIRROR_TOPIC_STATE_FAILED and topic.stop == v1.MIRROR_TOPIC_STOP_UNSPECIFIED
 
 
 def fail_over_link(session: Session, link: str, deadline: float) -> None:

@@ -17,9 +17,12 @@ from clusterlink_provider.framework.provider import Action, DataSource, ListReso
 from clusterlink_provider.framework.schema import Attribute, Schema
 from clusterlink_provider.resources.actions.check_link import CheckLinkAction
 from clusterlink_provider.resources.actions.failover import FailoverAction
+from clusterlink_provider.resources.actions.promote import PromoteAction
 from clusterlink_provider.resources.actions.reverse import ReverseAction
 from clusterlink_provider.resources.actions.truncate_and_restore import TruncateAndRestoreAction
+from clusterlink_provider.resources.actions.unblock_producers import UnblockProducersAction
 from clusterlink_provider.resources.actions.verify import VerifyAction
+from clusterlink_provider.resources.data_sources.consumer_groups import ConsumerGroupsDataSource
 from clusterlink_provider.resources.data_sources.engine import EngineDataSource
 from clusterlink_provider.resources.data_sources.link import LinkDataSource, LinksDataSource
 from clusterlink_provider.resources.data_sources.mirror_topic import MirrorTopicDataSource
@@ -93,6 +96,7 @@ class ClusterlinkProvider:
         self._environment = environment
         resources: tuple[Resource[Session], ...] = (LinkResource(), MirrorTopicResource())
         sources: tuple[DataSource[Session], ...] = (
+            ConsumerGroupsDataSource(),
             EngineDataSource(),
             LinkDataSource(),
             LinksDataSource(),
@@ -103,8 +107,10 @@ class ClusterlinkProvider:
         actions: tuple[Action[Session], ...] = (
             CheckLinkAction(),
             FailoverAction(),
+            PromoteAction(),
             ReverseAction(),
             TruncateAndRestoreAction(),
+            UnblockProducersAction(),
             VerifyAction(),
         )
         self.resources: Mapping[str, Resource[Session]] = {item.type_name: item for item in resources}

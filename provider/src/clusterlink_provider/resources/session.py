@@ -6,7 +6,8 @@ lists become outdated during apply. Use them only to refresh a state or to check
 """
 
 import threading
-from collections.abc import Callable, Iterable
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterable
 from typing import Generic, TypeVar
 
 from clusterlink_proto import v1
@@ -89,6 +90,20 @@ class PlannedNames:
             return name in other
 
 
+class Tally:
+    """The number of times that something has happened, for each key."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._counts: Counter[Hashable] = Counter()
+
+    def add(self, key: Hashable) -> int:
+        """Count one more, and return the new number."""
+        with self._lock:
+            self._counts[key] += 1
+            return self._counts[key]
+
+
 class Links:
     """The links of the engine, together with the changes that this session plans."""
 
@@ -100,6 +115,7 @@ class Links:
         self._planned: dict[str, str | Unknown] = {}
         self._deleted: set[str] = set()
         self._updated: set[str] = set()
+        self._with_new_mode: set[str] = set()
         self._applied: set[str] = set()
 
     def existing(self) -> dict[str, v1.Link]:
@@ -133,10 +149,18 @@ class Links:
         with self._lock:
             self._deleted.add(name)
 
-    def record_update(self, name: str) -> None:
-        """Record that a link will be updated."""
+    def record_update(self, name: str, mask: Iterable[str]) -> None:
+        """Record that these fields of a link will be updated."""
         with self._lock:
             self._updated.add(name)
+            if "mode" in mask:
+                self._with_new_mode.add(name)
+
+    def with_known_mode(self, name: str) -> v1.Link | None:
+        """Return a link, or None if it does not exist or this session changes its mode."""
+        link = self.existing().get(name)
+        with self._lock:
+            return None if name in self._with_new_mode else link
 
     def record_apply(self, name: str) -> None:
         """Record that a planned link was created or updated."""
@@ -178,6 +202,7 @@ class Session:
         mirror_names: Mirror topics in Terraform's state.
         planned_links: Links that the plan creates and destroys.
         planned_mirrors: Mirror topics that the plan creates and destroys.
+        planned_stops: Number of promotes and failovers that the plan has had so far, by link and status.
         source_was_missing: Whether a create has waited in vain for its source topic.
     """
 
@@ -190,6 +215,7 @@ class Session:
         self.mirror_names = NamesInState()
         self.planned_links = PlannedNames()
         self.planned_mirrors = PlannedNames()
+        self.planned_stops = Tally()
         self._mirror_topics: _SharedFetch[dict[tuple[str, str], v1.MirrorTopic]] = _SharedFetch(
             lambda: {(topic.link, topic.name): topic for topic in client.list_mirror_topics()}
         )
@@ -211,6 +237,12 @@ class Session:
         if topic is None:
             return self.client.get_mirror_topic(name, link)
         return self.client.require_mirror_topic(topic, name, link, f"read the mirror topic {name}")
+
+    def mirror_topics_of(self, link: str) -> list[v1.MirrorTopic]:
+        """Return the mirror topics of a link from the list that this session has read, sorted by name."""
+        return sorted(
+            (topic for topic in self._mirror_topics.get().values() if topic.link == link), key=lambda topic: topic.name
+        )
 
 
 def require(context: Context[Session]) -> Session:

@@ -14,13 +14,13 @@ from clusterlink_provider.resources.actions.running import (
     LINK,
     Run,
     WithoutRules,
-    counted,
     names_in,
     timeout_attribute,
     topics_attribute,
 )
 from clusterlink_provider.resources.link.preflight import rows
 from clusterlink_provider.resources.session import Session
+from clusterlink_provider.resources.texts import counted
 
 _DEFAULT_TIMEOUT: Final = "30s"
 # The engine accepts 1 to 60 seconds.

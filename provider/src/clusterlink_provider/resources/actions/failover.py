@@ -5,12 +5,15 @@ from collections.abc import Collection, Sequence
 from clusterlink_proto import v1
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Schema
-from clusterlink_provider.resources.actions.mirror_changes import MirrorTopicAction, Progress, Start, change
-from clusterlink_provider.resources.actions.running import LINK, counted, some_of, timeout_attribute, topics_attribute
+from clusterlink_provider.resources import cutover_texts
+from clusterlink_provider.resources.actions.bulk_change import BulkAction, caution_of_stop
+from clusterlink_provider.resources.actions.mirror_changes import Progress
+from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
 from clusterlink_provider.resources.session import Session
+from clusterlink_provider.resources.texts import counted
 
 
-class FailoverAction(MirrorTopicAction):
+class FailoverAction(BulkAction):
     """Failover of the mirror topics of a link."""
 
     type_name = "clusterlink_failover"
@@ -41,11 +44,13 @@ class FailoverAction(MirrorTopicAction):
             return Progress.DONE
         return Progress.RUNNING if topic.stop == v1.MIRROR_TOPIC_STOP_FAILOVER else Progress.TO_DO
 
-    def start(
-        self, session: Session, topics: Sequence[v1.MirrorTopic], config: Object, *, validate_only: bool
-    ) -> Sequence[Start]:
-        """Start the failover of many mirror topics with one call."""
-        return change(session, v1.MIRROR_TOPIC_ACTION_FAILOVER, topics, config, validate_only=validate_only)
+    def request(self, config: Object) -> v1.ChangeMirrorTopicsRequest:  # noqa: ARG002
+        """Return the request of a failover."""
+        return v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_FAILOVER)
+
+    def applications(self, preview: v1.ChangeMirrorTopicsResponse, config: Object) -> str:  # noqa: ARG002
+        """Return what the consumer groups repeat or may skip."""
+        return cutover_texts.repeating_groups(preview)
 
     def loss(self, lost: Collection[v1.MirrorLag]) -> str:
         """Return how many records are missing, and what is not known about this."""
@@ -58,12 +63,6 @@ class FailoverAction(MirrorTopicAction):
         text += f"The number is unknown for {counted(unknown, 'further partition')}. " if unknown else ""
         return f"{text}This is an estimate from offsets; records that the source received later are unknown."
 
-    def caution(self, session: Session, names: Sequence[str]) -> str:
-        """Name the mirror topics that are resources, because their next plan would want to undo the failover."""
-        managed = [name for name in names if session.mirror_names.contains(name)]
-        if not managed:
-            return ""
-        return (
-            f"Terraform manages {some_of(managed)}: set `status` of these resources to FAILED_OVER instead, or their next plan "
-            "wants to make them mirror topics again."
-        )
+    def caution(self, session: Session, names: Sequence[str], config: Object) -> str:
+        """Return what a failback needs, and which mirror topics are resources."""
+        return caution_of_stop(session, config["link"], names, "FAILED_OVER")

@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any, Final
+from typing import Final
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineError
@@ -18,17 +18,14 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Attribute, Schema
-from clusterlink_provider.resources import validators
-from clusterlink_provider.resources.actions.running import Run, WithoutRules, counted, names_in, some_of
+from clusterlink_provider.resources import cutover_texts, validators
+from clusterlink_provider.resources.actions.running import Run, WithoutRules, names_in
 from clusterlink_provider.resources.mirror_topic.convert import FORWARD, REVERSED
 from clusterlink_provider.resources.session import Session
+from clusterlink_provider.resources.texts import counted, some_of
 
-# The engine responds to a change of many mirror topics within half a minute.
-_CHANGE_SECONDS: Final = 60.0
 # By default the engine accepts requests of 512 KiB, and a name has up to 249 characters.
-_AT_ONCE: Final = 2_000
-# The engine has started the change, but it takes longer than the engine waits.
-_UNFINISHED: Final = "UNFINISHED"
+AT_ONCE: Final = 2_000
 
 DIRECTION: Final = Attribute(
     description=f"Direction of mirroring after the action: `{REVERSED}` (the topic on the remote cluster is the mirror) or "
@@ -37,6 +34,12 @@ DIRECTION: Final = Attribute(
     type=cty.STRING,
     required=True,
     validators=(validators.one_of(FORWARD, REVERSED),),
+)
+IGNORE_TRANSACTIONS: Final = Attribute(
+    description="Whether to go on although the link may not describe all transactional ids, so that the engine cannot wait for "
+    "open transactions. If such a transaction ends later, the new mirror fails. Default `false`.",
+    type=cty.BOOL,
+    optional=True,
 )
 
 
@@ -56,11 +59,21 @@ class Start:
         name: Name of the mirror topic.
         refusal: Why the operation is not possible. Empty if it is.
         lost: Records that it loses.
+        report: What was done before the start, as a sentence for the user. Empty if nothing was.
     """
 
     name: str
     refusal: str = ""
     lost: v1.MirrorLag = field(default_factory=v1.MirrorLag)
+    report: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    """What an operation would do. `applications` says what it means for producers and consumer groups."""
+
+    starts: Sequence[Start] = ()
+    applications: str = ""
 
 
 class MirrorTopicAction(WithoutRules, ABC):
@@ -71,7 +84,8 @@ class MirrorTopicAction(WithoutRules, ABC):
         done: Past participle of the operation.
         effect: What the operation does, for the plan.
         advice: How to end an operation that still waits.
-        default_timeout: Time limit if the configuration has none.
+        default_timeout: Time limit if the configuration has none, in addition to `quiet_for`.
+        shows_warnings: Whether the operation can leave warnings on a mirror topic, which the action then shows.
     """
 
     type_name: str
@@ -81,23 +95,31 @@ class MirrorTopicAction(WithoutRules, ABC):
     effect: str
     advice: str = ""
     default_timeout: str
+    shows_warnings: bool = True
 
     @abstractmethod
     def progress(self, topic: v1.MirrorTopic, config: Object) -> Progress:
         """Return how far the operation is for a mirror topic, even if another client has started it."""
 
     @abstractmethod
-    def start(
-        self, session: Session, topics: Sequence[v1.MirrorTopic], config: Object, *, validate_only: bool
-    ) -> Sequence[Start]:
-        """Start the operation for some mirror topics, or for the first ones of them.
-
-        With `validate_only`, only check whether it is possible.
-        """
+    def preview(self, session: Session, topics: Sequence[v1.MirrorTopic], config: Object) -> Preview:
+        """Check whether the operation is possible for some mirror topics, or for the first ones of them."""
 
     @abstractmethod
-    def loss(self, lost: Collection[v1.MirrorLag]) -> str:
+    def start(self, run: Run, topics: Sequence[v1.MirrorTopic], config: Object) -> Sequence[Start]:
+        """Start the operation for some mirror topics, or for the first ones of them."""
+
+    def is_for(self, topic: v1.MirrorTopic) -> bool:
+        """Return whether an action without names includes a mirror topic."""
+        return topic.state != v1.MIRROR_TOPIC_STATE_STOPPED
+
+    def lacks_options(self, topic: v1.MirrorTopic, config: Object) -> bool:  # noqa: ARG002 - for subclasses
+        """Return whether an operation in progress has to be requested again, to give it the options of the action."""
+        return False
+
+    def loss(self, lost: Collection[v1.MirrorLag]) -> str:  # noqa: ARG002 - for subclasses
         """Return how many records the operation loses, as sentences."""
+        return ""
 
     def plan(self, context: Context[Session], config: Object) -> None:
         """Say what would happen. Nothing is an error, because the same run may change the mirror topics before."""
@@ -106,24 +128,29 @@ class MirrorTopicAction(WithoutRules, ABC):
             return
         link = config["link"]
         try:
-            found, missing = _select(session, config)
+            found, missing = _select(self, session, config)
             topics = [topic for topic in found if self.progress(topic, config) is Progress.TO_DO]
-            starts = self.start(session, topics, config, validate_only=True) if topics else []
+            preview = self.preview(session, topics, config) if topics else Preview()
+            caution = self.caution(session, [start.name for start in preview.starts if not start.refusal], config)
         except EngineError as error:
             context.diagnostics.warning(
                 f"{self.noun} not checked",
                 f"The engine could not check the mirror topics of the link {link}: {sentence(error.message)}",
             )
             return
+        starts = preview.starts
+        running = [topic.name for topic in found if self.progress(topic, config) is Progress.RUNNING]
         refused = {start.name: start.refusal for start in starts if start.refusal} | missing
         possible = [start for start in starts if not start.refusal]
         if possible:
             names = [start.name for start in possible]
-            texts = (self.effect, self.loss([start.lost for start in possible]), self.caution(session, names))
+            texts = (self.effect, self.loss([start.lost for start in possible]), caution)
             context.diagnostics.warning(
                 f"{self.noun} of {counted(len(topics) - len(starts) + len(possible), 'mirror topic')} of the link {link}",
-                f"{some_of(names)}: {' '.join(filter(None, texts))}",
+                f"{some_of(names)}: {' '.join(filter(None, texts))}\n\n{preview.applications}".strip(),
             )
+        elif running:
+            context.diagnostics.warning(f"{self.noun} is in progress", f"The action waits for {some_of(running)}.")
         elif not refused:
             context.diagnostics.warning(
                 f"{self.noun} has nothing to do", f"No mirror topic of the link {link} has to be {self.done} now."
@@ -135,26 +162,25 @@ class MirrorTopicAction(WithoutRules, ABC):
                 f"{reasons(refused)}",
             )
 
-    def caution(self, session: Session, names: Sequence[str]) -> str:  # noqa: ARG002 - for subclasses
+    def caution(self, session: Session, names: Sequence[str], config: Object) -> str:  # noqa: ARG002 - for subclasses
         """Return what else to consider before the operation, as sentences."""
         return ""
 
     def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:
         """Change the mirror topics, and wait until the engine has finished."""
-        yield from _Operation(self, context, config).run()
+        self.validate(config, context.diagnostics)  # Terraform may have validated unknown values only.
+        if not context.diagnostics.has_errors:
+            yield from _Operation(self, context, config).run()
 
 
-def _select(session: Session, config: Object) -> tuple[list[v1.MirrorTopic], dict[str, str]]:
-    """Return the mirror topics that an action is for, and the reason for each that does not exist.
-
-    Without names, these are all mirror topics of the link that are not STOPPED.
-    """
+def _select(action: MirrorTopicAction, session: Session, config: Object) -> tuple[list[v1.MirrorTopic], dict[str, str]]:
+    """Return the mirror topics that an action is for, and the reason for each that does not exist."""
     link, names = config["link"], names_in(config, "mirror_topics")
     if session.client.get_link(link) is None:
         return [], dict.fromkeys(names or ["all"], f"the link {link} does not exist")
     if not names:
         found = session.client.list_mirror_topics(link)
-        return [topic for topic in found if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED], {}
+        return [topic for topic in found if action.is_for(topic)], {}
     topics = _read(session, link, names)
     return topics, dict.fromkeys(set(names) - {topic.name for topic in topics}, f"the link {link} does not have it")
 
@@ -162,20 +188,8 @@ def _select(session: Session, config: Object) -> tuple[list[v1.MirrorTopic], dic
 def _read(session: Session, link: str, names: Sequence[str]) -> list[v1.MirrorTopic]:
     return [
         topic
-        for start in range(0, len(names), _AT_ONCE)
-        for topic in session.client.list_mirror_topics(link, names[start : start + _AT_ONCE])
-    ]
-
-
-def change(
-    session: Session, action: Any, topics: Sequence[v1.MirrorTopic], config: Object, **fields: Any
-) -> Sequence[Start]:
-    """Apply an action of the engine to the first of many mirror topics."""
-    names = [topic.name for topic in topics[:_AT_ONCE]]
-    request = v1.ChangeMirrorTopicsRequest(action=action, link=config["link"], names=names, **fields)
-    return [
-        Start(result.name, "" if result.reason in ("", _UNFINISHED) else result.message, result.mirror_topic.lag)
-        for result in session.client.change_mirror_topics(request, seconds=_CHANGE_SECONDS)
+        for start in range(0, len(names), AT_ONCE)
+        for topic in session.client.list_mirror_topics(link, names[start : start + AT_ONCE])
     ]
 
 
@@ -198,6 +212,8 @@ class _Operation:
         self._lost: dict[str, v1.MirrorLag] = {}  # By the name of each mirror topic that was started.
         self._failed: dict[str, str] = {}
         self._done = 0
+        self._with_warnings: list[v1.MirrorTopic] = []
+        self._diagnostics = context.diagnostics
 
     def run(self) -> Iterator[str]:
         """Change the mirror topics, and yield the progress.
@@ -205,6 +221,12 @@ class _Operation:
         Raises:
             DiagnosticError: Not all of them were changed.
         """
+        try:
+            yield from self._change_all()
+        finally:
+            cutover_texts.report_warnings(self._diagnostics, self._with_warnings)
+
+    def _change_all(self) -> Iterator[str]:
         run, action = self._run, self._action
         while self._names is None or self._open:
             if why := run.why_ended():
@@ -213,7 +235,7 @@ class _Operation:
                     f"Not all mirror topics of the link {self._link} were {action.done} {why}. {self._known()}",
                 )
             try:
-                self._look()
+                yield from self._look()
             except EngineError as error:
                 yield from run.missed(error, self._known())
                 continue
@@ -229,11 +251,11 @@ class _Operation:
             )
         yield f"{self._count()} {action.loss(self._lost.values())}".strip()
 
-    def _look(self) -> None:
-        """Look at the mirror topics that are not done, and start what has not started."""
+    def _look(self) -> Iterator[str]:
+        """Look at the mirror topics that are not done, start what has not started, and yield the reports of that."""
         session, config = self._run.session, self._config
         if self._names is None:
-            topics, missing = _select(session, config)
+            topics, missing = _select(self._action, session, config)
             if missing:
                 raise DiagnosticError.of(
                     "Mirror topics not found",
@@ -251,21 +273,30 @@ class _Operation:
             self._open[topic.name] = topic.state_detail
             progress = self._action.progress(topic, config)
             if progress is Progress.DONE:
-                del self._open[topic.name]
-                self._done += 1
-                if topic.HasField("missing_at_failover"):
-                    self._lost[topic.name] = topic.missing_at_failover
+                self._finish(topic)
             elif progress is Progress.TO_DO and topic.name in self._lost:
                 self._fail(topic.name, topic.error_message or "another client has cancelled the operation")
-            elif progress is Progress.TO_DO:
+            elif progress is Progress.TO_DO or (
+                topic.name not in self._lost and self._action.lacks_options(topic, config)
+            ):
                 to_do.append(topic)
         if not to_do:
             return
-        for start in self._action.start(session, to_do, config, validate_only=False):
+        for start in self._action.start(self._run, to_do, config):
+            if start.report:
+                yield start.report
             if start.refusal:
                 self._fail(start.name, start.refusal)
             else:
                 self._lost[start.name] = start.lost
+
+    def _finish(self, topic: v1.MirrorTopic) -> None:
+        del self._open[topic.name]
+        self._done += 1
+        if topic.HasField("missing_at_failover"):
+            self._lost[topic.name] = topic.missing_at_failover
+        if topic.warnings and self._action.shows_warnings:
+            self._with_warnings.append(topic)
 
     def _fail(self, name: str, why: str) -> None:
         del self._open[name]

@@ -1,18 +1,17 @@
 """The action `clusterlink_reverse`."""
 
-from collections.abc import Collection, Sequence
-
 from clusterlink_proto import v1
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Attribute, Schema
-from clusterlink_provider.resources.actions.mirror_changes import DIRECTION, MirrorTopicAction, Progress, Start, change
+from clusterlink_provider.resources import stop_options
+from clusterlink_provider.resources.actions.bulk_change import TOGETHER, OrderlyAction
+from clusterlink_provider.resources.actions.mirror_changes import DIRECTION, IGNORE_TRANSACTIONS, Progress
 from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
 from clusterlink_provider.resources.mirror_topic import convert
-from clusterlink_provider.resources.session import Session
 
 
-class ReverseAction(MirrorTopicAction):
+class ReverseAction(OrderlyAction):
     """Reversal of mirror topics: the source becomes the mirror."""
 
     type_name = "clusterlink_reverse"
@@ -24,6 +23,7 @@ class ReverseAction(MirrorTopicAction):
     )
     advice = "To cancel a reverse that still waits, use `clusterlink mirror reverse-and-start --cancel`."
     default_timeout = "10m"
+    always_blocks = True
     schema = Schema(
         description="Interrupts the producers of the source topics, which must write to the other cluster afterwards. Swaps "
         "source and mirror as soon as both topics are equal, without copying them. No records are lost if the producers were "
@@ -39,9 +39,14 @@ class ReverseAction(MirrorTopicAction):
                 type=cty.BOOL,
                 optional=True,
             ),
+            "together": TOGETHER,
+            "quiet_for": stop_options.QUIET_FOR,
+            "ignore_groups": stop_options.IGNORE_GROUPS,
+            "ignore_transactions": IGNORE_TRANSACTIONS,
             "timeout": timeout_attribute(
                 default_timeout,
                 "Longest time to wait until all mirror topics have the new direction. The engine continues afterwards.",
+                has_quiet_time=True,
             ),
         },
     )
@@ -56,16 +61,14 @@ class ReverseAction(MirrorTopicAction):
         is_live = topic.state != v1.MIRROR_TOPIC_STATE_STOPPED
         return Progress.DONE if has_direction and is_live else Progress.TO_DO
 
-    def start(
-        self, session: Session, topics: Sequence[v1.MirrorTopic], config: Object, *, validate_only: bool
-    ) -> Sequence[Start]:
-        """Start to reverse many mirror topics with one call."""
-        action = v1.MIRROR_TOPIC_ACTION_REVERSE_AND_START
-        if config.get("paused"):
-            action = v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE
-        direction = v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{config['direction']}")
-        return change(session, action, topics, config, validate_only=validate_only, direction=direction)
-
-    def loss(self, lost: Collection[v1.MirrorLag]) -> str:  # noqa: ARG002
-        """Return nothing, because a reverse loses no records."""
-        return ""
+    def request(self, config: Object) -> v1.ChangeMirrorTopicsRequest:
+        """Return the request of a reverse."""
+        return v1.ChangeMirrorTopicsRequest(
+            action=v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE
+            if config["paused"]
+            else v1.MIRROR_TOPIC_ACTION_REVERSE_AND_START,
+            direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{config['direction']}"),
+            options=stop_options.to_message(config),
+            together=config["together"],
+            ignore_transactions=config["ignore_transactions"],
+        )

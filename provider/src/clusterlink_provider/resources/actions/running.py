@@ -10,7 +10,7 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnost
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext
 from clusterlink_provider.framework.schema import Attribute
-from clusterlink_provider.resources import durations, validators
+from clusterlink_provider.resources import durations, stop_options, validators
 from clusterlink_provider.resources.session import Session, require
 
 _LOOK_SECONDS: Final = 0.5
@@ -18,8 +18,6 @@ _LOOK_SECONDS: Final = 0.5
 _LINE_SECONDS: Final = 5.0
 # Time for which the engine may be unavailable. Another process takes over meanwhile.
 _ABSENT_SECONDS: Final = 60.0
-# Names in a message for people.
-_MAX_NAMES: Final = 5
 
 LINK: Final = Attribute(
     description="Name of the link.", type=cty.STRING, required=True, validators=(validators.legal_name,)
@@ -37,10 +35,10 @@ def topics_attribute(description: str, *, required: bool = False) -> Attribute:
     )
 
 
-def timeout_attribute(default: str, description: str) -> Attribute:
+def timeout_attribute(default: str, description: str, *, has_quiet_time: bool = False) -> Attribute:
     """Return the attribute `timeout`. Read it with `Run`."""
     return Attribute(
-        description=f"{description} Default `{default}`.",
+        description=f"{description} Default `{default}`{' plus `quiet_for`' if has_quiet_time else ''}.",
         type=cty.STRING,
         optional=True,
         validators=(durations.valid_duration,),
@@ -50,17 +48,6 @@ def timeout_attribute(default: str, description: str) -> Attribute:
 def names_in(config: Object, attribute: str) -> list[str]:
     """Return the sorted names in an optional set."""
     return sorted(config.get(attribute) or ())
-
-
-def some_of(texts: list[str]) -> str:
-    """Return the first few texts, and the number of the others."""
-    more = len(texts) - _MAX_NAMES
-    return ", ".join(texts[:_MAX_NAMES]) + (f" and {more} more" if more > 0 else "")
-
-
-def counted(count: int, noun: str) -> str:
-    """Return a number with its noun."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 class WithoutRules:
@@ -81,6 +68,8 @@ class Run:
         """
         self.session = require(context)
         self.seconds = durations.seconds(config.get("timeout") or default_timeout)
+        if not config.get("timeout"):
+            self.seconds += stop_options.to_message(config).quiet_for_ms / 1000
         self._cancelled = context.cancelled
         now = time.monotonic()
         self._end, self._heard, self._reported_at = now + self.seconds, now, -_LINE_SECONDS

@@ -17,13 +17,12 @@ from clusterlink_provider.resources.actions.running import (
     LINK,
     Run,
     WithoutRules,
-    counted,
     names_in,
-    some_of,
     timeout_attribute,
     topics_attribute,
 )
 from clusterlink_provider.resources.session import Session
+from clusterlink_provider.resources.texts import counted, some_of
 
 _DEFAULT_TIMEOUT: Final = "1h"
 _LONGEST_MS: Final = 7 * 86_400_000  # Limit of the engine.

@@ -68,6 +68,23 @@ SUMMARY: Final = {
         "Time of the lag (RFC 3339): when the source was last heard. Later records are unknown. Null if the lag is unknown.",
         cty.STRING,
     ),
+    "last_write_at": computed(
+        "Time of the last write to the source topic (RFC 3339); null if the engine has seen none since `quiet_since`.",
+        cty.STRING,
+    ),
+    "quiet_since": computed(
+        "Time since which the engine has seen no write to the source topic (RFC 3339); null if it does not read the topic.",
+        cty.STRING,
+    ),
+    "producers_blocked": computed("Whether the engine has blocked the producers of the source topic.", cty.BOOL),
+    "warnings": computed_objects(
+        "Reasons why the topic or the offsets of its consumer groups may differ from the source. They are kept after a promote "
+        "or failover.",
+        {
+            "code": computed("Warning code, such as `GROUPS_STILL_ACTIVE`.", cty.STRING),
+            "message": computed("What happened, and what to do.", cty.STRING),
+        },
+    ),
 }
 
 
@@ -81,6 +98,9 @@ def summary(topic: v1.MirrorTopic) -> dict[str, Value]:
         "lag": lag.records if is_known and not lag.unknown_partitions else None,
         "lag_seconds": _seconds(lag.lag_ms) if is_known else None,
         "lag_as_of": lag.as_of.ToJsonString() if is_known else None,
+        "last_write_at": topic.last_write_at.ToJsonString() if topic.HasField("last_write_at") else None,
+        "quiet_since": topic.quiet_since.ToJsonString() if topic.HasField("quiet_since") else None,
+        "warnings": [{"code": warning.code, "message": warning.message} for warning in topic.warnings],
     }
     return {name: state[name] for name in SUMMARY}
 

@@ -7,6 +7,7 @@ from clusterlink_provider.framework.cty import SetValue, Unknown, Value
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.resources.enums import name_of
 from clusterlink_provider.resources.link.remote_cluster_schema import secret_attributes
+from clusterlink_provider.resources.texts import error_text
 
 _STATE_PREFIX = "LINK_STATE_"
 _MODE_PREFIX = "LINK_MODE_"
@@ -255,7 +256,7 @@ def changed_fields(before: Object, after: Object) -> list[str]:
     if changed and _has_secret(new.get("sasl")):
         changed.add("sasl")
     mask.extend(f"remote_cluster.{name}" for name in _REMOTE if name in changed)
-    mask.extend(name for name in SYNCS if before.get(name) != after.get(name))
+    mask.extend(name for name in ("mode", *SYNCS) if before.get(name) != after.get(name))
     if (before.get("config") or {}) != (after.get("config") or {}):
         mask.append("config")
     return mask
@@ -282,11 +283,6 @@ def _without_secrets(group: Value) -> Value:
     if not isinstance(group, dict):
         return group
     return {name: _without_secrets(value) for name, value in group.items() if name not in _SECRETS}
-
-
-def error_text(name: str, message: str) -> str | None:
-    """Join an error code and its explanation, or return None if there is no error."""
-    return ": ".join(part for part in (name, message) if part) or None
 
 
 def _if_known(value: Value) -> Value:

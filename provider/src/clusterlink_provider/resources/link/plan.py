@@ -11,7 +11,7 @@ from clusterlink_provider.framework.cty import Unknown, Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources.link import convert, preflight, security_rules
+from clusterlink_provider.resources.link import convert, destroy_plan, preflight, security_rules
 from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
 from clusterlink_provider.resources.session import Session
 
@@ -27,9 +27,10 @@ def plan(context: PlanContext[Session]) -> None:
         warn_if_recreated(context, session.planned_links, "link")
     if planned is None:
         if session is not None and context.prior is not None:
-            _warn_of_deletion(context, session, context.prior)
+            destroy_plan.check(context, session, context.prior)
         return
     _plan_cluster_id(context, planned)
+    _plan_mode(context, planned)
     security_rules.warn_of_unencrypted_secret(context, planned)
     is_replaced = context.prior is not None and bool(context.replace)
     if not is_replaced:
@@ -41,7 +42,7 @@ def plan(context: PlanContext[Session]) -> None:
         # Terraform plans the replacement again as a create. The other rules apply then.
         session.links.record_deletion(context.prior["name"])
         context.private[REPLACES] = context.prior["name"]
-        _warn_of_deletion(context, session, context.prior)
+        destroy_plan.check(context, session, context.prior)
         return
     if context.prior is None and context.is_applied:
         # Mirror topics need the prefix. The engine checks everything else when it creates the link.
@@ -67,31 +68,19 @@ def _attribute(state: Object | None, group: str, name: str) -> Value:
     return inner.get(name) if isinstance(inner, dict) else None
 
 
-def _warn_of_deletion(context: PlanContext[Session], session: Session, prior: Object) -> None:
-    """Warn of what happens to live mirror topics if their link is destroyed or replaced."""
-    link = session.links.get(prior["name"])
-    if link is None or link.mirror_topic_count == 0:
+def _plan_mode(context: PlanContext[Session], planned: Object) -> None:
+    """Replace a BIDIRECTIONAL link if it gets another mode, or may get one because it is unknown until apply."""
+    prior = context.prior
+    if prior is None or prior["mode"] != "BIDIRECTIONAL" or planned["mode"] == prior["mode"]:
         return
-    live = f"The link {link.name} has live mirror topics ({link.mirror_topic_count})"
-    if prior.get("on_destroy") == "FAILOVER":  # Destroy follows the applied value, not the current configuration.
+    context.replace.add(("mode",))
+    if planned["mode"] == "DESTINATION":
         context.diagnostics.warning(
-            "Mirror topics will be failed over",
-            f"{live}. Those that are not destroyed in the same run are failed over: they become normal topics with the records "
-            'that they have then (on_destroy = "FAILOVER"). Terraform cannot undo this.',
-        )
-    elif context.planned is None:
-        context.diagnostics.warning(
-            "Link has live mirror topics",
-            f"{live}. The engine refuses to delete the link unless they are destroyed in the same run "
-            '(on_destroy = "REFUSE").',
-        )
-    else:
-        context.diagnostics.warning(
-            "Replaced link has live mirror topics",
-            f"{live}, and the engine refuses to delete a link while it has any. Mirror topics of this configuration that refer "
-            "to the link are replaced with it if its name or prefix changes. For all others, set `replace_triggered_by` in "
-            "their lifecycle block, or remove them first.",
-            min(context.replace, key=str, default=()),
+            "Link is replaced to change its mode",
+            f"The link {prior['name']} is BIDIRECTIONAL, and only a new link can be DESTINATION. The new link cannot restore "
+            "topics that this one has promoted or failed over. If an operator has changed the mode for a failback, set "
+            'mode = "BIDIRECTIONAL".',
+            ("mode",),
         )
 
 
@@ -144,7 +133,7 @@ def _validate_with_engine(context: PlanContext[Session], session: Session, plann
     prior = context.prior
     mask = convert.changed_fields(prior, planned) if prior is not None else []
     if mask:
-        session.links.record_update(planned["name"])
+        session.links.record_update(planned["name"], mask)
     if not cty.is_wholly_known({key: value for key, value in context.config.items() if key != "timeouts"}):
         return
     message = convert.to_message(planned, context.config)

@@ -97,15 +97,15 @@ class LinkResource:
         session.links.record_apply(link.name)
 
     def delete(self, context: ApplyContext[Session]) -> None:
-        """Delete the link. With `on_destroy = "FAILOVER"`, first fail over its live mirror topics."""
+        """Delete the link. First fail over or detach its live mirror topics, if `on_destroy` says so."""
         session, prior = require(context), context.prior or {}
         name, seconds = prior["name"], timeout(prior, "delete")
-        deadline = time.monotonic() + seconds
+        deadline, detach = time.monotonic() + seconds, prior.get("on_destroy") == "DETACH"
         while True:
             if prior.get("on_destroy") == "FAILOVER":
                 fail_over_link(session, name, deadline)
             try:
-                session.client.delete_link(name, seconds=max(deadline - time.monotonic(), 1.0))
+                session.client.delete_link(name, seconds=max(deadline - time.monotonic(), 1.0), detach=detach)
                 break
             except EngineError as error:
                 # The link may have created another mirror topic automatically.

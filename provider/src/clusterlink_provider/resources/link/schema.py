@@ -23,12 +23,11 @@ SCHEMA = Schema(
         "mode": Attribute(
             description="Role of the local cluster: `DESTINATION` (it holds the mirror topics) or `BIDIRECTIONAL` (it holds "
             "them at first, but each mirror topic can be reversed; not allowed with `topic_prefix`). Default `DESTINATION`. A "
-            "change replaces the link.",
+            "change to `BIDIRECTIONAL` is made in place, also after a failover. A change to `DESTINATION` replaces the link.",
             type=cty.STRING,
             optional=True,
             computed=True,
             default="DESTINATION",
-            replace=True,
             validators=(validators.one_of("DESTINATION", "BIDIRECTIONAL", later=("SOURCE",)),),
         ),
         "remote_cluster": Attribute(
@@ -109,14 +108,16 @@ SCHEMA = Schema(
         ),
         "on_destroy": Attribute(
             description="Behavior of destroy while the link has live mirror topics. `REFUSE`: destroy fails and changes "
-            "nothing. `FAILOVER`: mirror topics that are not destroyed in the same run become normal topics with the records "
-            "that they have, which Terraform cannot undo, and then the link is deleted. Default `REFUSE`. A change only "
-            "updates Terraform's state.",
+            "nothing. `DETACH`: the mirroring of topics that the link has created automatically ends, and they keep their data "
+            "and unlimited retention; destroy fails if other mirror topics remain. `FAILOVER`: mirror topics that are not "
+            "destroyed in the same run become normal topics with the records that they have, which Terraform cannot undo, and "
+            "then the link is deleted. Default `REFUSE`. A change only updates Terraform's state, and must be applied before "
+            "the destroy.",
             type=cty.STRING,
             optional=True,
             computed=True,
             default="REFUSE",
-            validators=(validators.one_of("REFUSE", "FAILOVER"),),
+            validators=(validators.one_of("REFUSE", "DETACH", "FAILOVER"),),
         ),
         "timeouts": timeouts_attribute(),
         "link_id": Attribute(

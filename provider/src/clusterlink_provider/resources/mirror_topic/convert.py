@@ -5,7 +5,7 @@ from typing import Final
 from clusterlink_proto import v1
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.resources.enums import name_of
-from clusterlink_provider.resources.link.convert import error_text
+from clusterlink_provider.resources.texts import error_text
 
 # Directions of mirroring. A new mirror topic is on the local cluster; a reversed one is on the
 # remote cluster.
@@ -80,6 +80,7 @@ def from_message(topic: v1.MirrorTopic, base: Object) -> Object:
         "source_topic_id": topic.source_topic_id or None,
         "observed_status": state_of(topic),
         "direction": found,
+        "producers_blocked": topic.producers_blocked,
         "error": error_text(topic.error, topic.error_message),
     }
 

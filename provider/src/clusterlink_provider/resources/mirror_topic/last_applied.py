@@ -11,6 +11,7 @@ from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.planning import Object
 
 _KEY: Final = "wanted_status"
+_UNFINISHED: Final = "stop_is_unfinished"
 _MIRRORS: Final = ("ACTIVE", "PAUSED")
 
 
@@ -22,6 +23,19 @@ def store_status(private: dict[str, Any], planned: Object) -> None:
 def is_new_status(private: dict[str, Any], status: str) -> bool:
     """Return whether the status in the configuration changed since the last apply."""
     return private.get(_KEY) not in (None, status)
+
+
+def store_unfinished(private: dict[str, Any], is_unfinished: bool) -> None:
+    """Store whether an apply has begun a promote or failover, and has not seen its end."""
+    if is_unfinished:
+        private[_UNFINISHED] = True
+    else:
+        private.pop(_UNFINISHED, None)
+
+
+def is_unfinished(private: dict[str, Any]) -> bool:
+    """Return whether the last apply has begun a promote or failover, and has not seen its end."""
+    return _UNFINISHED in private
 
 
 def will_rebuild(prior: Object, planned: Object) -> bool:

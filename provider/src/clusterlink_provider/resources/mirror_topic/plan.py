@@ -14,27 +14,26 @@ from clusterlink_provider.framework.cty import UNKNOWN, Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources.mirror_topic import convert, last_applied, source_wait, stop_history
+from clusterlink_provider.resources.mirror_topic import (
+    convert,
+    destroy_plan,
+    last_applied,
+    source_wait,
+    stop_history,
+    stop_plan,
+)
 from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL, REVERSED
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
+from clusterlink_provider.resources.mirror_topic.stopping import RESTORE_ADVICE
 from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.validators import TOPIC_NAME_LIMIT
 
 # Limit for each new mirror topic, so that a plan is quick even if the source is unavailable.
 _CHECK_SECONDS: Final = 3.0
-_PENDING: Final = "PENDING_STOPPED"
 
 # The engine's error codes if a topic exists with another number of replicas than wanted.
 _REPLICA_REASONS: Final = frozenset({"REASSIGNMENT_NEEDED", "TOO_FEW_BROKERS"})
-
-# In these states, deleting a mirror topic always deletes its topic, which is incomplete.
-_UNFINISHED: Final = frozenset({v1.MIRROR_TOPIC_STATE_CREATING, v1.MIRROR_TOPIC_STATE_SEEDING})
-
-RESTORE_ADVICE: Final = (
-    "Terraform cannot turn it back into a mirror topic. On a BIDIRECTIONAL link, `clusterlink mirror truncate-and-restore` "
-    "makes the other topic a mirror of it."
-)
 
 REBUILD_ADVICE: Final = (
     'To delete the topic with its data and mirror it again from the start, set on_failed = "REBUILD".'
@@ -45,7 +44,7 @@ def plan(context: PlanContext[Session]) -> None:
     """Check a planned create, update or destroy."""
     planned, session = context.planned, context.session
     if context.prior is not None and (planned is None or context.replace):
-        _check_destroy(context, context.prior)
+        destroy_plan.check(context, context.prior)
     if planned is not None and session is not None:
         _plan_name(context, session, planned)
     if session is not None:
@@ -61,52 +60,6 @@ def plan(context: PlanContext[Session]) -> None:
             _validate_create(context, session, planned)
     else:
         _validate_update(context, session, planned, prior)
-
-
-def _check_destroy(context: PlanContext[Session], prior: Object) -> None:
-    """Report a destroy that deletes data, or that the engine would refuse."""
-    disposal = prior.get("on_destroy")
-    if disposal == "KEEP_TOPIC":
-        _check_unfinished(context, prior)
-        return
-    is_reversed, is_final = prior.get("direction") == REVERSED, prior.get("status") in FINAL
-    topic = f"the topic {prior['source_topic']} on the remote cluster" if is_reversed else f"the topic {prior['name']}"
-    if is_final and disposal == "DELETE_TOPIC":
-        context.diagnostics.error(
-            "Topic is no longer a mirror",
-            f'{prior["id"]} is {prior["status"]}. Other clients may have written to {topic}, so on_destroy = "DELETE_TOPIC" '
-            "does not delete it. Change on_destroy and apply before you destroy the resource: KEEP_TOPIC keeps the topic, "
-            "DELETE_TOPIC_WITH_DATA deletes it with all its data.",
-        )
-    elif is_final:
-        context.diagnostics.warning(
-            "Topic will be deleted with its data",
-            f"{prior['id']} is {prior['status']}, so it is a normal topic. Destroy deletes {topic} with all its data, "
-            'including the records of other clients (on_destroy = "DELETE_TOPIC_WITH_DATA").',
-        )
-    elif is_reversed:
-        context.diagnostics.warning(
-            "Topic on the remote cluster will be deleted",
-            f"{prior['id']} was reversed, so its mirror is {topic} of the link {prior['link']}. Destroy deletes that topic "
-            f'with its data (on_destroy = "{disposal}"). The topic {prior["name"]} on the local cluster is kept.',
-        )
-
-
-def _check_unfinished(context: PlanContext[Session], prior: Object) -> None:
-    """Warn if destroy deletes an unfinished topic, which the state does not show, because this is temporary."""
-    if context.session is None:
-        return
-    try:
-        found = context.session.client.get_mirror_topic(prior["name"], prior["link"])
-    except EngineError:
-        return  # apply reports the error
-    if found is not None and found.state in _UNFINISHED:
-        state = convert.state_of(found)
-        context.diagnostics.warning(
-            "Unfinished topic will be deleted",
-            f"{prior['id']} is {state}, so its topic is not yet a copy of its source. Destroy deletes such a topic, although "
-            'on_destroy = "KEEP_TOPIC". To keep it, wait until it is ACTIVE.',
-        )
 
 
 def _plan_status(context: PlanContext[Session], planned: Object) -> None:
@@ -128,7 +81,9 @@ def _plan_status(context: PlanContext[Session], planned: Object) -> None:
     if wanted == FAILED:
         _plan_accepted_failure(context, planned, prior)
     elif found in FINAL:
-        may_fail_over = (found, wanted) == ("PROMOTED", "FAILED_OVER") and prior.get("observed_status") == _PENDING
+        may_fail_over = (found, wanted) == ("PROMOTED", "FAILED_OVER") and prior.get(
+            "observed_status"
+        ) == stop_plan.PENDING
         if wanted != found and not may_fail_over:
             _report_impossible(
                 context,
@@ -137,8 +92,10 @@ def _plan_status(context: PlanContext[Session], planned: Object) -> None:
                 f'{prior["id"]} is {found}. It is a normal topic now and cannot become {wanted}. Set status = "{found}", or '
                 f"remove the resource (the topic is kept). {RESTORE_ADVICE}",
             )
+        else:
+            stop_plan.check_begun_stop(context, prior, planned)
     elif wanted in FINAL:
-        _plan_stop(context, prior, wanted)
+        _plan_stop(context, prior, planned)
     elif found == FAILED:
         _plan_failed(context, prior, planned)
     elif stop_history.is_mirror_again(context.private, found):
@@ -259,7 +216,8 @@ def _plan_failed(context: PlanContext[Session], prior: Object, planned: Object) 
     )
 
 
-def _plan_stop(context: PlanContext[Session], prior: Object, wanted: str) -> None:
+def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) -> None:
+    wanted = planned["status"]
     if stop_history.repeats_old_stop(context.private, prior["status"], wanted):
         context.diagnostics.warning(stop_history.TITLE, stop_history.refusal(context.private, prior), ("status",))
         return
@@ -272,18 +230,7 @@ def _plan_stop(context: PlanContext[Session], prior: Object, wanted: str) -> Non
             f'topic with the records that it has, set status = "FAILED_OVER". {REBUILD_ADVICE}',
         )
         return
-    meaning = {
-        "PROMOTED": "as soon as it has all records of its source. First stop the producers of the source.",
-        "FAILED_OVER": "immediately, with the records that it has. Missing records stay at the source.",
-    }
-    mirror = prior["id"]
-    if prior.get("direction") == REVERSED:
-        mirror = f"{mirror} was reversed: the topic {prior['source_topic']} on the remote cluster"
-    context.diagnostics.warning(
-        "Terraform cannot undo this",
-        f"{mirror} becomes a normal topic {meaning[wanted]} {RESTORE_ADVICE}",
-        ("status",),
-    )
+    stop_plan.check_new_stop(context, prior, planned)
 
 
 def _plan_name(context: PlanContext[Session], session: Session, planned: Object) -> None:

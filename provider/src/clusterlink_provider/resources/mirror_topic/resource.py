@@ -1,20 +1,18 @@
 """The resource `clusterlink_mirror_topic`."""
 
-import time
 from collections.abc import Callable
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineError, try_read
 from clusterlink_provider.framework import cty, planning
-from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
+from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import identities
+from clusterlink_provider.resources import cutover_texts, identities
 from clusterlink_provider.resources.durations import timeout
-from clusterlink_provider.resources.failover import has_failed_to_promote, wait_until_stopped, waits_for
-from clusterlink_provider.resources.mirror_topic import convert, last_applied, plan, source_wait, stop_history
+from clusterlink_provider.resources.mirror_topic import convert, last_applied, plan, source_wait, stop_history, stopping
 from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL
-from clusterlink_provider.resources.mirror_topic.plan import REBUILD_ADVICE, RESTORE_ADVICE
+from clusterlink_provider.resources.mirror_topic.plan import REBUILD_ADVICE
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
 from clusterlink_provider.resources.session import Session, require
 
@@ -23,10 +21,8 @@ _DISPOSALS = {
     "DELETE_TOPIC": v1.TOPIC_DISPOSAL_DELETE_TOPIC,
     "DELETE_TOPIC_WITH_DATA": v1.TOPIC_DISPOSAL_DELETE_TOPIC_WITH_DATA,
 }
-_STOPS = {status: stop for stop, status in convert.STOPS.items()}
 
 _REVERSED = v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
-_PENDING = v1.MIRROR_TOPIC_STATE_PENDING_STOPPED
 
 
 class MirrorTopicResource:
@@ -53,6 +49,10 @@ class MirrorTopicResource:
             context.state = None
         else:
             stop_history.store_stop(context.private, topic)
+            if last_applied.is_unfinished(context.private) and topic.state == v1.MIRROR_TOPIC_STATE_STOPPED:
+                # The engine has finished after the apply, which could not show the warnings.
+                cutover_texts.report_warnings(context.diagnostics, [topic])
+                last_applied.store_unfinished(context.private, False)
             context.state = convert.from_message(topic, planning.fill_defaults(SCHEMA, state))
 
     def plan(self, context: PlanContext[Session]) -> None:
@@ -73,6 +73,7 @@ class MirrorTopicResource:
         # Terraform passes on the private data of a replaced mirror topic, which does not apply to
         # the new one.
         stop_history.clear(context.private)
+        last_applied.store_unfinished(context.private, False)
         try:
             topic = source_wait.create(session, message, seconds)
         except EngineError as error:
@@ -118,6 +119,7 @@ class MirrorTopicResource:
         is_stopped = context.state["status"] in FINAL
         if not (is_stopped or planned["status"] in FINAL):
             stop_history.clear(context.private)
+            last_applied.store_unfinished(context.private, False)
             if last_applied.will_rebuild(prior, planned):
                 topic = self._change(context, lambda: session.client.rebuild_mirror_topic(name, link, seconds=seconds))
             else:
@@ -128,7 +130,7 @@ class MirrorTopicResource:
                 context, lambda: session.client.update_mirror_topic(message, ["config"], seconds=seconds)
             )
         if is_stopped or planned["status"] in FINAL:
-            self._stop(context, session, topic)
+            stopping.stop(context, session, topic)
             return
         if topic.paused != message.paused and planned["status"] != FAILED:
             topic = self._change(
@@ -157,49 +159,6 @@ class MirrorTopicResource:
             raise
         context.state = convert.from_message(topic, prior)
         return topic
-
-    def _stop(
-        self,
-        context: ApplyContext[Session],
-        session: Session,
-        topic: v1.MirrorTopic,
-    ) -> None:
-        """Promote or fail over a mirror topic, and wait until it is STOPPED."""
-        planned, prior = context.planned, context.prior or {}
-        wanted, found = planned["status"], convert.status(topic)
-        may_fail_over = found == "PROMOTED" and wanted == "FAILED_OVER" and topic.state == _PENDING
-        if found in FINAL and wanted != found and not may_fail_over:
-            raise DiagnosticError.of(
-                "Mirror topic is permanently stopped",
-                f'{prior["id"]} is {found}. It is a normal topic now and cannot become {wanted}. Set status = "{found}", or '
-                f"remove the resource (the topic is kept). {RESTORE_ADVICE}",
-                ("status",),
-            )
-        if stop_history.repeats_old_stop(context.private, found, wanted):
-            state = convert.from_message(topic, prior)
-            raise DiagnosticError.of(stop_history.TITLE, stop_history.refusal(context.private, state), ("status",))
-        seconds = timeout(planned, "update")
-        deadline = time.monotonic() + seconds
-        stop = _STOPS[wanted]
-        if topic.stop != stop:
-            topic = session.client.stop_mirror_topic(topic.name, topic.link, stop, seconds=seconds)
-        topic = wait_until_stopped(session, topic, deadline)
-        if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED:
-            context.state = {**convert.from_message(topic, planned), "status": prior.get("status")}
-            is_over = time.monotonic() >= deadline
-            when = f"within {seconds:g} s (timeouts.update)" if is_over else "before apply was interrupted"
-            detail = (
-                f"{prior['id']} did not become {wanted} {when}. Still waiting: {waits_for(topic)} The engine continues. Apply "
-                "again to wait longer."
-            )
-            if has_failed_to_promote(topic):
-                detail = (
-                    f"{prior['id']} failed before it had all records of its source: {sentence(topic.error_message)} To make it "
-                    'a normal topic with the records that it has, set status = "FAILED_OVER".'
-                )
-            raise DiagnosticError.of("Mirror topic is not stopped yet", detail, ("status",))
-        stop_history.store_stop(context.private, topic)
-        context.state = convert.from_message(topic, planned)
 
     def delete(self, context: ApplyContext[Session]) -> None:
         """Detach the mirror topic or delete its topic, depending on `on_destroy`."""

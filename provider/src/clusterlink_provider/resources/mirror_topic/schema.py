@@ -1,11 +1,21 @@
 """The schema of `clusterlink_mirror_topic`."""
 
+from dataclasses import replace
+
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.schema import Attribute, Schema
-from clusterlink_provider.resources import state_upgrades, validators
+from clusterlink_provider.resources import state_upgrades, stop_options, validators
 from clusterlink_provider.resources.durations import timeouts_attribute
 
 STATUSES = ("ACTIVE", "PAUSED", "PROMOTED", "FAILED_OVER", "FAILED")
+
+# Default time limit of a promote, which waits for consumer groups to work off their backlog.
+PROMOTE_TIMEOUT = "10m"
+
+
+def _changeable(option: Attribute) -> Attribute:
+    return replace(option, description=f"{option.description} A change applies to a promote that still waits.")
+
 
 SCHEMA = Schema(
     upgraders=(state_upgrades.mirror_topic_to_1,),
@@ -39,7 +49,8 @@ SCHEMA = Schema(
         ),
         "status": Attribute(
             description="Desired status: `ACTIVE`, `PAUSED`, `PROMOTED` (become a normal topic after all records of the source "
-            "have arrived) or `FAILED_OVER` (become a normal topic immediately). Terraform cannot undo `PROMOTED` and "
+            "have arrived, and the consumer groups there have processed them) or `FAILED_OVER` (become a normal topic "
+            "immediately). Terraform cannot undo `PROMOTED` and "
             "`FAILED_OVER`; on a BIDIRECTIONAL link the command line can. The state shows `FAILED` if the mirror topic cannot "
             "continue without help; `FAILED` in the configuration accepts that and changes nothing. Default `ACTIVE`. A change "
             "is made in place.",
@@ -48,6 +59,21 @@ SCHEMA = Schema(
             computed=True,
             default="ACTIVE",
             validators=(validators.one_of(*STATUSES),),
+        ),
+        "promote": Attribute(
+            description='Options for `status = "PROMOTED"`. You can set them in advance. A change only updates Terraform\'s '
+            "state, unless a promote still waits, or `block_producers` is taken away.",
+            optional=True,
+            computed=True,
+            default=None,
+            nested={
+                "quiet_for": _changeable(stop_options.QUIET_FOR),
+                "block_producers": stop_options.block_producers_attribute(
+                    "If an application writes to this topic while it works off another one, also set `quiet_for`, so that it "
+                    "can finish. To lift the block after the promote, remove this or change it to `false`."
+                ),
+                "ignore_groups": _changeable(stop_options.IGNORE_GROUPS),
+            },
         ),
         "replication_factor": Attribute(
             description="Number of replicas of each partition on the local cluster. After the creation, only a partition "
@@ -69,11 +95,12 @@ SCHEMA = Schema(
             validators=(validators.no_null_values,),
         ),
         "on_destroy": Attribute(
-            description="Effect of destroy on the topic. `KEEP_TOPIC` stops mirroring and keeps the topic with its data; a "
-            "topic that is still `CREATING` or `SEEDING` is deleted, because it is not yet a copy of its source. "
-            "`DELETE_TOPIC` deletes the topic, but refuses if it is `PROMOTED` or `FAILED_OVER`, because other clients may "
-            "have written to it. `DELETE_TOPIC_WITH_DATA` deletes it even then. If the mirror topic was reversed, this "
-            "concerns the topic on the remote cluster. Default `KEEP_TOPIC`. A change only updates Terraform's state.",
+            description="Effect of destroy on the topic. `KEEP_TOPIC` stops mirroring and keeps the topic with its data, "
+            "and with unlimited retention unless it was promoted or failed over; a topic that is still `CREATING` or "
+            "`SEEDING` is deleted, because it is not yet a copy of its source. `DELETE_TOPIC` deletes the topic, but refuses "
+            "if it is `PROMOTED` or `FAILED_OVER`, because other clients may have written to it. `DELETE_TOPIC_WITH_DATA` "
+            "deletes it even then. If the mirror topic was reversed, this concerns the topic on the remote cluster. Default "
+            "`KEEP_TOPIC`. A change only updates Terraform's state.",
             type=cty.STRING,
             optional=True,
             computed=True,
@@ -90,7 +117,7 @@ SCHEMA = Schema(
             default="REFUSE",
             validators=(validators.one_of("REFUSE", "REBUILD"),),
         ),
-        "timeouts": timeouts_attribute(),
+        "timeouts": timeouts_attribute({"update": f", and for a promote `{PROMOTE_TIMEOUT}` plus `promote.quiet_for`"}),
         "partitions": Attribute(
             description="Number of partitions, the same as in the source topic.",
             type=cty.NUMBER,
@@ -105,7 +132,8 @@ SCHEMA = Schema(
             "filled; do not read the topic yet), `ACTIVE`, `PAUSED`, `LINK_PAUSED`, `SOURCE_UNAVAILABLE`, `DEGRADED`, "
             "`FAILED`, `LINK_FAILED`, `PENDING_STOPPED` (being promoted or failed over), `STOPPED`, `PENDING_SYNCHRONIZE` or "
             "`PENDING_MIRROR` (being reversed), `PENDING_SETUP_FOR_RESTORE` or `PENDING_RESTORE` (being restored). It can "
-            "change at any time and never causes a planned change.",
+            "change at any time. It only causes a planned change if the last apply did not see the end of its promote or "
+            "failover, so that the next apply waits again.",
             type=cty.STRING,
             computed=True,
         ),
@@ -115,6 +143,12 @@ SCHEMA = Schema(
             type=cty.STRING,
             computed=True,
             keep_prior=True,
+        ),
+        "producers_blocked": Attribute(
+            description="Whether the engine has blocked the producers of the source topic, for `promote.block_producers` or "
+            "during a reverse. It never causes a planned change, so a block that an operator has lifted stays lifted.",
+            type=cty.BOOL,
+            computed=True,
         ),
         "error": Attribute(
             description="Last known error with its explanation; null if there is none.",

@@ -1,0 +1,97 @@
+"""Actions that the engine starts for many mirror topics with one call of ChangeMirrorTopics."""
+
+import time
+from abc import abstractmethod
+from collections.abc import Sequence
+from typing import Final
+
+from clusterlink_proto import v1
+from clusterlink_provider.framework import cty
+from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.framework.schema import Attribute
+from clusterlink_provider.resources import cutover_texts, stop_options
+from clusterlink_provider.resources.actions.mirror_changes import AT_ONCE, MirrorTopicAction, Preview, Start
+from clusterlink_provider.resources.actions.running import Run
+from clusterlink_provider.resources.session import Session
+from clusterlink_provider.resources.texts import some_of
+
+# The engine responds to a change of many mirror topics within half a minute.
+_CHANGE_SECONDS: Final = 60.0
+# The engine has started the change, but it takes longer than the engine waits.
+_UNFINISHED: Final = "UNFINISHED"
+
+TOGETHER: Final = Attribute(
+    description="Whether all mirror topics change at one moment, or none does. They must have the same direction. Default "
+    "`false`: each one changes as soon as it can.",
+    type=cty.BOOL,
+    optional=True,
+)
+
+
+class BulkAction(MirrorTopicAction):
+    """An action that consists of one call for many mirror topics."""
+
+    @abstractmethod
+    def request(self, config: Object) -> v1.ChangeMirrorTopicsRequest:
+        """Return the request, without the link and the names."""
+
+    def applications(self, preview: v1.ChangeMirrorTopicsResponse, config: Object) -> str:  # noqa: ARG002 - for subclasses
+        """Return what the operation means for producers and consumer groups."""
+        return ""
+
+    def preview(self, session: Session, topics: Sequence[v1.MirrorTopic], config: Object) -> Preview:
+        """Ask the engine what it would do."""
+        response = self._call(session, topics, config, validate_only=True)
+        return Preview(_starts(response), self.applications(response, config))
+
+    def start(self, run: Run, topics: Sequence[v1.MirrorTopic], config: Object) -> Sequence[Start]:
+        """Start the operation."""
+        return _starts(self._call(run.session, topics, config, validate_only=False))
+
+    def _call(
+        self, session: Session, topics: Sequence[v1.MirrorTopic], config: Object, *, validate_only: bool
+    ) -> v1.ChangeMirrorTopicsResponse:
+        request = self.request(config)
+        request.link, request.validate_only = config["link"], validate_only
+        request.names.extend(topic.name for topic in (topics if request.together else topics[:AT_ONCE]))
+        return session.client.change_mirror_topics(request, seconds=_CHANGE_SECONDS)
+
+
+class OrderlyAction(BulkAction):
+    """A promote or reverse, which waits until both topics are equal.
+
+    Attributes:
+        always_blocks: Whether the operation blocks producers whatever its options are.
+    """
+
+    always_blocks: bool
+
+    def lacks_options(self, topic: v1.MirrorTopic, config: Object) -> bool:
+        """Return whether the action has options to add. The engine does not show whether topics wait together."""
+        return bool(config["together"]) or not stop_options.are_included(
+            stop_options.to_message(config), topic.stop_options
+        )
+
+    def applications(self, preview: v1.ChangeMirrorTopicsResponse, config: Object) -> str:
+        """Return the groups with members, and the age of the last write."""
+        options = stop_options.to_message(config)
+        options.block_producers |= self.always_blocks
+        return cutover_texts.working_applications(preview, options, time.time_ns() // 1_000_000)
+
+
+def caution_of_stop(session: Session, link: str, names: Sequence[str], status: str) -> str:
+    """Return what a failback needs, and name the resources, whose next plan would want to undo a promote or failover."""
+    texts = [cutover_texts.failback(session.links.with_known_mode(link))]
+    if managed := [name for name in names if session.mirror_names.contains(name)]:
+        texts.append(
+            f"Terraform manages {some_of(managed)}: set `status` of these resources to {status} instead, or their next plan "
+            "wants to make them mirror topics again."
+        )
+    return " ".join(filter(None, texts))
+
+
+def _starts(response: v1.ChangeMirrorTopicsResponse) -> list[Start]:
+    return [
+        Start(result.name, "" if result.reason in ("", _UNFINISHED) else result.message, result.mirror_topic.lag)
+        for result in response.results
+    ]
