@@ -1,14 +1,23 @@
 """Start offsets of share groups (KIP-932): read them, and set them for groups without members.
 
-All records below the start offset are processed. Some above it may be, too, but no request shows which. So a group that
-continues at a copied start offset gets these records again.
+All records below the start offset are processed. Some above it may be, too, but no request of a client shows which. So a
+group that continues at a copied start offset gets these records again.
+
+A broker stores an acknowledgement with the start offset from before it. So the start offset that it reports stays below
+the last acknowledged records, even if the group has finished. Only the lag shows that (KIP-1226).
 """
 
-from collections.abc import Collection, Container
+import asyncio
+from collections.abc import Collection, Container, Iterator
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from clusterlink_engine.admin.consumer_groups import chunks
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed, Offsets, by_topic
+from clusterlink_engine.admin.partitions import high_watermarks
+from clusterlink_engine.aio import all_of
+from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
@@ -21,8 +30,11 @@ from clusterlink_engine.wire.protocol.messages import (
 )
 from clusterlink_engine.wire.protocol.types import TopicPartition
 
-_DESCRIBE_SHARE_GROUP_OFFSETS = (0, 0)  # API key 90
+_DESCRIBE_SHARE_GROUP_OFFSETS = (0, 1)  # API key 90; version 1 has the lag
 _ALTER_SHARE_GROUP_OFFSETS = (0, 0)  # API key 91
+
+# Time limit for the log ends of one leader, so that a dead one does not delay all groups.
+_LEADER_SECONDS = 2.0
 
 NOT_STARTED = Committed(0, "not started")
 """Start offset of a partition that the group has, but from which no member has fetched yet."""
@@ -49,18 +61,72 @@ async def fetch_start_offsets(
     Raises:
         KafkaError: The request failed.
     """
+    found, errors, _ = await _fetch(cluster, node, groups, topics)
+    return found, errors
+
+
+async def fetch_positions(
+    cluster: Cluster, node: int, groups: Collection[str], topics: Container[str] | None = None
+) -> tuple[dict[str, Offsets], dict[str, int]]:
+    """Read start offsets like `fetch_start_offsets`, but return the log end where a group has processed everything.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    found, errors, finished = await _fetch(cluster, node, groups, topics)
+    if not finished:
+        return found, errors
+    # A lag of 0 proves nothing about later records, so it has to be read after the log ends.
+    ends = await _log_ends(cluster, {key for _, key in finished})
+    found, errors, finished = await _fetch(cluster, node, groups, topics)
+    for group, key in finished:
+        if ends.get(key, 0) > found[group][key].offset:
+            found[group][key] = Committed(ends[key], "")
+    return found, errors
+
+
+async def _fetch(
+    cluster: Cluster, node: int, groups: Collection[str], topics: Container[str] | None
+) -> tuple[dict[str, Offsets], dict[str, int], set[tuple[str, TopicPartition]]]:
+    """Return start offsets and error codes by group, and each group and partition without lag."""
     found: dict[str, Offsets] = {}
     errors: dict[str, int] = {}
+    finished: set[tuple[str, TopicPartition]] = set()
     for some in chunks(groups):
         response = await cluster.call(
             node, _describe(some), DescribeShareGroupOffsetsResponse, _DESCRIBE_SHARE_GROUP_OFFSETS
         )
-        for group in response.groups:
-            if group.group_id in some and group.error_code:
-                errors[group.group_id] = group.error_code
-            elif group.group_id in some:
-                found[group.group_id] = _offsets_of(group, topics)
-    return found, errors
+        for name, group in {one.group_id: one for one in response.groups if one.group_id in some}.items():
+            if group.error_code:
+                errors[name] = group.error_code
+            else:
+                found[name] = _offsets_of(group, topics)
+                finished.update((name, key) for key in _without_lag(group) if key in found[name])
+    return found, errors, finished
+
+
+def _without_lag(group: Any) -> Iterator[TopicPartition]:
+    for topic in group.topics:
+        for one in topic.partitions:
+            if not one.error_code and one.start_offset >= 0 and one.lag == 0:
+                yield topic.topic_name, one.partition_index
+
+
+async def _log_ends(cluster: Cluster, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+    """Return high watermarks. Those whose leader does not respond in time are missing."""
+    by_leader: dict[int, list[TopicPartition]] = {}
+    for name, topic in (await cluster.hedged(partial(cluster.topics, {name for name, _ in partitions}))).items():
+        for index, partition in topic.partitions.items():
+            if (name, index) in partitions and partition.leader >= 0:
+                by_leader.setdefault(partition.leader, []).append((name, index))
+
+    async def ask(leader: int) -> dict[TopicPartition, int]:
+        with suppress(KafkaError, TimeoutError):
+            ends = await asyncio.wait_for(high_watermarks(cluster, leader, by_leader[leader]), _LEADER_SECONDS)
+            return {key: end.offset for key, end in ends.items() if not end.error}
+        return {}
+
+    return {key: end for ends in await all_of(list(map(ask, by_leader))) for key, end in ends.items()}
 
 
 async def read_start_offsets(connection: Connection, group: str) -> Offsets | None:

@@ -107,6 +107,7 @@ def known_commits(
     present: Mapping[int, Committed],
     *,
     may_have_worked: bool,
+    is_shared: bool = False,
 ) -> SyncedGroup:
     """Return the commits of a group on a mirror topic that the engine may replace.
 
@@ -117,6 +118,7 @@ def known_commits(
         source: Offsets at the source, by partition.
         present: Offsets on the mirror.
         may_have_worked: Whether the group may have had members on the cluster of the mirror.
+        is_shared: Whether it is a share group.
     """
     if record is not None and record.topic_id == mirror.topic_id:
         return record
@@ -125,6 +127,10 @@ def known_commits(
         # The direction was reversed. The position of the group at that time has no value on the new
         # mirror.
         written = {index: (mark,) for index, mark in record.copied.items()}
+        # A share group that had finished was copied at the log end, but its own start offset stayed below that.
+        for index, there in present.items() if is_shared else ():
+            if index in written and 0 <= there.offset < record.copied[index][0]:
+                written[index] += (mark_of(there),)
     for index, there in present.items():
         # The group had read everything when the direction was reversed. The marker at the end may
         # count as read, too.

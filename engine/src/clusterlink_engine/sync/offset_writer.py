@@ -261,6 +261,7 @@ class OffsetWriter:
                     committed,
                     there.get(topic, {}),
                     may_have_worked=at_rest is None or bool(at_rest.protocol_type),
+                    is_shared=name in shared,
                 )
                 for topic, committed in source.items()
             }

@@ -8,7 +8,7 @@ from functools import partial
 from clusterlink_engine.admin.consumer_groups import SHARE, chunks, describe_listed
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Offsets, fetch_offsets
-from clusterlink_engine.admin.share_offsets import fetch_start_offsets, has_share_groups, started
+from clusterlink_engine.admin.share_offsets import fetch_positions, fetch_start_offsets, has_share_groups, started
 from clusterlink_engine.aio import Turns
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.resources import Link, MirrorTopic
@@ -128,7 +128,7 @@ class SourceOffsets:
             found |= (await fetch_offsets(source, node, undecided, topics, stable=False))[0]
         errors = [*reading_errors(source, refusals), *map(_undecided, undecided if is_last else ())]
         if shared:
-            starts, refused = await read_share_groups(source, node, shared, topics)
+            starts, refused = await read_share_groups(source, node, shared, topics, is_source=True)
             unknown = dict.fromkeys(without_undecided(starts), Code.COORDINATOR_NOT_AVAILABLE)
             found |= starts
             errors += [*refused, *reading_errors(source, unknown)]
@@ -156,9 +156,16 @@ def group_prefix(link: Link) -> str:
 
 
 async def read_share_groups(
-    cluster: Cluster, node: int, groups: Collection[str], topics: Collection[str] | None = None
+    cluster: Cluster,
+    node: int,
+    groups: Collection[str],
+    topics: Collection[str] | None = None,
+    *,
+    is_source: bool = False,
 ) -> tuple[dict[str, Offsets], list[TaskError]]:
     """Return the start offsets of share groups of a coordinator, and an error for each group that has none in the result.
+
+    With `is_source`, a group that has processed everything is at the log end. See `fetch_positions`.
 
     Raises:
         KafkaError: The coordinator does not respond.
@@ -166,7 +173,7 @@ async def read_share_groups(
     found: dict[str, Offsets] = {}
     codes: Mapping[str, int] = dict.fromkeys(groups, Code.UNSUPPORTED_VERSION)
     if await has_share_groups(cluster, node):
-        found, codes = await fetch_start_offsets(cluster, node, groups, topics)
+        found, codes = await (fetch_positions if is_source else fetch_start_offsets)(cluster, node, groups, topics)
     unsupported = [group for group, code in codes.items() if code == Code.UNSUPPORTED_VERSION]
     others = {group: code for group, code in codes.items() if code != Code.UNSUPPORTED_VERSION}
     return found, [*(without_share_groups(cluster, group) for group in unsupported), *reading_errors(cluster, others)]

@@ -9,7 +9,7 @@ from clusterlink_engine.admin.consumer_groups import SHARE, assigned_topics, des
 from clusterlink_engine.admin.group_offsets import by_topic, fetch_offsets
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.partitions import LogOffset
-from clusterlink_engine.admin.share_offsets import fetch_start_offsets, has_share_groups
+from clusterlink_engine.admin.share_offsets import fetch_positions, has_share_groups
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.applications import Activity
@@ -52,7 +52,7 @@ async def _working_at(
     shared = {name for name in readers if listed[name].type == SHARE}
     committed, _ = await fetch_offsets(cluster, node, readers - shared, stable=False)
     if shared and await has_share_groups(cluster, node):
-        committed |= (await fetch_start_offsets(cluster, node, shared, topics))[0]
+        committed |= (await fetch_positions(cluster, node, shared, topics))[0]
     found: dict[str, Positions] = {}
     for name in readers:
         offsets, read = by_topic(committed.get(name, {})), assigned[name]

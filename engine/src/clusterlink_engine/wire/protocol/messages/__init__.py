@@ -15,7 +15,7 @@ class ConsumerGroupDescribeResponse(ApiMessage, load_json=__name__):  # type: ig
 
 
 class DescribeShareGroupOffsetsRequest(ApiMessage, load_json=__name__):  # type: ignore[misc,call-arg] # kafka-python has no type hints
-    """Request for the start offsets of share groups (KIP-932): API key 90, version 0."""
+    """Request for the start offsets of share groups (KIP-932): API key 90, versions 0 and 1."""
 
 
 class DescribeShareGroupOffsetsResponse(ApiMessage, load_json=__name__):  # type: ignore[misc,call-arg] # kafka-python has no type hints
