@@ -48,3 +48,17 @@ def test_a_failover_completes_although_the_fillers_cannot_be_deleted() -> None:
     assert step.warning is not None
     assert step.warning.warning is MirrorWarning.FILLERS_MAY_REMAIN
     assert start.prepare_seal(40) is None
+
+
+def test_a_delayed_deletion_waits_for_a_response_of_the_source_after_the_delay() -> None:
+    request = StoreRequest()
+    start = LogStart(0, Memory(), request, lacks_records=False, delay_ms=1000)
+    start.at = 0
+    for offset, now, target, due_at in [
+        (10, 0, 0, 1000),
+        (20, 999, 0, 1000),
+        (20, 1000, 10, 1999),
+        (20, 5000, 20, None),
+    ]:
+        start.source_seen(offset, now)
+        assert (start.target(40, is_sealing=False), start.due_at) == (target, due_at)

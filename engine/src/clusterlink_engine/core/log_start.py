@@ -1,5 +1,7 @@
 """Start of a mirror's log. It follows the start of the source's log, and moves past fillers to delete them."""
 
+from collections import deque
+
 from clusterlink_engine.core.events import Step, Warn
 from clusterlink_engine.core.memory import Memory, StoreRequest
 from clusterlink_engine.model.states import MirrorWarning
@@ -21,8 +23,10 @@ class LogStart:
         is_moving: Whether the mirror's cluster is deleting records.
     """
 
-    def __init__(self, first_offset: int, memory: Memory, store_request: StoreRequest, *, lacks_records: bool) -> None:
-        """Start with the values that an earlier owner stored. `first_offset` is the first offset to mirror."""
+    def __init__(
+        self, first_offset: int, memory: Memory, store_request: StoreRequest, *, lacks_records: bool, delay_ms: int = 0
+    ) -> None:
+        """Start with the values that an earlier owner stored. See `Partition` for the arguments."""
         self.at = self.source = -1
         self.fillers = memory.fillers if memory.fillers[1] >= first_offset else (0, first_offset)
         self.trimmed_to = memory.trimmed_to
@@ -31,6 +35,11 @@ class LogStart:
         self._first_offset = first_offset
         self._store_request = store_request
         self._refused = 0  # Deletions during sealing.
+        self._delay_ms = delay_ms
+        self._postponed: deque[tuple[int, int]] = (
+            deque()
+        )  # Log starts of the source, with the time at which each is due.
+        self._due = 0
 
     @property
     def is_seeding(self) -> bool:
@@ -57,8 +66,25 @@ class LogStart:
         first, end = self.fillers
         if is_sealing:
             return min(end if log_end > first else self.trimmed_to if self.is_overtaken else 0, log_end)
-        target = max(self.source, end)
+        target = max(min(self._due, self.source) if self._delay_ms else self.source, end)
         return target if target <= log_end else 0
+
+    def source_seen(self, offset: int, now: int) -> None:
+        """Process the log start in a response of the source.
+
+        Only responses end a delay. So the records stay while the source is down, and are there for a failover.
+        """
+        before, self.source = self.source, max(offset, self._first_offset)
+        if self._delay_ms:
+            if self.source > max(before, self.at):
+                self._postponed.append((now + self._delay_ms, self.source))
+            while self._postponed and self._postponed[0][0] <= now:
+                self._due = self._postponed.popleft()[1]
+
+    @property
+    def due_at(self) -> int | None:
+        """Time from which a response of the source lets the next delayed deletion begin. None if none is delayed."""
+        return self._postponed[0][0] if self._postponed else None
 
     def count_without_fillers(self, first: int, end: int) -> int:
         """Return the number of offsets in a range for which no fillers are planned. The others are already counted as lost."""

@@ -83,6 +83,7 @@ class Partition:
         memory: Memory = Memory(),  # noqa: B008 - immutable
         complete_at: int = 0,
         lacks_records: bool = False,
+        trim_delay_ms: int = 0,
     ) -> None:
         """Start in the state PROBING.
 
@@ -96,6 +97,7 @@ class Partition:
             memory: Memory that an earlier owner stored.
             complete_at: Value that an earlier owner stored. See LostTombstones.
             lacks_records: Value that an earlier owner stored. See LogStart.
+            trim_delay_ms: Time for which the mirror keeps records that the source has deleted.
         """
         self.name = name
         self.log_state = LogState.PROBING
@@ -121,7 +123,9 @@ class Partition:
         # Newest timestamp in the last source batch before `log_end`, in milliseconds. -1 if unknown.
         self._newest_timestamp = -1
         self._ownership = LogOwnership(name, producer_id, start_offset)
-        self._log_start = LogStart(first_offset, memory, self._store_request, lacks_records=lacks_records)
+        self._log_start = LogStart(
+            first_offset, memory, self._store_request, lacks_records=lacks_records, delay_ms=trim_delay_ms
+        )
 
     def __repr__(self) -> str:
         fill = f" filling {self._fill.first}..{self._fill.end}" if self._fill is not None else ""
@@ -212,6 +216,11 @@ class Partition:
         return self._log_start.at
 
     @property
+    def trim_due_at(self) -> int | None:
+        """See `LogStart.due_at`."""
+        return self._log_start.due_at
+
+    @property
     def is_empty(self) -> bool:
         """Whether the mirror has no record of the source yet."""
         return self.log_end <= max(self.log_start, self._log_start.fillers[1])
@@ -271,7 +280,7 @@ class Partition:
         A batch that cannot be mirrored stops fetching. The partition fails when all records before
         this batch are on the mirror.
         """
-        before = self._source_seen(response.log_start, response.high_watermark, response.last_stable)
+        before = self._source_seen(response)
         failed = self._diverged(response.diverging) if response.diverging is not None else None
         self.lost_tombstones.update_time(response.now, is_empty=self.is_empty)
         plan = self._plan(response.batches, response.aborted)
@@ -283,13 +292,14 @@ class Partition:
             plan=[*step.plan, *plan], must_store=self.unstored, failure=failed.failure if failed is not None else None
         )
 
-    def _source_seen(self, log_start: int, high_watermark: int, last_stable: int) -> Step | None:
+    def _source_seen(self, response: Fetched) -> Step | None:
         """Process the offsets at which the source's log starts and ends."""
         if not self._follows_source:
             return None
-        self.source_high_watermark = high_watermark
-        self.source_last_stable = last_stable
-        self._log_start.source = max(log_start, self._first_offset)
+        self.source_high_watermark = response.high_watermark
+        self.source_last_stable = response.last_stable
+        log_start = response.log_start
+        self._log_start.source_seen(log_start, response.now)
         self._source.skip_comparisons(log_start, self.log_end)
         if log_start > self.fetch_offset:
             return self._overtaken(log_start)

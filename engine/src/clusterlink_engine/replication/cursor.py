@@ -155,6 +155,7 @@ class Cursor:
         self._in_flight: deque[Waiting] = deque()
         self._filling: Gap | None = None
         self._fetch_backoff = Backoff(0.1, 5.0)
+        self._trim_due_at: int | None = None
 
     def __repr__(self) -> str:
         return f"<Cursor {self.core!r} generation {self.generation}>"
@@ -315,6 +316,8 @@ class Cursor:
                 now,
             )
         )
+        if core.trim_due_at != self._trim_due_at:
+            self._ask_when_trim_is_due(now)
         plan: Sequence[PlanStep] = ()
         if step is not None:
             plan = step.plan
@@ -341,6 +344,12 @@ class Cursor:
         if core.failure is None:
             self.settled.set()
         self.offer()
+
+    def _ask_when_trim_is_due(self, now: int) -> None:
+        """Make sure that a delayed deletion takes place, because responses leave out an idle partition."""
+        due_at = self._trim_due_at = self.core.trim_due_at
+        if due_at is not None:
+            asyncio.get_running_loop().call_later((due_at - now) / 1000 + 1, self.ask_again)
 
     def fetch_failed(self, code: int) -> None:
         """Back off after the source returned an error for this partition."""

@@ -7,6 +7,7 @@ from clusterlink_engine.admin.log_dirs import log_start_interval
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.core.memory import Memory, newest_epoch
 from clusterlink_engine.core.partition import Partition
+from clusterlink_engine.model.applications import purge_delay_ms
 from clusterlink_engine.model.properties import value_of
 from clusterlink_engine.model.resources import Link, MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorWarning
@@ -172,6 +173,7 @@ class Replicator:
             memory=Memory(progress.source_epochs, progress.fillers, progress.trimmed_to),
             complete_at=progress.complete_at,
             lacks_records=MirrorWarning.RECORDS_MAY_BE_MISSING in progress.warnings,
+            trim_delay_ms=purge_delay_ms(self._link, mirror),
         )
         if mirror.phase is Phase.SEEDING:
             core.gaps.bulk_until = mirror.seed.seed_until.get(index, 0)
