@@ -1,0 +1,53 @@
+"""Run Java programs, and compile the one that Kafka does not ship."""
+
+import subprocess
+import tempfile
+from hashlib import sha256
+from pathlib import Path
+
+from clusterlink_engine.devkit import cache, jars, java, kafka
+from tests.support.waiting import PATIENCE
+
+# A machine may have only a Java runtime. Eclipse's compiler needs nothing else.
+_COMPILER = "org.eclipse.jdt:ecj:3.42.0"
+_COMPILER_SHA256 = "29f6d3918ee02db4400c103bc25dd90a22491c3a395867d9393070cb96a7dd29"
+
+
+class Program:
+    """Java process. It appends what it prints to the file `out` in its directory, and its log to `log`."""
+
+    def __init__(self, directory, class_path, main, *arguments):
+        command = [
+            java.find().command,
+            *kafka.SMALL,
+            # The guard of the devkit finds the process by this path. Native libraries are unpacked there.
+            f"-Djava.io.tmpdir={directory}",
+            "-Dorg.slf4j.simpleLogger.showDateTime=true",
+            "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
+            *("-cp", class_path, main, *arguments),
+        ]
+        with (directory / "out").open("ab") as out, (directory / "log").open("ab") as log:
+            self._process = subprocess.Popen(list(map(str, command)), stdin=subprocess.DEVNULL, stdout=out, stderr=log)
+
+    def stop(self):
+        """End the program as an operator would."""
+        self._process.terminate()
+        self._process.wait(PATIENCE)
+
+    def kill(self):
+        self._process.kill()
+        self._process.wait()
+
+
+def compiled(source, class_path):
+    """Return the directory with the classes of a Java file. It is compiled once on each machine."""
+    classes = cache.directory() / f"{source.stem}-{sha256(source.read_bytes() + class_path.encode()).hexdigest()[:12]}"
+    with cache.locked("jars"):
+        if not classes.exists():
+            (compiler,) = jars._resolve(_COMPILER)
+            assert sha256(compiler.read_bytes()).hexdigest() == _COMPILER_SHA256, f"{compiler} is damaged"
+            part = Path(tempfile.mkdtemp(dir=classes.parent))
+            options = ["-17", "-proc:none", "-nowarn", "-cp", class_path, "-d", part]
+            subprocess.run([java.find().command, "-jar", compiler, *options, source], check=True)
+            part.rename(classes)
+    return classes

@@ -1,0 +1,61 @@
+"""Settings of groups, and what is special about share groups."""
+
+import pytest
+
+from tests.applications import group_settings
+from tests.applications.move import EXACT
+from tests.applications.tools import ConsumerGroup, ShareGroup
+from tests.support import cutover
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.kafka, pytest.mark.slow]
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "values"),
+    [
+        (ConsumerGroup, "consumer.session.timeout.ms", ["50000", "55000"]),
+        (ShareGroup, "share.auto.offset.reset", ["earliest", "latest"]),
+    ],
+    ids=["ConsumerGroup", "ShareGroup"],
+)
+def test_settings_are_copied_changed_and_removed(new_move, kind, name, values):
+    move = new_move(kind)
+    group = move.application.group
+    move.link()
+    move.work(30, 1)
+    for value in [*values, None]:
+        group_settings.alter(move.source, group, {name: value})
+        wanted = {name: value} if value else {}
+        wait_until(
+            lambda wanted=wanted: group_settings.own(move.destination, group) == wanted,
+            60,
+            f"the settings {wanted}",
+            0.2,
+        )
+    assert not cutover.offset_errors(move.engine)
+
+
+def test_a_share_group_that_has_finished_repeats_nothing_after_a_reverse_and_a_failback(new_move):
+    """Kafka reports a start offset below the last acknowledged records, on both clusters."""
+    move = new_move(ShareGroup)
+    move.link("--mode", "BIDIRECTIONAL")
+    move.work(150, 1)
+    move.application.stop()
+    for _ in range(2):
+        move.run("reverse-and-start")
+        assert not move.warnings()
+        assert move.finish() == EXACT
+        move.source, move.destination = move.destination, move.source
+
+
+@pytest.mark.parametrize("version", ["4.1.2", "3.9.2"])
+def test_a_share_group_is_named_if_the_destination_cannot_set_its_start_offsets(new_move, start_cluster, version):
+    move = new_move(ShareGroup, destination=start_cluster(version))
+    quoted = f'share group "{move.application.group}"'
+    move.link()
+    move.work(600, 0.2)
+    move.application.stop()
+    assert quoted in wait_until(lambda: cutover.offset_errors(move.engine)["SHARE_GROUPS_UNSUPPORTED"], 60, "the error")
+    move.run("promote")
+    assert [warning.code for warning in move.warnings() if quoted in warning.message] == ["OFFSETS_REFUSED"]
