@@ -4,7 +4,7 @@ import json
 from collections.abc import Coroutine
 from contextlib import ExitStack
 from http import HTTPStatus
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar, cast
 
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
@@ -24,10 +24,11 @@ from clusterlink_engine.api.plain import from_plain, to_json
 from clusterlink_engine.api.request_limits import check_sizes
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, PermissionDeniedError
 from clusterlink_proto import v1
+from clusterlink_proto.discarded import _lines
 
 Result = TypeVar("Result")
 
-_JSON = "application/json"
+_JSON, _JSON_LINES = "application/json", "application/jsonl"
 
 # Larger requests take a place while they arrive, so that those which are never completed do not fill the
 # memory. The numbers are those in total and of one caller.
@@ -100,7 +101,7 @@ class JsonApi:
                     check_sizes(message)
                 reply = await self._on_loop(self._admitted(caller, service, method.name, message))
                 async with self._turns:
-                    response = _response(reply)
+                    response = _response(message, reply, request.headers)
                 del reply  # It can be as large as the response.
                 with self._gate.unread(caller, len(response.body)):
                     await _respond(response, send)
@@ -167,8 +168,27 @@ def error_response(refusal: Refusal) -> Response:
     return Response(json.dumps(plain_error(refusal)), status, headers, _JSON)
 
 
-def _response(response: Message | Refusal) -> Response:
-    return error_response(response) if isinstance(response, Refusal) else Response(to_json(response), media_type=_JSON)
+def _response(request: Message, response: Message | Refusal, headers: Headers) -> Response:
+    if isinstance(response, Refusal):
+        return error_response(response)
+    if isinstance(response, v1.ReadDiscardedRecordsResponse) and headers.get("accept") == _JSON_LINES:
+        return _part_of_file(cast("v1.ReadDiscardedRecordsRequest", request), response)
+    return Response(to_json(response), media_type=_JSON)
+
+
+def _part_of_file(request: v1.ReadDiscardedRecordsRequest, response: v1.ReadDiscardedRecordsResponse) -> Response:
+    """Return discarded records in the format of `--save-to`, with the offset for the next request in a header.
+
+    The console joins the parts. So the engine never holds a whole file, and the limits of the API apply to each part.
+    """
+    mirror = v1.MirrorTopic(source_topic=request.name)  # A link that can restore has no prefix.
+    part = v1.PartitionTruncation(
+        partition=request.partition,
+        offset_truncated_to=request.offset,
+        messages_truncated=response.next_offset - request.offset,
+    )
+    lines = "".join(_lines(lambda _: response, mirror, [part]))
+    return Response(lines, headers={"next-offset": str(response.next_offset)}, media_type=_JSON_LINES)
 
 
 async def _respond(response: Response, send: Send) -> None:

@@ -37,7 +37,28 @@ export class ApiError extends Error {
  * @throws {ApiError} The call failed.
  */
 export async function call(method, request = {}, signal = undefined) {
-  const headers = { "Content-Type": "application/json" };
+  return parse(method, await post(method, request, signal, "application/json"));
+}
+
+/**
+ * Read some of the records that a restore would discard, as lines of the file that the command line saves.
+ *
+ * @param {object} request Fields of a ReadDiscardedRecordsRequest.
+ * @param {AbortSignal} signal Cancels the call.
+ * @returns {Promise<{lines: Blob, next: number}>} Part of the file, and the offset for the next request.
+ * @throws {ApiError} The call failed.
+ */
+export async function readDiscarded(request, signal) {
+  const method = "MirrorTopicService/ReadDiscardedRecords";
+  const response = await post(method, request, signal, "application/jsonl");
+  if (!response.ok) await parse(method, response);
+  const next = response.headers.get("Next-Offset");
+  if (!next) throw new ApiError("The response has no header Next-Offset. Check that your proxy passes all headers on.");
+  return { lines: await response.blob(), next: Number(next) };
+}
+
+async function post(method, request, signal, accepted) {
+  const headers = { "Content-Type": "application/json", Accept: accepted };
   const token = sessionStorage.getItem(TOKEN);
   if (token) headers.Authorization = `Bearer ${token}`;
   const limit = AbortSignal.timeout(CALL_MS);
@@ -61,7 +82,7 @@ export async function call(method, request = {}, signal = undefined) {
   // The header has whole seconds.
   if (date && Math.abs(date - Date.now()) > 2000) clockDifference = date - Date.now();
   else if (date) clockDifference = 0;
-  return parse(method, response);
+  return response;
 }
 
 /** Return the current time of the engine, in milliseconds since 1970. */

@@ -19,6 +19,8 @@ const PREVIEW_MS = 3_000;
  * @property {string} [confirm] Text of the button that runs the command. Without it, the command cannot run.
  * @property {boolean} [isDangerous] Whether data or work can be lost.
  * @property {boolean} [isFinal] Whether the preview is not repeated, because it takes long.
+ * @property {{label: string, run: function(AbortSignal): Promise<void>}} [step] Optional step before the command, such
+ *   as a download. It changes nothing, so closing the dialog cancels it.
  */
 
 /**
@@ -46,11 +48,13 @@ class CommandDialog {
     this._error = null;
     this._result = null;
     this._isBusy = false;
+    this._step = null; // Cancels the step in progress.
   }
 
   open() {
     this._element.onclose = () => {
       this._feed?.stop();
+      this._step?.abort();
       render(this._element); // Nothing that was typed in stays, such as a password.
     };
     // While a command runs, its result must not get lost.
@@ -90,6 +94,23 @@ class CommandDialog {
     this._draw();
   }
 
+  async _take(step) {
+    if (this._step) return;
+    this._step = new AbortController();
+    const { signal } = this._step;
+    this._error = null;
+    this._draw();
+    try {
+      await step.run(signal);
+    } catch (error) {
+      this._error = error;
+    }
+    if (signal.aborted) return;
+    this._step = null;
+    this._feed?.refresh();
+    this._draw();
+  }
+
   async _run() {
     if (this._isBusy) return;
     this._isBusy = true;
@@ -118,6 +139,10 @@ class CommandDialog {
     const { title, fields = [] } = this._command;
     const preview = this._feed?.value;
     const error = this._error ?? this._feed?.error;
+    const shown = fields.filter((entry) => !entry.isShown || entry.isShown(this._values));
+    const rare = shown.filter((entry) => entry.isRare);
+    const describe = (entry) =>
+      field(entry, this._values[entry.name], (value) => this._change(entry.name, value), error?.field);
     render(
       this._element,
       h(
@@ -125,11 +150,8 @@ class CommandDialog {
         { onsubmit: (event) => this._submit(event), "aria-busy": String(this._isBusy) },
         h("h2", { id: "dialog-title" }, title),
         this._result ?? [
-          fields
-            .filter((entry) => !entry.isShown || entry.isShown(this._values))
-            .map((entry) =>
-              field(entry, this._values[entry.name], (value) => this._change(entry.name, value), error?.field),
-            ),
+          shown.filter((entry) => !entry.isRare).map(describe),
+          rare.length > 0 && h("details", { class: "field" }, h("summary", null, "More options"), rare.map(describe)),
           this._feed &&
             !preview &&
             !error &&
@@ -152,13 +174,22 @@ class CommandDialog {
     if (this._result) return close("Close");
     if (!this._feed)
       return [close("Cancel"), h("button", { key: "preview", type: "submit", class: "main" }, "Preview")];
-    if (!preview?.confirm) return close(preview ? "Close" : "Cancel");
+    const isWorking = this._isBusy || Boolean(this._step);
+    const step =
+      preview?.step &&
+      h(
+        "button",
+        { key: "step", type: "button", disabled: this._isBusy, onclick: () => this._take(preview.step) },
+        this._step ? "Working …" : preview.step.label,
+      );
+    if (!preview?.confirm) return [close(preview ? "Close" : "Cancel"), step];
     const kind = preview.isDangerous ? "main dangerous" : "main";
     return [
       close("Cancel"),
+      step,
       h(
         "button",
-        { key: "run", type: "button", class: kind, disabled: this._isBusy, onclick: () => this._run() },
+        { key: "run", type: "button", class: kind, disabled: isWorking, onclick: () => this._run() },
         this._isBusy ? "Working …" : preview.confirm,
       ),
     ];

@@ -12,6 +12,7 @@ import { h } from "./dom.js";
  * @param {Array<[string, string]>} [entry.options] Values and texts for choice and select.
  * @param {string} [entry.help] How to fill it in.
  * @param {string} [entry.path] Path of the field in the request, by which an error of the engine is assigned to it.
+ * @param {boolean} [entry.isRare] Whether a dialog folds the field away.
  * @param {*} value Current value.
  * @param {function(*): void} change Gets the new value.
  * @param {string} [wrong] Path of the field that the engine has refused.

@@ -77,6 +77,11 @@ export function behind(lagMs) {
   return lagMs < 0 ? "unknown" : duration(lagMs);
 }
 
+/** Return the age of the copied offsets of a consumer group. */
+export function offsetsAge({ offsets_age_ms: age }) {
+  return age < 0 ? "of unknown age" : `${duration(age)} old`;
+}
+
 /** Return sentences that say how many records are missing, and what is not known about this. */
 export function missingRecords(lag) {
   if (!lag?.as_of) return "It is unknown how many records are missing, because the source has not responded.";

@@ -1,7 +1,10 @@
 /** Small parts that several pages share: icons, states, links and messages. */
 
 import { h } from "./dom.js";
+import { number } from "./format.js";
 import { address } from "./router.js";
+
+const SHOWN = 10;
 
 // Each severity has a shape of its own, because not all users can tell the colours apart.
 const ICONS = {
@@ -91,6 +94,21 @@ export function problem(message, help = "") {
     { class: "message bad", role: "alert" },
     icon("bad"),
     h("div", null, h("p", null, message), help && h("p", { class: "advice" }, help)),
+  );
+}
+
+/** Describe a warning. */
+export function caution(message) {
+  return h("p", { class: "message warning" }, icon("warning"), h("span", null, message));
+}
+
+/** Describe a list with the first of some entries, and the number of the others. */
+export function someOf(entries, describe) {
+  return h(
+    "ul",
+    null,
+    entries.slice(0, SHOWN).map((entry) => h("li", null, describe(entry))),
+    entries.length > SHOWN && h("li", null, `and ${number(entries.length - SHOWN)} more`),
   );
 }
 

@@ -1,10 +1,10 @@
-/** Commands for a link: pause, resume, delete and check. */
+/** Commands for a link: pause, resume, allow failback, delete and check. */
 
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { counted } from "../format.js";
-import { commandLine, state } from "../parts.js";
+import { caution, commandLine, state } from "../parts.js";
 
 const SERVICE = "LinkService";
 
@@ -32,27 +32,69 @@ export function resumeLink(link, done) {
   });
 }
 
-/** Ask whether to delete a link. */
-export function deleteLink(link, done) {
-  const isFree = link.mirror_topic_count === 0;
+/** Ask whether to change the mode of a link to BIDIRECTIONAL. */
+export function allowFailback(link, done) {
   simple(link, done, {
-    title: `Delete the link ${link.name}`,
-    effect: isFree
-      ? "The link, its credentials and its history of stopped mirror topics are deleted. Topics keep their data."
-      : `The link has ${counted(link.mirror_topic_count, "live mirror topic")}. Stop or delete them first.`,
-    confirm: isFree ? "Delete the link" : "",
-    isDangerous: true,
-    method: "DeleteLink",
-    message: `The link ${link.name} is deleted.`,
+    title: `Allow failback on the link ${link.name}`,
+    effect:
+      "The mode changes to BIDIRECTIONAL, so that you can reverse mirror topics and restore stopped ones. Copying " +
+      "continues as before. The mode cannot change back.",
+    confirm: "Change the mode",
+    method: "UpdateLink",
+    request: { link: { name: link.name, mode: "BIDIRECTIONAL" }, update_mask: "mode" },
+    message: `The link ${link.name} is BIDIRECTIONAL.`,
   });
 }
 
-function simple(link, done, { title, effect, confirm, isDangerous, method, message }) {
+/** Ask whether to delete a link, and to detach the mirror topics that it has created automatically. */
+export function deleteLink({ name }, done) {
+  let detaches = false;
+  openDialog({
+    title: `Delete the link ${name}`,
+    preview: async (_, signal) => {
+      const { mirror_topics: topics } = await call("MirrorTopicService/ListMirrorTopics", { link: name }, signal);
+      const live = topics.filter((topic) => topic.state !== "STOPPED");
+      const manual = live.filter((topic) => !topic.automatic);
+      if (manual.length) {
+        const count = counted(manual.length, "live mirror topic");
+        return { body: h("p", null, `The link has ${count} that it did not create. Stop or delete them first.`) };
+      }
+      detaches = live.length > 0;
+      return {
+        body: [
+          h("p", null, "The link, its credentials and its history of stopped mirror topics are deleted."),
+          detaches ? detaching(live) : h("p", null, "Topics keep their data."),
+        ],
+        confirm: detaches ? `Detach ${counted(live.length, "mirror topic")} and delete the link` : "Delete the link",
+        isDangerous: true,
+      };
+    },
+    run: async () => {
+      await call(`${SERVICE}/DeleteLink`, { name, detach_automatic_mirror_topics: detaches });
+      done();
+      return `The link ${name} is deleted.`;
+    },
+  });
+}
+
+function detaching(topics) {
+  const { length } = topics.filter((topic) => ["CREATING", "SEEDING"].includes(topic.state));
+  return [
+    h("p", null, "Its automatic mirror topics are detached first. Their topics keep their data."),
+    length > 0 && caution(`Topics that are not complete copies yet are deleted: ${counted(length, "topic")}.`),
+    caution(
+      "The topics keep the settings that mirroring needs, such as retention.ms=-1, so Kafka deletes no old records. " +
+        "Set retention.ms and retention.bytes before you use them as normal topics.",
+    ),
+  ];
+}
+
+function simple(link, done, { title, effect, confirm, method, request = { name: link.name }, message }) {
   openDialog({
     title,
-    preview: async () => ({ body: h("p", null, effect), confirm, isDangerous }),
+    preview: async () => ({ body: h("p", null, effect), confirm }),
     run: async () => {
-      await call(`${SERVICE}/${method}`, { name: link.name });
+      await call(`${SERVICE}/${method}`, request);
       done();
       return message;
     },

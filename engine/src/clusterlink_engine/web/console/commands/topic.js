@@ -1,13 +1,18 @@
-/** Commands for a single mirror topic: create, change, rebuild, restore, cancel and clear warnings. */
+/** Commands for a single mirror topic: create, change, rebuild, cancel and clear warnings. */
 
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
-import { counted, number } from "../format.js";
+import { counted } from "../format.js";
 import { icon } from "../parts.js";
 import { fromLines, toLines } from "./properties.js";
 
 const SERVICE = "MirrorTopicService";
+
+/** Return why a command has changed nothing, or an empty text if it has changed the mirror topic. */
+function noteOf({ name, note }) {
+  return note && `Nothing to do for ${name}: ${note}.`;
+}
 
 /** Ask for a new mirror topic. */
 export function createTopic(link, done) {
@@ -88,9 +93,9 @@ export function configureTopic(topic, done) {
       };
     },
     run: async (values) => {
-      await call(`${SERVICE}/UpdateMirrorTopic`, request(values, false));
+      const found = await call(`${SERVICE}/UpdateMirrorTopic`, request(values, false));
       done();
-      return `The settings of ${topic.name} are changed.`;
+      return noteOf(found) || `The settings of ${topic.name} are changed.`;
     },
   });
 }
@@ -125,66 +130,9 @@ export function rebuildTopic(topic, done) {
       };
     },
     run: async () => {
-      await call(`${SERVICE}/RebuildMirrorTopic`, target);
+      const found = await call(`${SERVICE}/RebuildMirrorTopic`, target);
       done();
-      return `${topic.name} is being rebuilt.`;
-    },
-  });
-}
-
-/** Ask whether to make the former source of a stopped mirror topic its mirror. */
-export function restoreTopic(topic, done) {
-  const request = (values, isPreview) => ({ name: topic.name, link: topic.link, ...values, validate_only: isPreview });
-  openDialog({
-    title: `Truncate and restore ${topic.name}`,
-    isForm: true,
-    fields: [
-      {
-        name: "start_offset",
-        label: "Start offset of the re-created topic",
-        help: "earliest, latest or an RFC 3339 time.",
-        path: "start_offset",
-      },
-    ],
-    values: { start_offset: "earliest" },
-    preview: async (values, signal) => {
-      const found = await call(`${SERVICE}/TruncateAndRestoreMirrorTopic`, request(values, true), signal);
-      const isReversed = found.mirror_topic?.direction === "LOCAL_TO_REMOTE";
-      return {
-        body: [
-          h("p", { class: "figure" }, `${counted(found.messages_truncated, "record")} will be discarded`),
-          h("p", null, "Only the former source has them."),
-          h(
-            "p",
-            null,
-            `The topic on the ${isReversed ? "local" : "remote"} cluster is deleted and re-created as a mirror.`,
-          ),
-          found.partitions.length > 0 &&
-            h(
-              "details",
-              null,
-              h("summary", null, "Partitions"),
-              h(
-                "ul",
-                null,
-                found.partitions.map((entry) =>
-                  h(
-                    "li",
-                    null,
-                    `${entry.partition}: ${number(entry.messages_truncated)} from ${number(entry.offset_truncated_to)}`,
-                  ),
-                ),
-              ),
-            ),
-        ],
-        confirm: "Discard them and restore",
-        isDangerous: true,
-      };
-    },
-    run: async (values) => {
-      await call(`${SERVICE}/TruncateAndRestoreMirrorTopic`, request(values, false));
-      done();
-      return `${topic.name} is being restored.`;
+      return noteOf(found) || `${topic.name} is being rebuilt.`;
     },
   });
 }
@@ -198,9 +146,9 @@ export function cancelTopic(topic, done) {
       confirm: "Cancel the operation",
     }),
     run: async () => {
-      await call(`${SERVICE}/CancelPromoteMirrorTopic`, { name: topic.name, link: topic.link });
+      const found = await call(`${SERVICE}/CancelPromoteMirrorTopic`, { name: topic.name, link: topic.link });
       done();
-      return `${topic.name} is a mirror topic as before.`;
+      return noteOf(found) || `${topic.name} is a mirror topic as before.`;
     },
   });
 }
@@ -217,9 +165,9 @@ export function clearWarnings(topic, done) {
       confirm: "Clear the warnings",
     }),
     run: async () => {
-      await call(`${SERVICE}/ClearMirrorTopicWarnings`, { name: topic.name, link: topic.link });
+      const found = await call(`${SERVICE}/ClearMirrorTopicWarnings`, { name: topic.name, link: topic.link });
       done();
-      return `The warnings of ${topic.name} are removed.`;
+      return noteOf(found) || `The warnings of ${topic.name} are removed.`;
     },
   });
 }

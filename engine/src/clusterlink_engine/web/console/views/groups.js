@@ -1,9 +1,9 @@
 /** Consumer groups whose offsets a link copies. */
 
 import { call } from "../api.js";
-import { counted, number } from "../format.js";
+import { counted, number, offsetsAge } from "../format.js";
 import { h } from "../dom.js";
-import { missing, section, toTopic } from "../parts.js";
+import { icon, missing, section, toTopic } from "../parts.js";
 import { table } from "../table.js";
 
 /** Return the feed with the consumer groups of a link or mirror topic. */
@@ -15,9 +15,9 @@ export function groupsFeed(request) {
 export function consumerGroups(feed, query, link) {
   if (!feed.value) return section("Consumer groups", missing(feed));
   const { groups, group_count: count } = feed.value;
-  const rows = groups.flatMap(({ name, offsets }) =>
+  const rows = groups.flatMap(({ offsets, ...group }) =>
     [...Map.groupBy(offsets, (offset) => offset.mirror_topic)].map(([topic, partitions]) => ({
-      name,
+      ...group,
       topic,
       partitions,
     })),
@@ -44,6 +44,7 @@ export function consumerGroups(feed, query, link) {
           numeric: true,
           cell: (row) => (left(row) < 0 ? "unknown" : counted(left(row), "record")),
         },
+        { title: "Age of offsets", value: (row) => row.offsets_age_ms, first: "high", cell: age },
         { title: "Synced offsets", cell: (row) => offsets(row.partitions) },
       ],
     }),
@@ -54,6 +55,11 @@ export function consumerGroups(feed, query, link) {
 function left({ partitions }) {
   if (partitions.some((entry) => entry.lag < 0)) return -1;
   return partitions.reduce((sum, entry) => sum + entry.lag, 0);
+}
+
+function age(row) {
+  const risk = h("span", { class: "state" }, icon("warning"), "may skip records");
+  return [offsetsAge(row), row.may_skip_records && [" ", risk]];
 }
 
 function offsets(partitions) {

@@ -3,8 +3,9 @@
 import { advice } from "../advice.js";
 import { call } from "../api.js";
 import { CHANGES, change } from "../commands/changes.js";
-import { checkLink, deleteLink, pauseLink, resumeLink } from "../commands/link.js";
+import { allowFailback, checkLink, deleteLink, pauseLink, resumeLink } from "../commands/link.js";
 import { changeLink } from "../commands/link_form.js";
+import { restore } from "../commands/restore.js";
 import { may, missingRole } from "../commands/roles.js";
 import { createTopic } from "../commands/topic.js";
 import { h } from "../dom.js";
@@ -71,10 +72,16 @@ function about({ feeds, role, refresh, status }) {
           button("Fail over all\u00a0…", () => change("FAILOVER", { link: found.name, all: true }, refresh)),
         topics.length > 0 &&
           button("Promote all\u00a0…", () => change("PROMOTE", { link: found.name, all: true }, refresh)),
+        found.mode === "BIDIRECTIONAL" &&
+          topics.some((topic) => topic.state === "STOPPED") &&
+          button("Restore all\u00a0…", () => restore({ link: found.name }, role, refresh)),
       ],
       button("Check", () => checkLink(found.name)),
       may(role, "admin") && [
         button("Change\u00a0…", () => changeLink(found, refresh)),
+        found.mode === "DESTINATION" &&
+          !found.topic_prefix &&
+          button("Allow failback\u00a0…", () => allowFailback(found, refresh)),
         button("Delete\u00a0…", () => deleteLink(found, left)),
       ],
     ),
@@ -150,7 +157,9 @@ function topicTable({ feeds, query, role, refresh }) {
 
 /** Return what a mirror topic waits for or why it has failed, unless the page says the same of the link. */
 function reason(topic, { error }) {
-  return error && topic.error === error ? "" : topic.error_message || topic.state_detail;
+  if (error && topic.error === error) return "";
+  const block = topic.producers_blocked ? "producers of the source are blocked" : "";
+  return topic.error_message || topic.state_detail || block;
 }
 
 function worstFirst(a, b) {

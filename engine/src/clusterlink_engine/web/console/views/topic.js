@@ -3,11 +3,12 @@
 import { advice } from "../advice.js";
 import { call } from "../api.js";
 import { CHANGES, change } from "../commands/changes.js";
+import { restore } from "../commands/restore.js";
 import { may, missingRole } from "../commands/roles.js";
-import { cancelTopic, clearWarnings, configureTopic, rebuildTopic, restoreTopic } from "../commands/topic.js";
+import { cancelTopic, clearWarnings, configureTopic, rebuildTopic } from "../commands/topic.js";
 import { h } from "../dom.js";
 import { behind, missingRecords, number, shortLag, since } from "../format.js";
-import { facts, icon, missing, problem, section, state, to } from "../parts.js";
+import { caution, facts, missing, problem, section, state, to } from "../parts.js";
 import { open } from "../router.js";
 import { table } from "../table.js";
 import { eventsFeed, recentEvents } from "./events.js";
@@ -46,12 +47,11 @@ function about(found, { value }) {
   const known = value?.problems.find((entry) => entry.kind === "mirror topic" && entry.name === found.name);
   return [
     found.error && problem(`${found.error}: ${found.error_message}`, known && advice([known]).help),
-    found.warnings.map((warning) =>
-      h("p", { class: "message warning" }, icon("warning"), h("span", null, warning.message)),
-    ),
+    found.warnings.map((warning) => caution(warning.message)),
     facts([
       ["State", h("span", null, state(found.state), " ", since(found.state_since))],
       ["Waits for", found.state_detail],
+      ["Producers of the source", found.producers_blocked ? "blocked" : ""],
       ["Lag", shortLag(found.lag)],
       ["Behind", found.lag && behind(found.lag.lag_ms)],
       ["Lost at the failover", found.missing_at_failover && missingRecords(found.missing_at_failover)],
@@ -83,7 +83,7 @@ function commands(found, { feeds, role, refresh }) {
     found.warnings.length > 0 && ["Clear warnings", "operator", () => clearWarnings(found, refresh)],
     (found.state === "FAILED" || found.warnings.length > 0) && ["Rebuild", "admin", () => rebuildTopic(found, refresh)],
     found.state === "STOPPED" &&
-      link?.mode === "BIDIRECTIONAL" && ["Truncate and restore", "operator", () => restoreTopic(found, refresh)],
+      link?.mode === "BIDIRECTIONAL" && ["Truncate and restore", "operator", () => restore(found, role, refresh)],
     ...changes,
     found.state !== "STOPPED" && ["Change settings", "admin", () => configureTopic(found, refresh)],
   ];

@@ -1,0 +1,201 @@
+"""Promote, failover and failback in the console, with what they mean for applications."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from selenium.webdriver.common.by import By
+
+from clusterlink_engine.api.access import hash_of
+from clusterlink_engine.devkit.kafka import KafkaCluster
+from clusterlink_proto import v1
+from tests.support import groups, produce, topics
+from tests.support.browser import Browser
+from tests.support.engine import EngineProcess
+from tests.support.waiting import wait_until
+
+StartEngine = Callable[..., EngineProcess]
+
+_RECORDS = 40
+
+
+def _mirror(engine: EngineProcess, source: KafkaCluster, names: list[str], group: str = "none") -> None:
+    """Create the link "dr" with mirror topics that have all records."""
+    sync = v1.ConsumerOffsetSync(enable=True, interval_ms=1000, group_filters=[v1.Filter(name=group)])
+    engine.create_link("dr", source.bootstrap_servers, consumer_offset_sync=sync)
+    for name in names:
+        topics.create(source.bootstrap_servers, name)
+        engine.create_mirror("dr", name)
+        produce.write(source.bootstrap_servers, name, produce.varied(_RECORDS))
+        engine.wait_until_caught_up(name, source)
+
+
+def _tick(browser: Browser, label: str) -> None:
+    browser.driver.find_element(By.XPATH, f"//label[starts-with(normalize-space(), '{label}')]").click()
+
+
+def test_a_promote_names_the_groups_and_blocks_the_producers(
+    source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
+) -> None:
+    engine, group = start_engine(), f"{topic_name}-group"
+    _mirror(engine, source_cluster, [topic_name], group)
+    groups.commit(source_cluster.bootstrap_servers, group, topic_name, {0: 25})
+    with groups.member(source_cluster.bootstrap_servers, group, topic_name):
+        browser.open(f"{engine.http_address}/#/links/dr/topics/{topic_name}")
+        browser.click("Promote …")
+        browser.wait_for(f"{group} has 15 records left. The operation waits for it.")
+        browser.wait_for("The last write to the source was")
+        _tick(browser, "Block the producers")
+        browser.click("More options")
+        browser.fill("Wait until the source is quiet for", "soon")
+        browser.wait_for('"soon" is not a duration.')
+        assert not browser.offers("Promote 1 mirror topic")
+        browser.fill("Wait until the source is quiet for", "500ms")
+        _tick(browser, "Do not wait for consumer groups")
+        browser.wait_for("It is not waited for.")
+        browser.click("Promote 1 mirror topic")
+        browser.click("Unblock producers …")
+    wanted = v1.StopOptions(quiet_for_ms=500, block_producers=True, ignore_groups=True)
+    assert engine.mirror(topic_name).stop_options == wanted
+    browser.wait_for("Producers of the source\nblocked")
+    browser.click("Unblock the producers of 1 mirror topic")
+    browser.wait_until_gone("Producers of the source\nblocked")
+    produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(1))
+
+
+@pytest.mark.slow
+def test_a_failover_and_a_failback_that_saves_the_discarded_records(
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    start_engine: StartEngine,
+    topic_name: str,
+    browser: Browser,
+    tmp_path: Path,
+) -> None:
+    engine, group, source = start_engine(), f"{topic_name}-group", source_cluster.bootstrap_servers
+    names = [f"{topic_name}-a", f"{topic_name}-b"]
+    _mirror(engine, source_cluster, names, group)
+    groups.commit(source, group, names[0], {0: 25})
+    wait_until(
+        lambda: groups.committed(destination_cluster.bootstrap_servers, group, names[0], 1) == {0: 25}, 60, "the group"
+    )
+    browser.open(f"{engine.http_address}/#/links/dr")
+    browser.wait_for(" s old")
+    browser.evaluate("window.scrollTo(0, 9999)")
+    browser.click("Fail over all …")
+    browser.wait_for(f"{group} may process up to 15 records again. Its offsets are")
+    browser.wait_for('A failback needs "Allow failback"')
+    # The engine reports these only while an output or a coordinator is stuck, so they are put into its responses.
+    browser.evaluate(
+        "const send = window.fetch; window.fetch = async (...call) => { const found = await send(...call); "
+        """const text = (await found.text()).replaceAll('"may_skip_records":false', '"may_skip_records":true')"""
+        """.replace('"groups_error":""', '"groups_error":"no coordinator"'); return new Response(text, found); }"""
+    )
+    browser.wait_for("Its offsets are ahead of its output, so it may skip records.")
+    browser.wait_for("Not all consumer groups are known: no coordinator")
+    browser.wait_for(" s old may skip records")
+    browser.click("Fail over 2 mirror topics")
+    wait_until(lambda: {engine.state(name) for name in names} == {"STOPPED"}, 60, "the failover")
+    browser.open(f"{engine.http_address}/#/links/dr")
+    browser.wait_for("STOPPED")
+    assert not browser.offers("Restore all …")
+    browser.click("Allow failback …")
+    browser.click("Change the mode")
+
+    produce.write(source, names[0], produce.random_bytes(2500))  # several responses
+    produce.write(source, names[1], produce.varied(3))
+    file = tmp_path / "downloads" / "dr.jsonl"
+    browser.driver.execute_cdp_cmd(
+        "Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(file.parent)}
+    )
+    browser.click("Restore all …")
+    browser.click("Preview")
+    browser.wait_for("2,503 records will be discarded")
+    browser.click("Download the records")
+    browser.wait_for("The records are downloaded.")
+    browser.click("2 partitions")
+    wait_until(file.exists, 60, "the download")
+    file.unlink()
+
+    produce.write(source, names[1], produce.varied(1))
+    browser.wait_for("The former source has received more records.")
+    assert not browser.offers("Discard them and restore")
+    browser.click("Download the records")
+    wait_until(file.exists, 60, "the second download")
+    engine.run("mirror", "truncate-and-restore", *names, "--dry-run", "--save-to", str(tmp_path))
+    assert file.read_bytes() == b"".join((tmp_path / f"{name}.jsonl").read_bytes() for name in names)
+    browser.click("Discard them and restore")
+    browser.wait_for("2 mirror topics are being restored.")
+    wait_until(lambda: {engine.state(name) for name in names} == {"ACTIVE"}, 120, "the restore")
+
+    browser.open(f"{engine.http_address}/#/links/dr")
+    browser.wait_for(names[1])
+    browser.driver.find_element(By.CSS_SELECTOR, "thead input[type=checkbox]").click()
+    browser.click("Reverse …")
+    _tick(browser, "Change all topics at one moment")
+    browser.click("More options")
+    _tick(browser, "Go on if the engine cannot see open transactions")
+    browser.wait_for("last write to the source")
+    browser.click("Reverse 2 mirror topics")
+    browser.wait_for("2 mirror topics are being reversed.")
+    wait_until(
+        lambda: {engine.mirror(name).direction for name in names} == {v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL},
+        60,
+        "the reverse",
+    )
+
+
+@pytest.mark.slow
+def test_an_operator_restores_but_cannot_download(
+    source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
+) -> None:
+    tokens = [{"name": role, "role": role, "sha256": hash_of(f"{role}-token")} for role in ("operator", "admin")]
+    engine = start_engine(settings={"api": {"tokens": tokens}}, token="admin-token")  # noqa: S106 - only for this engine
+    topics.create(source_cluster.bootstrap_servers, topic_name)
+    engine.create_link("dr", source_cluster.bootstrap_servers, mode=v1.LINK_MODE_BIDIRECTIONAL)
+    engine.create_mirror("dr", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    browser.open(f"{engine.http_address}/#/links/dr/topics/{topic_name}")
+    browser.wait_for("Sign in")
+    browser.driver.find_element(By.ID, "token").send_keys("operator-token\n")
+    browser.click("Fail over …")
+    browser.wait_for("A failback is possible on this link.")
+    browser.click("Fail over 1 mirror topic")
+    browser.click("Truncate and restore …")
+    produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(3))
+    browser.click("Preview")
+    browser.wait_for("With the role admin, you can download these records first.")
+    assert not browser.offers("Download the records")
+    browser.click("Discard them and restore")
+    browser.wait_for("1 mirror topic is being restored.")
+    browser.errors()  # The browser reports the calls before the sign-in.
+
+
+@pytest.mark.slow
+def test_a_command_without_effect_says_so_and_a_link_detaches_its_automatic_mirror_topics(
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    start_engine: StartEngine,
+    topic_name: str,
+    browser: Browser,
+) -> None:
+    engine = start_engine()
+    topics.create(source_cluster.bootstrap_servers, topic_name)
+    automatic = v1.AutoCreateMirrorTopics(enable=True, filters=[v1.Filter(name=topic_name)])
+    engine.create_link("dr", source_cluster.bootstrap_servers, auto_create_mirror_topics=automatic)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    browser.open(f"{engine.http_address}/#/links/dr/topics/{topic_name}")
+    browser.click("Pause …")
+    browser.wait_for("Pause 1 mirror topic")
+    engine.pause(topic_name)
+    browser.wait_for(f"{topic_name}: it was paused already.")
+    assert not browser.offers("Pause 1 mirror topic")
+    browser.click("Close")
+
+    browser.open(f"{engine.http_address}/#/links/dr")
+    browser.click("Delete …")
+    browser.wait_for("retention.ms=-1")
+    browser.click("Detach 1 mirror topic and delete the link")
+    browser.wait_for("There is no link yet.")
+    assert topics.exists(destination_cluster.bootstrap_servers, topic_name)
+    browser.errors()  # The browser reports the calls for the link that was deleted.
