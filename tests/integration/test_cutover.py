@@ -168,3 +168,39 @@ def test_topics_that_are_reversed_together_never_have_different_phases(
         add_records(destination_cluster, name, 5)
         engine.wait_until_caught_up(name, destination_cluster)
         assert len(reading.visible(source_cluster.bootstrap_servers, name)) == RECORDS + 5
+
+
+@pytest.mark.slow
+def test_a_group_on_a_paused_input_holds_the_promote_of_its_output(source_cluster, start_engine, topic_name):
+    inbox, output = names = [f"{topic_name}-in", f"{topic_name}-out"]
+    engine = linked(source_cluster, start_engine(), topic_name, names)
+    with groups.member(source_cluster.bootstrap_servers, topic_name, inbox) as member:
+        cutover.commit(member, inbox, 40)
+        engine.pause(inbox)
+        add_records(source_cluster, output, 1)
+        engine.promote(output)
+        cutover.wait_for_detail(engine, output, topic_name + '"')
+        cutover.commit(member, inbox, cutover.RECORDS)
+        cutover.wait_for_state(engine, [output], "STOPPED")
+
+
+@pytest.mark.slow
+def test_one_late_record_does_not_make_a_reverse_block_a_working_group(source_cluster, start_engine, topic_name):
+    engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
+    with groups.member(source_cluster.bootstrap_servers, topic_name, topic_name) as member:
+        cutover.commit(member, topic_name, 10)
+        engine.run("mirror", "reverse-and-start", topic_name, "--no-wait")
+        cutover.wait_for_detail(engine, topic_name, "has not processed")
+        add_records(source_cluster, topic_name, 1)
+        cutover.wait_for_detail(engine, topic_name, "91 ")
+        assert not engine.mirror(topic_name).producers_blocked
+        cutover.commit(member, topic_name, cutover.RECORDS + 1)
+        cutover.wait_for_state(engine, [topic_name], "ACTIVE")
+
+
+@pytest.mark.slow
+def test_the_deletion_of_a_link_names_the_sources_that_stay_blocked(source_cluster, start_engine, topic_name):
+    engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
+    engine.run("mirror", "promote", topic_name, "--block-producers")
+    assert f"Producers of {topic_name} stay blocked" in engine.run("link", "delete", "link").stderr
+    assert "still blocks producers" in engine.log()

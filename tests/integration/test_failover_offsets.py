@@ -132,3 +132,61 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
         assert ages[names[0]] > max(ages[name] for name in others)
         proxies[hanging].heal()
         wait_until(lambda: at(4) == set(names), 60, "all groups")
+
+
+def _with_held_output(source, destination, engine, name, **link):
+    """Let a group commit 60 while its output is held back, after 20 was copied. Return the topics, and a reader of the copy."""
+    inbox, output = names = [f"{name}-in", f"{name}-out"]
+    linked(source, engine, name, names, **link)
+
+    def copied():
+        return groups.committed(destination.bootstrap_servers, name, inbox, 1)
+
+    groups.commit(source.bootstrap_servers, name, inbox, {0: 20})
+    wait_until(lambda: copied() == {0: 20}, 60, "the first offset")
+    other = cutover.transactional(source, name)
+    other.begin_transaction()
+    other.produce(output, b"holds the partition back")
+    other.flush(30)
+    add_records(source, output, 40)
+    groups.commit(source.bootstrap_servers, name, inbox, {0: 60})
+    wait_until(lambda: _age(engine) > 3000, 60, "a run that waits for the output")
+    return inbox, output, other, copied
+
+
+@pytest.mark.slow
+def test_a_source_that_dies_during_the_wait_leaves_the_safe_offsets(
+    start_cluster, destination_cluster, start_engine, topic_name
+):
+    source, engine = start_cluster(), start_engine()
+    *_, copied = _with_held_output(source, destination_cluster, engine, topic_name, config={OFFSET_WAIT_MS: "10000"})
+    source.nodes[0].kill()
+    wait_until(lambda: _age(engine) > 16_000 or copied() != {0: 20}, 60, "the end of the wait")
+    assert copied() == {0: 20}
+
+
+@pytest.mark.slow
+def test_an_output_that_is_failed_over_first_still_holds_offsets_back(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    engine = start_engine()
+    _, output, other, copied = _with_held_output(source_cluster, destination_cluster, engine, topic_name)
+    engine.run("mirror", "failover", output)
+    age = _age(engine)
+    wait_until(lambda: _age(engine) > age + 3000 or copied() != {0: 20}, 60, "further runs")
+    assert copied() == {0: 20}
+    other.abort_transaction(30)
+
+
+@pytest.mark.slow
+def test_the_promote_of_an_input_waits_for_a_stuck_output(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    engine = start_engine()
+    inbox, output, other, copied = _with_held_output(source_cluster, destination_cluster, engine, topic_name)
+    engine.run("mirror", "promote", inbox, output, "--no-wait")
+    cutover.wait_for_detail(engine, inbox, "may have written to")
+    assert copied() == {0: 20}
+    other.abort_transaction(30)
+    cutover.wait_for_state(engine, [inbox, output], "STOPPED")
+    assert copied() == {0: 60}

@@ -101,3 +101,38 @@ def test_a_link_is_deleted_by_detaching_its_automatic_mirror_topics(
     assert "3 topics keep their data" in engine.run("link", "delete", "link", "--detach").stderr
     assert not as_json(engine, "link", "list")["links"]
     assert all(topics.exists(destination_cluster.bootstrap_servers, name) for name in names)
+
+
+@pytest.mark.slow
+def test_old_records_that_the_other_topic_never_had_are_saved(source_cluster, start_engine, topic_name, tmp_path):
+    engine, here = start_engine(), source_cluster.bootstrap_servers
+    topics.create(here, topic_name)
+    add_records(source_cluster, topic_name, 100)
+    engine.create_link("link", here, mirror_start_offset="latest", mode=v1.LINK_MODE_BIDIRECTIONAL)
+    engine.create_mirror("link", topic_name)
+    wait_for_state(engine, [topic_name], "ACTIVE")
+    add_records(source_cluster, topic_name, 5)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    engine.run("mirror", "failover", topic_name)
+    add_records(source_cluster, topic_name, 2)
+    run = engine.run("mirror", "truncate-and-restore", topic_name, "--save-to", str(tmp_path), "--yes", "--no-wait")
+    assert "102 offsets that only this topic has" in run.stderr
+    assert [line[0] for line in _saved(tmp_path / f"{topic_name}.jsonl")] == [*range(100), 105, 106]
+
+
+@pytest.mark.slow
+def test_records_that_arrive_before_the_deletion_end_a_restore_that_has_saved(source_cluster, start_engine, topic_name):
+    engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
+    engine.run("mirror", "failover", topic_name)
+    add_records(source_cluster, topic_name, 3)
+    restore, request = engine.mirror_topics.TruncateAndRestoreMirrorTopic, v1.TruncateAndRestoreMirrorTopicRequest
+    preview = restore(request(name=topic_name, validate_only=True), timeout=30)
+    engine.crash_at("write:2:after")
+    with pytest.raises(grpc.RpcError):
+        restore(request(name=topic_name, saved=preview.partitions), timeout=30)
+    engine.wait(30)
+    add_records(source_cluster, topic_name, 50)
+    engine.start()
+    wait_until(lambda: "more records since they were saved" in engine.log(), 60, "the refusal")
+    wait_for_state(engine, [topic_name], "STOPPED")
+    assert len(reading.visible(source_cluster.bootstrap_servers, topic_name)) == RECORDS + 53

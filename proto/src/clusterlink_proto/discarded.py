@@ -1,6 +1,6 @@
 """Save the records that a restore discards to a file. The command line and the provider share this.
 
-The file has one JSON object on each line. docs/how-to/fail-back.md describes it.
+The file has one JSON object on each line. docs/how-to/failback.md describes it.
 """
 
 import base64
@@ -34,7 +34,7 @@ def save(
     records = 0
     with tempfile.NamedTemporaryFile("w", encoding="ascii", dir=folder, prefix=".incomplete-", delete=False) as file:
         try:
-            for line in _lines(read, mirror, partitions):
+            for line in lines(read, mirror, partitions):
                 file.write(line)
                 records += 1
             file.flush()
@@ -53,7 +53,8 @@ def save(
     return path, records
 
 
-def _lines(read: Read, mirror: v1.MirrorTopic, partitions: Iterable[v1.PartitionTruncation]) -> Iterator[str]:
+def lines(read: Read, mirror: v1.MirrorTopic, partitions: Iterable[v1.PartitionTruncation]) -> Iterator[str]:
+    """Yield the lines of the file."""
     for partition in partitions:
         request = v1.ReadDiscardedRecordsRequest(
             name=mirror.name,

@@ -1,7 +1,7 @@
 """Conversions between messages about mirror topics and the engine's model."""
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -123,7 +123,7 @@ def result(outcome: Outcome, describe: Callable[[MirrorTopic], v1.MirrorTopic]) 
     if outcome.mirror is not None:
         message.mirror_topic.CopyFrom(describe(outcome.mirror))
         message.mirror_topic.note = outcome.note
-    message.truncations.extend(_truncations(outcome.truncations or {}))
+    message.truncations.extend(_truncations(outcome.truncations or ()))
     if outcome.error is not None:
         message.reason, message.message = outcome.error.reason, str(outcome.error)
     return message
@@ -251,21 +251,24 @@ def _add_silence(message: v1.MirrorTopic, statuses: Mapping[int, PartitionStatus
         message.last_write_at.FromMilliseconds(silence.last_write)
 
 
-def truncations(mirror: v1.MirrorTopic, found: Mapping[int, Truncation]) -> v1.TruncateAndRestoreMirrorTopicResponse:
+def truncations(mirror: v1.MirrorTopic, found: Sequence[Truncation]) -> v1.TruncateAndRestoreMirrorTopicResponse:
     """Describe the discarded records of each partition."""
     return v1.TruncateAndRestoreMirrorTopicResponse(
         mirror_topic=mirror,
-        messages_truncated=sum(truncation.size for truncation in found.values()),
+        messages_truncated=sum(truncation.size for truncation in found),
         partitions=_truncations(found),
     )
 
 
-def _truncations(found: Mapping[int, Truncation]) -> list[v1.PartitionTruncation]:
+def _truncations(found: Iterable[Truncation]) -> list[v1.PartitionTruncation]:
     return [
         v1.PartitionTruncation(
-            partition=index, offset_truncated_to=truncation.offset, messages_truncated=truncation.size
+            partition=one.partition,
+            offset_truncated_to=one.offset,
+            messages_truncated=one.size,
+            before_log_start=one.is_before_log_start,
         )
-        for index, truncation in sorted(found.items())
+        for one in found
     ]
 
 

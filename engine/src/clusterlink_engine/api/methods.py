@@ -241,21 +241,24 @@ async def _add_groups(
 
 def _restore_methods(leader: Leader) -> dict[str, Method]:
     async def restore(request: v1.TruncateAndRestoreMirrorTopicRequest) -> v1.TruncateAndRestoreMirrorTopicResponse:
-        saved = {one.partition: Truncation(one.offset_truncated_to, one.messages_truncated) for one in request.saved}
+        saved = [
+            Truncation(one.partition, one.offset_truncated_to, one.messages_truncated, one.before_log_start)
+            for one in request.saved
+        ]
         outcome = await leader.restores.truncate_and_restore(
             request.name,
             request.link,
             request.start_offset,
             ignores_transactions=request.ignore_transactions,
             validate_only=request.validate_only,
-            kept_copy=saved or None,
+            kept_copy=saved,
         )
-        return convert_mirrors.truncations(_done(leader, outcome), outcome.truncations or {})
+        return convert_mirrors.truncations(_done(leader, outcome), outcome.truncations or ())
 
     async def read(request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
         mirror = leader.state.mirror(request.name, request.link)
-        source = leader.local_worker.flow(mirror).source
-        page = await read_discarded(source, mirror, request.partition, request.offset, request.end_offset)
+        flow = leader.local_worker.flow(mirror)
+        page = await read_discarded(flow, mirror, request.partition, request.offset, request.end_offset)
         return await asyncio.to_thread(convert_mirrors.discarded_records, *page)
 
     return {"TruncateAndRestoreMirrorTopic": restore, "ReadDiscardedRecords": read}

@@ -98,6 +98,19 @@ def kept_settings(mirrors: Iterable[v1.MirrorTopic]) -> str:
     )
 
 
+def kept_blocks(mirrors: Iterable[v1.MirrorTopic]) -> str:
+    """Return which sources of deleted mirror topics stay blocked, or an empty text if none does."""
+    blocked = [
+        one.source_topic for one in mirrors if one.producers_blocked and one.state == v1.MIRROR_TOPIC_STATE_STOPPED
+    ]
+    if not blocked:
+        return ""
+    return (
+        f"Producers of {some_of(blocked)} stay blocked at the former source. To end that, set max.message.bytes there; the "
+        "engine's log has the earlier value."
+    )
+
+
 def ways_out(mirror: v1.MirrorTopic) -> str:
     """Return the commands that end the state FAILED, or an empty text in other states."""
     if mirror.state != v1.MIRROR_TOPIC_STATE_FAILED:

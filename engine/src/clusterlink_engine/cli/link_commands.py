@@ -255,9 +255,9 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
 def _delete(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.DeleteLinkRequest(name=options.name, detach_automatic_mirror_topics=options.detach)
     listed = v1.ListMirrorTopicsRequest(link=options.name)
-    detached = mirrors(channel).ListMirrorTopics(listed, timeout=CALL_SECONDS).mirror_topics if options.detach else ()
+    detached = mirrors(channel).ListMirrorTopics(listed, timeout=CALL_SECONDS).mirror_topics
     response: v1.DeleteLinkResponse = links(channel).DeleteLink(request, timeout=CALL_SECONDS + len(detached) / 10)
-    if text := advice.kept_settings(detached):
+    for text in filter(None, (advice.kept_settings(detached), advice.kept_blocks(detached))):
         print(text, file=sys.stderr)
     return show(options, response, None, [(f"Link {options.name} deleted.",)])
 

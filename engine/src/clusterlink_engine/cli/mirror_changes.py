@@ -159,8 +159,10 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     kept = [
         mirror for mirror in ready if not _is_deleted_with_topic(options, mirror) and not results[mirror.name].reason
     ]
-    if what is change_report.DELETE and (text := advice.kept_settings(kept)):
-        print(text, file=sys.stderr)
+    if what is change_report.DELETE:
+        deleted = [mirror for mirror in ready if not results[mirror.name].reason]
+        for text in filter(None, (advice.kept_settings(kept), advice.kept_blocks(deleted))):
+            print(text, file=sys.stderr)
     return code
 
 

@@ -183,14 +183,16 @@ def _header(options: argparse.Namespace) -> tuple[str, ...]:
 
 def _rows(options: argparse.Namespace, restores: Sequence[_Restore]) -> list[tuple[str, str, str]]:
     if _is_single(options):
-        return [
-            (str(one.partition), str(one.offset_truncated_to), str(one.messages_truncated))
-            for one in restores[0].partitions
-        ]
+        return [(str(one.partition), _where(one), str(one.messages_truncated)) for one in restores[0].partitions]
     return [
         (found.mirror_topic.name, name_of(v1.MirrorTopicState, found.mirror_topic.state), str(found.messages_truncated))
         for found in restores
     ]
+
+
+def _where(one: v1.PartitionTruncation) -> str:
+    end = one.offset_truncated_to + one.messages_truncated
+    return f"(offsets below {end})" if one.before_log_start else str(one.offset_truncated_to)
 
 
 def _wait(channel: grpc.Channel, begun: v1.MirrorTopic) -> v1.MirrorTopic:

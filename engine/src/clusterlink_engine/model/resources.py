@@ -307,6 +307,8 @@ class Replacement(Stored):
     """UUID of that topic. Set in the phases CLEARING and CREATING, and during `restoring`."""
     restoring: bool = False
     """Whether truncate-and-restore created the topic, and the offsets of consumer groups are not restored yet."""
+    saved_ends: dict[int, int] = Field(default_factory=dict)
+    """Log ends of that topic up to which a user has saved its records. It is not deleted if it has more."""
 
 
 class MirrorTopicChanges(TypedDict, total=False):

@@ -462,6 +462,7 @@ def restore(
     partition_count: int,
     replication_factor: int,
     remote_config: dict[str, str],
+    saved_ends: Mapping[int, int] | None = None,
 ) -> MirrorTopic | Unchanged:
     """Delete the former source, whose id is `replaces`, and re-create it as the mirror."""
     return _next(
@@ -475,7 +476,7 @@ def restore(
         replication_factor=replication_factor,
         remote_config=remote_config,
         origin=Origin(start=start),
-        replacement=Replacement(replaces=replaces, restoring=True),
+        replacement=Replacement(replaces=replaces, restoring=True, saved_ends=dict(saved_ends or {})),
         end_offsets=mirror.end_offsets,
         before=mirror,
     )

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -177,6 +178,7 @@ class LinkRuntime:
             store=listeners.leader.store,
             groups=lambda: self._view().groups,
             forget=listeners.leader.forget_groups,
+            failed_over_within=partial(self._failed_over, direction),
         )
         return ReplicationFlow(
             direction,
@@ -390,6 +392,17 @@ class LinkRuntime:
         if mirror is None or not self._is_synced(direction, topic):
             return ()
         return set(range(mirror.partition_count)) - view.failures(mirror).keys()
+
+    def _failed_over(self, direction: Direction, seconds: float) -> list[MirrorTopic]:
+        """Return the topics of a direction that were failed over in the last seconds."""
+        since = (time.time() - seconds) * 1000
+        return [
+            mirror
+            for mirror in self._view().mirrors_of(self.name)
+            if mirror.direction is direction
+            and (source := mirror.stopping.source_at_failover) is not None
+            and source.failed_over_at > since
+        ]
 
     def _following(self, direction: Direction, topic: str) -> MirrorTopic | None:
         """Return the record of a mirror topic while it follows its source in this direction, also if it is paused."""

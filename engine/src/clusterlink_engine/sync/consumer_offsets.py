@@ -144,6 +144,9 @@ class ConsumerOffsetSync(MirrorSyncTask):
                 late = await self._await_output(snapshot, mirrors)
             except OutputLostError:
                 return snapshot.errors
+            if late:
+                # This fails if the source is gone. The output will never arrive then, so the older offsets must stay.
+                await self._source.read(node, link, mirrors, is_last=False)
             by_node, refused = await self._writer.coordinators(snapshot.offsets) if snapshot.offsets else ({}, [])
             for there, names in by_node.items():
                 parts[node, there] = partial(self._writer.write, there, names, snapshot, mirrors, is_ahead=bool(late))
@@ -166,7 +169,11 @@ class ConsumerOffsetSync(MirrorSyncTask):
             name for name, offsets in snapshot.offsets.items() if not self.ages.seen(name, offsets, snapshot.read_at)
         ]
         seconds = value_of(self._link().config, OFFSET_WAIT_MS) / 1000
-        behind = await self._gate.wait(mirrors, seconds) if moved else []
+        if not moved:
+            return []
+        # Terraform and scripts fail over the topics of an application one by one.
+        await self._gate.require_complete(self._mirrors.failed_over_within(seconds))
+        behind = await self._gate.wait(mirrors, seconds)
         if not behind:
             return []
         text = (

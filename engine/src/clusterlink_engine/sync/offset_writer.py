@@ -78,6 +78,7 @@ class Mirrors:
         store: Stores such records.
         groups: Returns the names of all stored records.
         forget: Deletes records by name.
+        failed_over_within: Returns the topics that were failed over in the last seconds.
     """
 
     all: Callable[[], Sequence[MirrorTopic]]
@@ -89,6 +90,7 @@ class Mirrors:
     store: Callable[[Sequence[SyncedGroup]], Awaitable[None]]
     groups: Callable[[], Collection[str]]
     forget: Callable[[Sequence[str]], Awaitable[None]]
+    failed_over_within: Callable[[float], Sequence[MirrorTopic]] = lambda _: ()
 
 
 @dataclass(slots=True)

@@ -54,6 +54,15 @@ class OutputGate:
         self._logs_of = logs_of
         self._reads = JointRequests(self._read_ends)
 
+    async def require_complete(self, failed_over: Sequence[MirrorTopic]) -> None:
+        """Raise OutputLostError unless topics that were failed over have all that their former sources have now."""
+        ends = await self._reads.ask(",".join(one.name for one in failed_over), failed_over) if failed_over else {}
+        for mirror in failed_over:
+            if any(
+                end > mirror.end_offsets.get(index, 0) for (name, index), end in ends.items() if name == mirror.name
+            ):
+                raise OutputLostError(mirror.name)
+
     async def wait(self, mirrors: Sequence[MirrorTopic], seconds: float) -> list[str]:
         """Wait until mirror topics have what their sources have now. Return those that do not after some time.
 

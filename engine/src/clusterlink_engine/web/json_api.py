@@ -24,7 +24,7 @@ from clusterlink_engine.api.plain import from_plain, to_json
 from clusterlink_engine.api.request_limits import check_sizes
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, PermissionDeniedError
 from clusterlink_proto import v1
-from clusterlink_proto.discarded import _lines
+from clusterlink_proto.discarded import lines
 
 Result = TypeVar("Result")
 
@@ -187,8 +187,8 @@ def _part_of_file(request: v1.ReadDiscardedRecordsRequest, response: v1.ReadDisc
         offset_truncated_to=request.offset,
         messages_truncated=response.next_offset - request.offset,
     )
-    lines = "".join(_lines(lambda _: response, mirror, [part]))
-    return Response(lines, headers={"next-offset": str(response.next_offset)}, media_type=_JSON_LINES)
+    text = "".join(lines(lambda _: response, mirror, [part]))
+    return Response(text, headers={"next-offset": str(response.next_offset)}, media_type=_JSON_LINES)
 
 
 async def _respond(response: Response, send: Send) -> None:

@@ -10,7 +10,7 @@ from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, ProtocolViolationError
 from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.replication.throttle import pause
-from clusterlink_engine.runtime.flow import ClusterHandle
+from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError
 from clusterlink_engine.wire.records.contents import Record, records_of
 
@@ -20,7 +20,7 @@ _EACH_BYTES = 32
 
 
 async def read_discarded(
-    source: ClusterHandle, mirror: MirrorTopic, partition: int, start: int, end: int
+    flow: ReplicationFlow, mirror: MirrorTopic, partition: int, start: int, end: int
 ) -> tuple[list[Record], int]:
     """Return the first committed records of a former source between two offsets, and the offset at which to continue.
 
@@ -28,6 +28,7 @@ async def read_discarded(
         RequestError: The mirror topic is not STOPPED, these records would not be discarded, or a transaction is open.
         KafkaError: The cluster does not respond.
     """
+    source = flow.source
     topic = await source.topics.find(mirror.source_topic) if mirror.phase is Phase.STOPPED else None
     if topic is None or topic.topic_id != mirror.source_topic_id:
         raise FailedPreconditionError(
@@ -35,8 +36,11 @@ async def read_discarded(
             field="name",
             reason="MIRROR_TOPIC_NOT_STOPPED",
         )
-    first = mirror.end_offsets.get(partition, 0)
-    if partition not in topic.partitions or not first <= start <= end:
+    is_discarded = start >= mirror.end_offsets.get(partition, 0)
+    if not is_discarded:
+        kept = flow.destination.topics
+        is_discarded = end <= (await kept.log_starts(await kept.visible(mirror.name))).get(partition, 0)
+    if partition not in topic.partitions or not 0 <= start <= end or not is_discarded:
         raise InvalidArgumentError(
             f"A restore would not discard the offsets from {start} to {end} of partition {partition}; use the values of "
             "TruncateAndRestoreMirrorTopic with `validate_only`.",

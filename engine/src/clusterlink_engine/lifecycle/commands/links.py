@@ -22,6 +22,7 @@ from clusterlink_engine.errors import (
     Side,
     WrongClusterError,
 )
+from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.recipients import new_recipient
 from clusterlink_engine.model.resources import Link, LinkMode, LinkSpec, Phase, RemoteCluster
 from clusterlink_engine.model.secret_fields import secrets_of
@@ -215,7 +216,10 @@ class Links:
         """
         async with self._state.locked("link", name):
             self.get(name)
+            mirrors = list(self._state.mirrors_of(name))
             await self._state.transact(lambda: self._removal_changes(name))
+        for mirror in mirrors:
+            log_kept_block(mirror)
         log.info("link %s deleted", name)
 
     def _removal_changes(self, name: str) -> Mapping[str, None]:

@@ -25,6 +25,7 @@ from clusterlink_engine.lifecycle.commands.attachment import continued_ends
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, require_creation, source_of
+from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, Stored, TopicDisposal
@@ -275,12 +276,7 @@ class MirrorTopics:
             phase = transitions.outcome(mirror, Command[disposal.name])
             if validate_only:
                 return
-            if mirror.phase is Phase.STOPPED and mirror.producer_block:
-                log.warning(
-                    "the source of %s still blocks producers; to end that, restore these settings of the topic: %s",
-                    name,
-                    mirror.producer_block,
-                )
+            log_kept_block(mirror)
             if mirror.phase is Phase.STOPPED and phase is Phase.DETACHING:
                 await self._state.transact(lambda: removal_changes(self._state, mirror))
                 return

@@ -18,8 +18,10 @@ Decision = MirrorTopic | Unchanged | ClusterlinkError
 class Truncation(NamedTuple):
     """Records that a partition loses by a restore: `size` offsets, starting at `offset`."""
 
+    partition: int
     offset: int
     size: int
+    is_before_log_start: bool = False
 
 
 class Outcome(NamedTuple):
@@ -30,14 +32,14 @@ class Outcome(NamedTuple):
         mirror: Its current record. None if it does not exist any more.
         error: Reason why it was not changed. None if the command succeeded.
         note: Why a command that succeeded had nothing to do. Empty if it had.
-        truncations: Records that a restore discards, by partition.
+        truncations: Records that a restore discards.
     """
 
     name: str
     mirror: MirrorTopic | None
     error: ClusterlinkError | None = None
     note: str = ""
-    truncations: Mapping[int, Truncation] | None = None
+    truncations: Sequence[Truncation] | None = None
 
     def record(self) -> MirrorTopic:
         """Return the record after a command that does not delete it, or raise the error."""

@@ -49,7 +49,7 @@ class Restores:
         *,
         ignores_transactions: bool,
         validate_only: bool,
-        kept_copy: Mapping[int, Truncation] | None = None,
+        kept_copy: Collection[Truncation] = (),
     ) -> Outcome:
         """Start to make the former source of a mirror topic its mirror.
 
@@ -74,7 +74,7 @@ class Restores:
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
             if isinstance(phase := transitions.outcome(mirror, Command.RESTORE), Unchanged):
-                return Outcome(name, mirror, note=phase.note, truncations={})
+                return Outcome(name, mirror, note=phase.note, truncations=())
             if mirror.stopping.unsealed:
                 # Their end offsets are unknown or may still change, and limit the offsets that groups get back.
                 why = describe_unsealed(mirror.stopping.unsealed)
@@ -100,27 +100,36 @@ class Restores:
             if discarded is not None and discarded.topic_id != mirror.source_topic_id:
                 raise _replaced(mirror.source_topic, old)
             await require_creation(old, mirror.source_topic)
-            truncations: dict[int, Truncation] = {}
+            truncations: list[Truncation] = []
             saved = SavedOffsets(name=name)
             if discarded is not None:
-                truncations = _truncations(await old.topics.log_ends(discarded), mirror.end_offsets)
+                starts, ends = await old.topics.log_starts(discarded), await old.topics.log_ends(discarded)
+                truncations = _truncations(starts, ends, await new.topics.log_starts(kept), mirror.end_offsets)
                 committed = await committed_offsets(old.cluster, mirror.source_topic)
                 await self._check_idle(old, mirror.source_topic, committed)
                 _check_decided(mirror.source_topic, committed)
                 saved = SavedOffsets(name=name, offsets=_clamped(committed, mirror.end_offsets))
                 # Before the topic is deleted, because the cluster may have no other one.
                 await old.topics.known_settings()
-            if kept_copy is not None:
+            if kept_copy:
                 _check_saved(name, truncations, kept_copy)
             if validate_only:
                 return Outcome(name, mirror, truncations=truncations)
-            turned = await self._turned(mirror, kept, discarded, old, start or EARLIEST)
+            saved_ends = {one.partition: one.offset + one.size for one in truncations if kept_copy}
+            turned = await self._turned(mirror, kept, discarded, old, start=start or EARLIEST, saved_ends=saved_ends)
             await self._state.transact(lambda: _changes(turned(self._state.mirror(name)), saved))
             log.info("the former source of mirror topic %s is being deleted and re-created as its mirror", name)
             return Outcome(name, self._state.mirror(name), truncations=truncations)
 
     async def _turned(
-        self, mirror: MirrorTopic, kept: TopicInfo, discarded: TopicInfo | None, old: ClusterHandle, start: str
+        self,
+        mirror: MirrorTopic,
+        kept: TopicInfo,
+        discarded: TopicInfo | None,
+        old: ClusterHandle,
+        *,
+        start: str,
+        saved_ends: dict[int, int],
     ) -> Transition:
         config, replicas = mirror.remote_config, mirror.replication_factor
         if discarded is not None:
@@ -136,6 +145,7 @@ class Restores:
             replication_factor=replicas,
             remote_config=config,
             start=start,
+            saved_ends=saved_ends,
         )
 
     async def _check_idle(self, end: ClusterHandle, topic: str, committed: Collection[str]) -> None:
@@ -158,10 +168,8 @@ def _changes(turned: MirrorTopic | Unchanged, saved: SavedOffsets) -> dict[str, 
     return {key_of("mirror", turned.name): turned, key_of("offsets", saved.name): saved}
 
 
-def _check_saved(name: str, discarded: Mapping[int, Truncation], saved: Mapping[int, Truncation]) -> None:
-    if unsaved := sorted(
-        index for index, truncation in discarded.items() if truncation.size and saved.get(index) != truncation
-    ):
+def _check_saved(name: str, discarded: Collection[Truncation], saved: Collection[Truncation]) -> None:
+    if unsaved := sorted({one.partition for one in set(discarded) - set(saved) if one.size}):
         raise FailedPreconditionError(
             f'The former source of "{name}" has received more records since they were saved (partition {some_of(unsaved)}), '
             "so it was not changed. Stop its producers, and try again.",
@@ -183,16 +191,24 @@ def _check_decided(topic: str, committed: Mapping[str, Mapping[int, Committed]])
         )
 
 
-def _truncations(ends: Mapping[int, int], kept: Mapping[int, int]) -> dict[int, Truncation]:
-    """Return the records that each partition loses.
+def _truncations(
+    starts: Mapping[int, int], ends: Mapping[int, int], kept_starts: Mapping[int, int], common_ends: Mapping[int, int]
+) -> list[Truncation]:
+    """Return the records that each partition loses, in the order of their offsets.
 
     Args:
-        ends: Log ends of the topic that is deleted.
-        kept: End of the records that both topics have, by partition.
+        starts: Log starts of the topic that is deleted.
+        ends: Its log ends.
+        kept_starts: Log starts of the topic that is kept.
+        common_ends: End of the records that both topics have had.
     """
-    return {
-        index: Truncation(min(end, kept.get(index, 0)), max(end - kept.get(index, 0), 0)) for index, end in ends.items()
-    }
+    found = []
+    for index, end in sorted(ends.items()):
+        common = min(end, common_ends.get(index, 0))
+        if (older := min(kept_starts.get(index, 0), common) - starts[index]) > 0:
+            found.append(Truncation(index, starts[index], older, is_before_log_start=True))
+        found.append(Truncation(index, common, end - common))
+    return found
 
 
 def _clamped(

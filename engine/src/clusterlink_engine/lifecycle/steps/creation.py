@@ -74,8 +74,9 @@ class Creation:
             return described(unfinished)
         if mirror.replacement.replaces:
             try:
+                await _require_saved(flow.destination, mirror)
                 await flow.destination.topics.delete_by_id(mirror.replacement.replaces)
-            except BrokerRefusedError as error:
+            except (BrokerRefusedError, FailedPreconditionError) as error:
                 await undo_step(self._state, mirror, error)
         source_id, count = mirror.source_topic_id, mirror.partition_count
         if not mirror.is_restoring:
@@ -283,3 +284,20 @@ def _field_of(error: BrokerRefusedError) -> str:
         return "mirror_topic.replication_factor"
     is_of_topic = error.side is Side.REMOTE or error.name.endswith(("AUTHORIZATION_FAILED", "TOPIC_EXCEPTION"))
     return SOURCE_FIELD if is_of_topic else "mirror_topic.config"
+
+
+async def _require_saved(end: ClusterHandle, mirror: MirrorTopic) -> None:
+    """Raise FailedPreconditionError if the topic that is replaced has received records after a user has saved its own."""
+    saved = mirror.replacement.saved_ends
+    topic = await end.topics.find(mirror.name) if saved else None
+    if (
+        topic is not None
+        and topic.topic_id == mirror.replacement.replaces
+        and await end.topics.log_ends(topic) != saved
+    ):
+        raise FailedPreconditionError(
+            f'The former source of "{mirror.name}" has received more records since they were saved. Stop its producers, '
+            "and try again.",
+            field="saved",
+            reason="RECORDS_NOT_SAVED",
+        )

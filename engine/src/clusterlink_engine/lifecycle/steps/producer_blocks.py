@@ -4,6 +4,7 @@ Kafka has no setting that makes a topic read-only, but a topic can reject batche
 """
 
 import asyncio
+import logging
 from collections.abc import Mapping, Sequence
 from functools import partial
 
@@ -11,10 +12,12 @@ from clusterlink_engine.aio import Backoff
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import NotLeadingError
 from clusterlink_engine.lifecycle.steps.storing import store_steps
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.model.topic_settings import BLOCK
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.store import StateStore
+
+log = logging.getLogger(__name__)
 
 # Time for which a step waits until all brokers apply a changed limit. They usually need milliseconds.
 _APPLY_SECONDS = 0.5
@@ -104,3 +107,10 @@ async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool) -> bool:
             return False
         await backoff.wait()
     return True
+
+
+def log_kept_block(mirror: MirrorTopic) -> None:
+    """Log the settings that end the block of a former source, because the record that has them is deleted."""
+    if mirror.phase is Phase.STOPPED and mirror.producer_block:
+        text = "the source of %s still blocks producers; to end that, restore these settings of the topic: %s"
+        log.warning(text, mirror.name, mirror.producer_block)

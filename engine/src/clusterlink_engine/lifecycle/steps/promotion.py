@@ -10,6 +10,7 @@ import logging
 import time
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -23,7 +24,7 @@ from clusterlink_engine.lifecycle.steps.rounds import Round
 from clusterlink_engine.lifecycle.steps.storing import store_steps
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.applications import GroupWatch, Verdict
-from clusterlink_engine.model.properties import GROUP_WAIT_MS, value_of
+from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS, value_of
 from clusterlink_engine.model.resources import MIRRORED, Direction, MirrorTopic, Phase, Stored
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.printable import counted, duration, some_of
@@ -51,6 +52,9 @@ _BLOCKED_QUIET_SECONDS = 1.0
 # producers if it cannot continue, and how long it releases them then.
 _GROUPS_SECONDS, _LONGEST_SECONDS, _BREAK_SECONDS = 10.0, 15.0, 5.0
 
+# Producers count as stopped after a pause of this length, and as working when they have written for as long.
+_PAUSE_SECONDS = 1.0
+
 # What is known of groups is forgotten after this time without a promote.
 _FORGET_SECONDS = 60.0
 
@@ -73,6 +77,8 @@ class _Progress:
         ends: Log ends of the source when they were last read.
         quiet_since: Time of their last change, or of the first round.
         is_live: Whether they have changed.
+        writing_since: Time since which they have changed without a longer pause.
+        began_at: Time of the first round.
         failing_since: Time since which a check has failed that is only repeated for a while, by its name.
         warnings: Errors of the last syncs.
         blocked_since: Time at which producers were blocked. None if they are not.
@@ -82,10 +88,17 @@ class _Progress:
     ends: Mapping[int, int] = field(default_factory=dict)
     quiet_since: float = field(default_factory=_now)
     is_live: bool = False
+    writing_since: float = 0.0
+    began_at: float = field(default_factory=_now)
     failing_since: dict[str, float] = field(default_factory=dict)
     warnings: dict[MirrorWarning, str] = field(default_factory=dict)
     blocked_since: float | None = None
     block_after: float = 0.0
+
+    @property
+    def keeps_arriving(self) -> bool:
+        """Whether producers are still at work. One late record does not show that."""
+        return self.is_live and _now() - self.quiet_since < _PAUSE_SECONDS <= self.quiet_since - self.writing_since
 
     def is_blocked_for(self, seconds: float) -> bool:
         """Return whether producers have been blocked for longer than this."""
@@ -139,10 +152,11 @@ class Promotion:
         this.hold_if(lambda mirror: self._missing(mirror, ends, may_block=mirror.needs_block) or self._noise(mirror))
         verdict = await self._judge_groups(this, mirrors, ends)
         this.hold_if(lambda mirror: self._working_group(mirror, verdict, may_block=mirror.needs_block))
+        self._await_output(this, mirrors, ends)
         await self._block_producers(this)
         this.hold_if(lambda mirror: self._missing(mirror, ends) or self._working_group(mirror, verdict))
         await self._await_transactions(this)
-        this.hold(await this.ask(this.ready, self._last_syncs))
+        this.hold(await this.ask(this.ready, self._last_syncs, waits_for_all=True))
         await self._check_unchanged(this, mirrors, ends, verdict)
         if this.ready:
             await store_steps(
@@ -184,6 +198,8 @@ class Promotion:
             raise NotLeadingError(f'The source topic "{mirror.source_topic}" does not exist any more.')
         ends, progress = await topics.log_ends(topic), self._progress[mirror.name]
         if progress.ends and ends != progress.ends:
+            if not progress.is_live or _now() - progress.quiet_since > _PAUSE_SECONDS:
+                progress.writing_since = _now()
             progress.quiet_since, progress.is_live = _now(), True
         progress.ends = ends
         return ends
@@ -233,7 +249,7 @@ class Promotion:
 
     async def _judge_groups(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends) -> Verdict:
         link, flow = self._state.links[mirrors[0].link], self._local_worker.flow(mirrors[0])
-        waiting = [mirror for mirror in this.ready if not self._ignores_groups(mirror)]
+        waiting = [mirror for mirror in this.ready if not mirror.stopping.terms.ignores_groups]
         if not link.consumer_offset_sync.enable or not waiting:
             return Verdict()
         followed = {
@@ -244,7 +260,8 @@ class Promotion:
         try:
             positions = await working_groups(flow.source.cluster, link.consumer_offset_sync.group_filters, followed)
         except KafkaError as error:
-            this.hold({one.name: error for one in waiting if self._progress[one.name].may_retry("groups")})
+            patient = [one for one in waiting if not self._ignores_groups(one)]
+            this.hold({one.name: error for one in patient if self._progress[one.name].may_retry("groups")})
             text = f"It is unknown whether consumer groups were still working at the source. {error}"
             return Verdict(warnings={mirror.source_topic: text for mirror in waiting})
         for mirror in waiting:
@@ -260,10 +277,7 @@ class Promotion:
             groups = self._groups[link.link_id, flow.direction] = _Groups(Backlogs(flow.source.topics))
         exact = {mirror.source_topic: ends[mirror.name] for mirror in mirrors if mirror.name in ends}
         rough = {
-            topic: {
-                index: one.source_high_watermark for index, one in self._coordinator.statuses(followed[topic]).items()
-            }
-            for topic in set().union(*positions.values()) - exact.keys()
+            topic: await self._rough_ends(followed[topic]) for topic in set().union(*positions.values()) - exact.keys()
         }
         patience = value_of(link.config, GROUP_WAIT_MS) / 1000
         activities, groups.judged_at = await groups.backlogs.of(positions, exact, rough), _now()
@@ -271,10 +285,21 @@ class Promotion:
             activities,
             {mirror.source_topic for mirror in mirrors},
             recent={mirror.source_topic for mirror in mirrors if self._silent_seconds(mirror) < patience},
-            live={mirror.source_topic for mirror in mirrors if self._progress[mirror.name].is_live},
+            live={mirror.source_topic for mirror in mirrors if self._progress[mirror.name].keeps_arriving},
             now=_now(),
             patience=patience,
         )
+
+    async def _rough_ends(self, name: str) -> Mapping[int, int]:
+        """Return recent log ends of the source of a mirror topic that is not being promoted."""
+        mirror, statuses = self._state.mirrors.get(name), self._coordinator.statuses(name)
+        known = {index: status.source_high_watermark for index, status in statuses.items() if status.is_copying}
+        if mirror is not None and len(known) < mirror.partition_count:  # It is paused, or has failed.
+            topics = self._local_worker.flow(mirror).source.topics
+            with suppress(KafkaError):
+                if (topic := await topics.find(mirror.source_topic)) is not None:
+                    return await topics.log_ends(topic)
+        return known
 
     def _silent_seconds(self, mirror: MirrorTopic) -> float:
         return time.time() - silence_of(self._coordinator.statuses(mirror.name).values()).since / 1000
@@ -292,8 +317,27 @@ class Promotion:
         return "" if is_pointless or self._ignores_groups(mirror) else verdict.waits.get(mirror.source_topic, "")
 
     def _warnings(self, mirror: MirrorTopic, verdict: Verdict) -> dict[MirrorWarning, str]:
-        text = "" if self._ignores_groups(mirror) else verdict.warnings.get(mirror.source_topic, "")
+        text = "" if mirror.stopping.terms.ignores_groups else verdict.warnings.get(mirror.source_topic, "")
+        if (waits := verdict.waits.get(mirror.source_topic)) and not mirror.stopping.terms.ignores_groups:
+            text = f"The reverse went on after {duration(_GROUPS_SECONDS)}, because producers were blocked: {waits}."
         return self._progress[mirror.name].warnings | ({MirrorWarning.GROUPS_STILL_ACTIVE: text} if text else {})
+
+    def _await_output(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends) -> None:
+        """Hold back topics with consumer groups while another one is stuck, because it may have their results.
+
+        If that one is failed over in the end, offsets that were copied now would be ahead of the output.
+        """
+        quiet = [one for one in mirrors if _now() - self._progress[one.name].quiet_since > _PAUSE_SECONDS]
+        held = [
+            one for one in mirrors if any(status.is_held for status in self._coordinator.statuses(one.name).values())
+        ]
+        stuck = [one.name for one in (*held, *quiet) if one.name in ends and self._missing(one, ends)]
+        if stuck and this.ready:
+            patience = value_of(self._state.links[mirrors[0].link].config, OFFSET_WAIT_MS) / 1000
+            read = {key.partition("/")[0] for key in self._state.groups}
+            inputs = [one for one in this.ready if one.name in read and not self._ignores_groups(one)]
+            text = f'its consumer groups may have written to "{stuck[0]}", which lacks records'
+            this.hold_if(lambda one: text if _now() - self._progress[one.name].began_at < patience else "", inputs)
 
     # Producers.
 
@@ -303,7 +347,8 @@ class Promotion:
 
         this.hold_if(lambda mirror: _BLOCKING if _now() < self._progress[mirror.name].block_after else "", blocking())
         # Whatever can be done or can fail before producers have to wait, happens before.
-        this.hold(await this.ask([mirror for mirror in blocking() if not mirror.producer_block], self._last_syncs))
+        unblocked = [mirror for mirror in blocking() if not mirror.producer_block]
+        this.hold(await this.ask(unblocked, self._last_syncs, waits_for_all=True))
         present = await this.ask(blocking(), self._blocks.present)
         announced = await self._blocks.announce(blocking(), present)
         this.hold_if(lambda mirror: "" if mirror.name in announced else _BLOCKING, blocking())

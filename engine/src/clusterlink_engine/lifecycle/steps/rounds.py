@@ -42,9 +42,16 @@ class Round:
         self.hold({mirror.name: reason_of(mirror) for mirror in (self.ready if mirrors is None else mirrors)})
 
     async def ask(
-        self, mirrors: Collection[MirrorTopic], work: Callable[[MirrorTopic], Coroutine[Any, Any, Result]]
+        self,
+        mirrors: Collection[MirrorTopic],
+        work: Callable[[MirrorTopic], Coroutine[Any, Any, Result]],
+        *,
+        waits_for_all: bool = False,
     ) -> dict[str, Result]:
-        """Work on mirror topics concurrently, and return the results by name. Hold back those that fail or hang."""
+        """Work on mirror topics concurrently, and return the results by name. Hold back those that fail or hang.
+
+        Set `waits_for_all` for work that takes the topics in turns, so that the last ones are slow without hanging.
+        """
         tasks = {mirror.name: asyncio.create_task(work(mirror)) for mirror in mirrors}
         try:
             pending, timeout = set(tasks.values()), None
@@ -53,7 +60,7 @@ class Round:
                 done, pending = await asyncio.wait(pending, timeout=timeout, return_when=when)
                 if not done:
                     break
-                timeout = _STRAGGLER_SECONDS
+                timeout = None if waits_for_all else _STRAGGLER_SECONDS
         finally:
             errors = {name: task.exception() for name, task in tasks.items() if task.done() and not task.cancelled()}
             for task in tasks.values():

@@ -66,8 +66,10 @@ def _course(mirror: MirrorTopic | None) -> object:
     return mirror and (mirror.phase, mirror.stopping, mirror.cohort)
 
 
-async def undo_step(state: StateStore, mirror: MirrorTopic, error: BrokerRefusedError) -> NoReturn:
-    """Restore the earlier record of a mirror topic, because the cluster has rejected a step.
+async def undo_step(
+    state: StateStore, mirror: MirrorTopic, error: BrokerRefusedError | FailedPreconditionError
+) -> NoReturn:
+    """Restore the earlier record of a mirror topic, because a step was rejected.
 
     Raises:
         BrokerRefusedError: A retry may succeed, or there is no earlier record. The step is tried
@@ -80,8 +82,9 @@ async def undo_step(state: StateStore, mirror: MirrorTopic, error: BrokerRefused
     is_saved = mirror.name in state.offsets and not mirror.before.is_restoring
     saved = [key_of("offsets", mirror.name)] if is_saved else []
     await store_step(state, mirror, transitions.refused, others=dict.fromkeys(saved))
+    reason = error.name if isinstance(error, BrokerRefusedError) else error.reason
     raise FailedPreconditionError(
-        f'{error} The mirror topic "{mirror.name}" was not changed.', field="name", reason=error.name
+        f'{error} The mirror topic "{mirror.name}" was not changed.', field="name", reason=reason
     ) from error
 
 

@@ -196,5 +196,5 @@ def _ask(
 def _described(topic: v1.MirrorTopic, response: v1.TruncateAndRestoreMirrorTopicResponse) -> Start:
     if response.mirror_topic.note:  # An earlier call has started it, and its response was lost.
         return Start(topic.name, lost=v1.MirrorLag(unknown_partitions=topic.partition_count))
-    partitions = sum(partition.messages_truncated > 0 for partition in response.partitions)
+    partitions = len({one.partition for one in response.partitions if one.messages_truncated})
     return Start(topic.name, lost=v1.MirrorLag(records=response.messages_truncated, partitions=partitions))

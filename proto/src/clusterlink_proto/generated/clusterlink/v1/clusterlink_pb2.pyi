@@ -2264,18 +2264,24 @@ class PartitionTruncation(google.protobuf.message.Message):
     PARTITION_FIELD_NUMBER: builtins.int
     OFFSET_TRUNCATED_TO_FIELD_NUMBER: builtins.int
     MESSAGES_TRUNCATED_FIELD_NUMBER: builtins.int
+    BEFORE_LOG_START_FIELD_NUMBER: builtins.int
     partition: builtins.int
     offset_truncated_to: builtins.int
     """First offset that is discarded."""
     messages_truncated: builtins.int
+    before_log_start: builtins.bool
+    """Whether these are old records, which the other topic never had or has deleted. Such an entry comes
+    before the one for the end of the partition, and exists only if there are any.
+    """
     def __init__(
         self,
         *,
         partition: builtins.int = ...,
         offset_truncated_to: builtins.int = ...,
         messages_truncated: builtins.int = ...,
+        before_log_start: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["messages_truncated", b"messages_truncated", "offset_truncated_to", b"offset_truncated_to", "partition", b"partition"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["before_log_start", b"before_log_start", "messages_truncated", b"messages_truncated", "offset_truncated_to", b"offset_truncated_to", "partition", b"partition"]) -> None: ...
 
 global___PartitionTruncation = PartitionTruncation
 
