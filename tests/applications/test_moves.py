@@ -88,7 +88,9 @@ def test_an_application_that_is_stopped_before_a_promote_continues_where_it_was(
     move = _working(new_move, kind, plan)
     move.application.stop()
     move.run("promote", *plan.options)
-    assert not move.warnings()
+    # Kafka's copier can exit in the middle of a transaction. The engine cannot know that it will be aborted.
+    expected = "A transaction that has not ended contains offsets" if kind is Copier else None
+    assert not [warning for warning in move.warnings() if not (expected and expected in warning.message)]
     outcome = move.finish()
     assert outcome.skipped == 0
     assert outcome.repeated <= kind.repeats_after_stop
