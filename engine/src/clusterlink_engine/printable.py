@@ -8,6 +8,7 @@ writing direction could impersonate other output.
 from base64 import b64encode
 from collections.abc import Sequence
 from datetime import datetime
+from shlex import join
 from urllib.parse import quote_plus
 
 # Longer than every message of the engine. Messages of brokers can be longer.
@@ -31,6 +32,22 @@ def some_of(texts: Sequence[object], most: int = 5) -> str:
     """Return the first few texts of a list, with the number of the others, such as "a, b and 3 more"."""
     more = len(texts) - most
     return ", ".join(map(str, texts[:most])) + (f" and {more} more" if more > 0 else "")
+
+
+def command_line(words: str, names: Sequence[str] = (), **options: str | bool) -> str:
+    """Return a command of the command line that a user can paste into a shell, also if a name begins with a dash.
+
+    Args:
+        words: Name of the command, such as "mirror failover".
+        names: Positional arguments.
+        options: Options, with underscores for dashes. True stands for one without a value.
+    """
+    flags = []
+    for name, value in options.items():
+        flag = f"--{name.replace('_', '-')}"
+        flags += [flag] if value is True else [f"{flag}={value}"] if str(value).startswith("-") else [flag, str(value)]
+    arguments = [*flags, "--", *names] if any(name.startswith("-") for name in names) else [*names, *flags]
+    return join(["clusterlink", *words.split(), *arguments])
 
 
 def without_secrets(text: str, *secrets: str | None) -> str:

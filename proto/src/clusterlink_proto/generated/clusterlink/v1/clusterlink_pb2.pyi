@@ -521,6 +521,8 @@ class Engine(google.protobuf.message.Message):
     PROCESSES_FIELD_NUMBER: builtins.int
     WARNINGS_FIELD_NUMBER: builtins.int
     MODULES_FIELD_NUMBER: builtins.int
+    LOCAL_CLUSTER_NAME_FIELD_NUMBER: builtins.int
+    LOCAL_BOOTSTRAP_SERVERS_FIELD_NUMBER: builtins.int
     version: builtins.str
     """Version of the engine, such as "0.1.0"."""
     local_cluster_id: builtins.str
@@ -531,6 +533,8 @@ class Engine(google.protobuf.message.Message):
     """Whether the modules that every record passes are compiled: "compiled", or "python" if not. Both do
     the same, but compiled ones need less CPU time.
     """
+    local_cluster_name: builtins.str
+    """Name that the operator has given the local cluster, such as "production". Empty if there is none."""
     @property
     def limits(self) -> global___Limits: ...
     @property
@@ -543,6 +547,10 @@ class Engine(google.protobuf.message.Message):
         changes.
         """
 
+    @property
+    def local_bootstrap_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Addresses of the local cluster for applications."""
+
     def __init__(
         self,
         *,
@@ -553,9 +561,11 @@ class Engine(google.protobuf.message.Message):
         processes: collections.abc.Iterable[global___EngineProcess] | None = ...,
         warnings: collections.abc.Iterable[builtins.str] | None = ...,
         modules: builtins.str = ...,
+        local_cluster_name: builtins.str = ...,
+        local_bootstrap_servers: collections.abc.Iterable[builtins.str] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["limits", b"limits"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["instance_id", b"instance_id", "limits", b"limits", "local_cluster_id", b"local_cluster_id", "modules", b"modules", "processes", b"processes", "version", b"version", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["instance_id", b"instance_id", "limits", b"limits", "local_bootstrap_servers", b"local_bootstrap_servers", "local_cluster_id", b"local_cluster_id", "local_cluster_name", b"local_cluster_name", "modules", b"modules", "processes", b"processes", "version", b"version", "warnings", b"warnings"]) -> None: ...
 
 global___Engine = Engine
 
@@ -1449,6 +1459,9 @@ class MirrorTopic(google.protobuf.message.Message):
     QUIET_SINCE_FIELD_NUMBER: builtins.int
     STOP_OPTIONS_FIELD_NUMBER: builtins.int
     NOTE_FIELD_NUMBER: builtins.int
+    ALLOWED_ACTIONS_FIELD_NUMBER: builtins.int
+    PROBLEM_FIELD_NUMBER: builtins.int
+    CONSEQUENCES_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -1528,6 +1541,18 @@ class MirrorTopic(google.protobuf.message.Message):
     def stop_options(self) -> global___StopOptions:
         """Options of the promote or reverse that stops or has stopped the mirror topic. Output only."""
 
+    @property
+    def allowed_actions(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Codes of the actions that the state allows, as in Advice. Output only."""
+
+    @property
+    def problem(self) -> global___Problem:
+        """The worst problem of the mirror topic itself. Not set if it has none. Output only."""
+
+    @property
+    def consequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
+        """Only in the response to a command with `validate_only`: what the command would cause."""
+
     def __init__(
         self,
         *,
@@ -1557,11 +1582,40 @@ class MirrorTopic(google.protobuf.message.Message):
         quiet_since: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         stop_options: global___StopOptions | None = ...,
         note: builtins.str = ...,
+        allowed_actions: collections.abc.Iterable[builtins.str] | None = ...,
+        problem: global___Problem | None = ...,
+        consequences: collections.abc.Iterable[global___Consequence] | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["automatic", b"automatic", "config", b"config", "direction", b"direction", "error", b"error", "error_message", b"error_message", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
 
 global___MirrorTopic = MirrorTopic
+
+@typing.final
+class Consequence(google.protobuf.message.Message):
+    """Something that a command would cause, and that a user should know before."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    CODE_FIELD_NUMBER: builtins.int
+    TEXT_FIELD_NUMBER: builtins.int
+    SEVERE_FIELD_NUMBER: builtins.int
+    code: builtins.str
+    """Stable name, such as MAY_BE_ONLY_COPY."""
+    text: builtins.str
+    """Sentences for users."""
+    severe: builtins.bool
+    """Whether it concerns the loss of records, or cannot be undone."""
+    def __init__(
+        self,
+        *,
+        code: builtins.str = ...,
+        text: builtins.str = ...,
+        severe: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["code", b"code", "severe", b"severe", "text", b"text"]) -> None: ...
+
+global___Consequence = Consequence
 
 @typing.final
 class StopOptions(google.protobuf.message.Message):
@@ -1943,16 +1997,20 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
 
     NAME_FIELD_NUMBER: builtins.int
     LINK_FIELD_NUMBER: builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """If it is set, the mirror topic must belong to this link."""
+    validate_only: builtins.bool
+    """Changes nothing, and returns the mirror topic with the consequences."""
     def __init__(
         self,
         *,
         name: builtins.str = ...,
         link: builtins.str = ...,
+        validate_only: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
 
 global___RebuildMirrorTopicRequest = RebuildMirrorTopicRequest
 
@@ -2360,6 +2418,7 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
     RESULTS_FIELD_NUMBER: builtins.int
     GROUPS_FIELD_NUMBER: builtins.int
     GROUPS_ERROR_FIELD_NUMBER: builtins.int
+    CONSEQUENCES_FIELD_NUMBER: builtins.int
     groups_error: builtins.str
     """Why `groups` may be incomplete. Empty if it is complete."""
     @property
@@ -2373,14 +2432,19 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
         were copied.
         """
 
+    @property
+    def consequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
+        """Only with `validate_only`: what the action would cause, the most severe first."""
+
     def __init__(
         self,
         *,
         results: collections.abc.Iterable[global___MirrorTopicResult] | None = ...,
         groups: collections.abc.Iterable[global___AffectedGroup] | None = ...,
         groups_error: builtins.str = ...,
+        consequences: collections.abc.Iterable[global___Consequence] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["groups", b"groups", "groups_error", b"groups_error", "results", b"results"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["consequences", b"consequences", "groups", b"groups", "groups_error", b"groups_error", "results", b"results"]) -> None: ...
 
 global___ChangeMirrorTopicsResponse = ChangeMirrorTopicsResponse
 
@@ -2522,6 +2586,11 @@ class Problem(google.protobuf.message.Message):
     SINCE_FIELD_NUMBER: builtins.int
     REASON_FIELD_NUMBER: builtins.int
     COMMAND_FIELD_NUMBER: builtins.int
+    CODE_FIELD_NUMBER: builtins.int
+    TITLE_FIELD_NUMBER: builtins.int
+    PLURAL_TITLE_FIELD_NUMBER: builtins.int
+    HELP_FIELD_NUMBER: builtins.int
+    ACTIONS_FIELD_NUMBER: builtins.int
     severity: global___Severity.ValueType
     kind: builtins.str
     """"engine", "link", "mirror topic" or "task"."""
@@ -2539,9 +2608,21 @@ class Problem(google.protobuf.message.Message):
     """What happened."""
     command: builtins.str
     """Command of the command line that helps. Empty if there is none."""
+    code: builtins.str
+    """Stable name of the kind of problem, such as SOURCE_DOWN."""
+    title: builtins.str
+    """Headline that names the object."""
+    plural_title: builtins.str
+    """Headline for several mirror topics with this code, to follow their number: "mirror topics have failed"."""
+    help: builtins.str
+    """What happens by itself, and how to choose among the actions."""
     @property
     def since(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time at which the state began. Not set if it is unknown."""
+
+    @property
+    def actions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Advice]:
+        """What an operator can do, the safest first."""
 
     def __init__(
         self,
@@ -2554,11 +2635,53 @@ class Problem(google.protobuf.message.Message):
         since: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         reason: builtins.str = ...,
         command: builtins.str = ...,
+        code: builtins.str = ...,
+        title: builtins.str = ...,
+        plural_title: builtins.str = ...,
+        help: builtins.str = ...,
+        actions: collections.abc.Iterable[global___Advice] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["since", b"since"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["command", b"command", "kind", b"kind", "link", b"link", "name", b"name", "reason", b"reason", "severity", b"severity", "since", b"since", "state", b"state"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["actions", b"actions", "code", b"code", "command", b"command", "help", b"help", "kind", b"kind", "link", b"link", "name", b"name", "plural_title", b"plural_title", "reason", b"reason", "severity", b"severity", "since", b"since", "state", b"state", "title", b"title"]) -> None: ...
 
 global___Problem = Problem
+
+@typing.final
+class Advice(google.protobuf.message.Message):
+    """Action that helps with a problem."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    CODE_FIELD_NUMBER: builtins.int
+    LABEL_FIELD_NUMBER: builtins.int
+    EFFECT_FIELD_NUMBER: builtins.int
+    COMMAND_FIELD_NUMBER: builtins.int
+    TERRAFORM_FIELD_NUMBER: builtins.int
+    code: builtins.str
+    """Stable name: CHECK_LINK, PAUSE_LINK, LIST_TASKS, LIST_MIRROR_TOPICS, FAILOVER_ALL, DESCRIBE, VERIFY, PAUSE,
+    RESUME, PROMOTE, FAILOVER, REVERSE, CANCEL, REBUILD, CLEAR_WARNINGS, UNBLOCK_PRODUCERS, RESTORE,
+    ACKNOWLEDGE or DELETE.
+    """
+    label: builtins.str
+    """Short imperative, for a button."""
+    effect: builtins.str
+    """What it achieves, and what it costs."""
+    command: builtins.str
+    """Command of the command line. For actions that cannot be undone, it asks first."""
+    terraform: builtins.str
+    """The same in a Terraform configuration, such as `status = "FAILED_OVER"`. Empty if there is no way."""
+    def __init__(
+        self,
+        *,
+        code: builtins.str = ...,
+        label: builtins.str = ...,
+        effect: builtins.str = ...,
+        command: builtins.str = ...,
+        terraform: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["code", b"code", "command", b"command", "effect", b"effect", "label", b"label", "terraform", b"terraform"]) -> None: ...
+
+global___Advice = Advice
 
 @typing.final
 class LinkSummary(google.protobuf.message.Message):
@@ -2580,6 +2703,22 @@ class LinkSummary(google.protobuf.message.Message):
         ) -> None: ...
         def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
 
+    @typing.final
+    class DirectionsEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.str
+        value: builtins.int
+        def __init__(
+            self,
+            *,
+            key: builtins.str = ...,
+            value: builtins.int = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
     NAME_FIELD_NUMBER: builtins.int
     STATE_FIELD_NUMBER: builtins.int
     ERROR_MESSAGE_FIELD_NUMBER: builtins.int
@@ -2587,11 +2726,16 @@ class LinkSummary(google.protobuf.message.Message):
     LAG_FIELD_NUMBER: builtins.int
     RECORDS_PER_SECOND_FIELD_NUMBER: builtins.int
     BOOTSTRAP_SERVERS_FIELD_NUMBER: builtins.int
+    SHOWN_STATE_FIELD_NUMBER: builtins.int
+    DIRECTIONS_FIELD_NUMBER: builtins.int
+    FAILOVER_FIELD_NUMBER: builtins.int
     name: builtins.str
     state: global___LinkState.ValueType
     error_message: builtins.str
     records_per_second: builtins.float
     """Records per second that the link copies at the moment, measured over some seconds."""
+    shown_state: builtins.str
+    """The state, or for an ACTIVE link the state of its problem, such as SILENT. Show this one."""
     @property
     def mirror_topics(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.int]:
         """Number of mirror topics by the short name of their state, such as ACTIVE."""
@@ -2602,6 +2746,14 @@ class LinkSummary(google.protobuf.message.Message):
 
     @property
     def bootstrap_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def directions(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.int]:
+        """Number of mirror topics that are not stopped, by the short name of their direction."""
+
+    @property
+    def failover(self) -> global___FailoverSummary:
+        """Only if mirror topics of the link were failed over."""
+
     def __init__(
         self,
         *,
@@ -2612,11 +2764,67 @@ class LinkSummary(google.protobuf.message.Message):
         lag: global___MirrorLag | None = ...,
         records_per_second: builtins.float = ...,
         bootstrap_servers: collections.abc.Iterable[builtins.str] | None = ...,
+        shown_state: builtins.str = ...,
+        directions: collections.abc.Mapping[builtins.str, builtins.int] | None = ...,
+        failover: global___FailoverSummary | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["lag", b"lag"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "error_message", b"error_message", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "state", b"state"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["failover", b"failover", "lag", b"lag"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "shown_state", b"shown_state", "state", b"state"]) -> None: ...
 
 global___LinkSummary = LinkSummary
+
+@typing.final
+class FailoverSummary(google.protobuf.message.Message):
+    """Mirror topics of a link that were failed over, and are still STOPPED."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    MIRROR_TOPIC_COUNT_FIELD_NUMBER: builtins.int
+    TIME_FIELD_NUMBER: builtins.int
+    MISSING_RECORDS_FIELD_NUMBER: builtins.int
+    NEXT_STEPS_FIELD_NUMBER: builtins.int
+    mirror_topic_count: builtins.int
+    missing_records: builtins.int
+    """Records that they did not have, as far as the engine knew."""
+    @property
+    def time(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time of the last failover."""
+
+    @property
+    def next_steps(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___NextStep]:
+        """What to do next, in order."""
+
+    def __init__(
+        self,
+        *,
+        mirror_topic_count: builtins.int = ...,
+        time: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        missing_records: builtins.int = ...,
+        next_steps: collections.abc.Iterable[global___NextStep] | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["mirror_topic_count", b"mirror_topic_count", "missing_records", b"missing_records", "next_steps", b"next_steps", "time", b"time"]) -> None: ...
+
+global___FailoverSummary = FailoverSummary
+
+@typing.final
+class NextStep(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TEXT_FIELD_NUMBER: builtins.int
+    CODE_FIELD_NUMBER: builtins.int
+    text: builtins.str
+    code: builtins.str
+    """Command, address or Terraform attribute that belongs to it. Empty if there is none."""
+    def __init__(
+        self,
+        *,
+        text: builtins.str = ...,
+        code: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["code", b"code", "text", b"text"]) -> None: ...
+
+global___NextStep = NextStep
 
 @typing.final
 class GetHistoryRequest(google.protobuf.message.Message):
