@@ -150,3 +150,14 @@ def test_go_back_after_a_disaster(
     shop.failover(topic_name)
     wait_until(lambda: shop.state(topic_name) == "STOPPED", 30, "the failover")
     _follow_all(Runbook("failback-after-a-disaster", shop, tmp_path, names))
+
+
+@pytest.mark.slow
+def test_the_former_source_has_records(
+    source_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path, topic_name: str
+) -> None:
+    shop.failover(topic_name)
+    wait_until(lambda: shop.state(topic_name) == "STOPPED", 30, "the failover")
+    shop.run("link", "pause", "shop")
+    produce.write(source_cluster.bootstrap_servers, topic_name, [produce.Record(b"key", b"astray")] * 40)
+    _follow_all(Runbook("former-source-has-records", shop, tmp_path, names))

@@ -280,6 +280,8 @@ class FakeEngine:
             link.CopyFrom(changed)
             if "remote_cluster.sasl" in request.update_mask.paths:
                 self.passwords[link.name].append(_secret(link))
+        if request.contact_remote_cluster:
+            changed.validation_note = "The remote cluster accepted the connection."
         return shown(changed)
 
     def _delete_link(self, request: v1.DeleteLinkRequest) -> v1.DeleteLinkResponse:
@@ -479,6 +481,11 @@ class FakeEngine:
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "NOT_PROMOTING", f"{topic.name} does not wait.")
         topic.state, topic.stop = v1.MIRROR_TOPIC_STATE_ACTIVE, v1.MIRROR_TOPIC_STOP_UNSPECIFIED
         topic.ClearField("stop_options")
+        return topic
+
+    def _acknowledge_former_source(self, request: v1.AcknowledgeFormerSourceRequest) -> v1.MirrorTopic:
+        topic = self._topic(request.name, request.link)
+        topic.former_source.unacknowledged_records = 0
         return topic
 
     def _unblock_producers(self, request: v1.UnblockProducersRequest) -> v1.MirrorTopic:

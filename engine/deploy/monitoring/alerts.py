@@ -89,6 +89,18 @@ ALERTS = [
         "lag-grows",
     ),
     Alert(
+        "ClusterlinkFormerSourceHasRecords",
+        "critical",
+        "1m",
+        # This includes paused links, because users pause a link after a failover.
+        "max by (job, link, topic) (clusterlink_former_source_unacknowledged_offsets) > 0",
+        'The former source of topic {{ $labels.topic }} of link {{ $labels.link }} has {{ $value | printf "%.0f" }} '
+        "offsets that are not here.",
+        "They were not copied before a failover, or a producer still writes to the old cluster. "
+        "`clusterlink mirror describe {{ $labels.topic }}` shows whether more arrive.",
+        "former-source-has-records",
+    ),
+    Alert(
         "ClusterlinkLagGrows",
         "warning",
         "5m",

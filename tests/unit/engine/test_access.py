@@ -34,6 +34,7 @@ _OPERATE = {
         "PromoteMirrorTopic",
         "CancelPromoteMirrorTopic",
         "UnblockProducers",
+        "AcknowledgeFormerSource",
         "ClearMirrorTopicWarnings",
     ),
     *("FailoverMirrorTopic", "ReverseMirrorTopic", "TruncateAndRestoreMirrorTopic", "ChangeMirrorTopics"),

@@ -39,6 +39,7 @@ _HEALTHY = {
     f"clusterlink_mirror_lag_offsets{{{_PARTITION}}}" % "a": "0x180",
     f"clusterlink_mirror_log_end_offset{{{_PARTITION}}}" % "a": "100+10x180",
     f"clusterlink_mirror_offsets_lost_total{{{_PARTITION}}}" % "a": "7x180",
+    f'clusterlink_former_source_unacknowledged_offsets{{{_LINK},topic="orders"}}' % "a": "0x180",
     f'clusterlink_mirror_offsets_lost_recently{{{_LINK},topic="orders"}}' % "a": "_x180",
 }
 
@@ -69,6 +70,14 @@ _OF_ENGINE = {"job": "clusterlink"}
 _OF_PROCESS = {"job": "clusterlink", "instance": "a"}
 
 _CASES = [
+    _Case(
+        {"clusterlink_former_source_unacknowledged_offsets a": "0x3 7073x177", "clusterlink_link_paused a": "1x180"},
+        "ClusterlinkFormerSourceHasRecords",
+        "1m45s",
+        "2m",
+        "The former source of topic orders of link shop has 7073 offsets that are not here.",
+        _OF_TOPIC,
+    ),
     _Case(
         {"clusterlink_link_last_heard_seconds a": "0x3 15+15x177"},  # silent after the first minute
         "ClusterlinkSourceSilent",

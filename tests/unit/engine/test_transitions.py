@@ -41,6 +41,7 @@ _COMMANDS = {
     Command.CANCEL: transitions.cancel,
     Command.FAILOVER: partial(transitions.fail_over, source=_SOURCE),
     Command.UNBLOCK: transitions.unblock,
+    Command.ACKNOWLEDGE: lambda mirror: transitions.acknowledge(mirror, {0: 7}),
     Command.RESTORE: partial(
         transitions.restore, start="earliest", replaces="s", partition_count=1, replication_factor=1, remote_config={}
     ),

@@ -43,6 +43,15 @@ groups:
       summary: Mirror topic {{ $labels.topic }} of link {{ $labels.link }} lacks about {{ $value | printf "%.0f" }} offsets.
       description: The source deleted them before they were copied, because its retention is shorter than the lag. Raise the retention of the source topic until the mirror topic has caught up.
       runbook_url: docs/operations/runbooks/lag-grows.md
+  - alert: ClusterlinkFormerSourceHasRecords
+    expr: max by (job, link, topic) (clusterlink_former_source_unacknowledged_offsets) > 0
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The former source of topic {{ $labels.topic }} of link {{ $labels.link }} has {{ $value | printf "%.0f" }} offsets that are not here.
+      description: They were not copied before a failover, or a producer still writes to the old cluster. `clusterlink mirror describe {{ $labels.topic }}` shows whether more arrive.
+      runbook_url: docs/operations/runbooks/former-source-has-records.md
   - alert: ClusterlinkLagGrows
     expr: |
       max by (job, link) (

@@ -47,6 +47,7 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "TruncateAndRestoreMirrorTopic": Role.OPERATOR,
         "ReadDiscardedRecords": Role.ADMIN,  # No other method returns the contents of records.
         "UnblockProducers": Role.OPERATOR,
+        "AcknowledgeFormerSource": Role.OPERATOR,
         "ChangeMirrorTopics": Role.OPERATOR,
         "VerifyMirrorTopics": Role.OPERATOR,  # It reads all records of both clusters.
         "GetVerification": Role.VIEWER,
@@ -139,7 +140,12 @@ class Access:
 
 def is_command(method: str, request: object) -> bool:
     """Return whether a call changes something. `method` is the full name of the method."""
-    return METHODS.get(method, Role.ADMIN) is not Role.VIEWER and not getattr(request, "validate_only", False)
+    return METHODS.get(method, Role.ADMIN) is not Role.VIEWER and not _only_validates(request)
+
+
+def _only_validates(request: object) -> bool:
+    """Return whether a call changes nothing, and does not let the caller decide where the engine connects to."""
+    return getattr(request, "validate_only", False) and not getattr(request, "contact_remote_cluster", False)
 
 
 def role_for(method: str, request: object = None) -> Role:
@@ -149,7 +155,7 @@ def role_for(method: str, request: object = None) -> Role:
         method: Full name of the method.
         request: Request of the method. With `validate_only` it changes nothing, so a viewer can plan.
     """
-    if getattr(request, "validate_only", False):
+    if _only_validates(request):
         return Role.VIEWER
     if isinstance(request, v1.ChangeMirrorTopicsRequest) and request.action == v1.MIRROR_TOPIC_ACTION_DELETE:
         return _ROLES["MirrorTopicService"]["DeleteMirrorTopic"]

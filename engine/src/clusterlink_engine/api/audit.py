@@ -34,6 +34,8 @@ _CALLER_KEY = "clusterlink-caller-bin"
 # few cheap calls would fill the memory for events, and push out the event of an earlier command before it is written.
 _MAX_REFUSED_NAMES = 10
 
+_DRY_RUN = "Dry run; nothing was changed."
+
 _MISSING = ("MIRROR_TOPIC_NOT_FOUND", "LINK_NOT_FOUND")
 
 _caller: ContextVar[str | None] = ContextVar("caller", default=None)
@@ -60,6 +62,7 @@ _DONE: Mapping[str, str] = {
     "TruncateAndRestoreMirrorTopic": "Started to restore the former source as a mirror.",
     "ReadDiscardedRecords": "Read records that a restore would discard.",
     "UnblockProducers": "Let producers write to the former source again.",
+    "AcknowledgeFormerSource": "Acknowledged the records that only the former source has.",
     "VerifyMirrorTopics": "Started to compare mirror topics with their sources.",
     "CancelVerification": "Cancelled a verification of mirror topics.",
 }
@@ -75,6 +78,7 @@ _SINGLE = {
     v1.MIRROR_TOPIC_ACTION_DELETE: "DeleteMirrorTopic",
     v1.MIRROR_TOPIC_ACTION_CANCEL: "CancelPromoteMirrorTopic",
     v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: "UnblockProducers",
+    v1.MIRROR_TOPIC_ACTION_ACKNOWLEDGE: "AcknowledgeFormerSource",
     v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: "TruncateAndRestoreMirrorTopic",
 }
 
@@ -206,6 +210,8 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         topics = [result.name for result in results if result.reason not in _MISSING] + missing[:_MAX_REFUSED_NAMES]
         text = " ".join([_DONE[_SINGLE[request.action]], *_details(request), *_refusals(response)])
         state = _state_of(response.results[0]) if len(results) == 1 else ""
+    elif error is None and getattr(request, "validate_only", False):
+        text = _DRY_RUN
     elif error is None:
         note = getattr(getattr(response, "mirror_topic", response), "note", "")
         text = (
@@ -217,6 +223,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
     elif isinstance(error, ClusterlinkError):
         topics = topics[:_MAX_REFUSED_NAMES]
         text = f"{'Refused' if isinstance(error, RequestError) else 'Failed'}: {error}"
+        text = f"{_DRY_RUN} {text}" if getattr(request, "validate_only", False) else text
     else:
         text = "Failed with an unexpected error, or was interrupted; the engine's log has details."
     return Event(

@@ -1,7 +1,7 @@
 """Methods of the API: convert the request, call a command of the leader, and convert the result."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from typing import TypeVar
 
@@ -9,6 +9,7 @@ from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.events import list_events
+from clusterlink_engine.api.former_sources import add_former_source
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.verifications import verification_methods
@@ -56,14 +57,21 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         link = await links.create(
             spec, request.client_token, validate_only=request.validate_only, replaces=request.replaces
         )
-        return describe(link)
+        return await tried(link, None, ()) if request.validate_only and request.contact_remote_cluster else describe(link)
+
+    async def tried(link: Link, stored: Link | None, fields: Collection[str]) -> v1.Link:
+        link, note = await links.try_out(link, stored, fields)
+        described = describe(link)
+        described.validation_note = note
+        return described
 
     async def update(request: v1.UpdateLinkRequest) -> v1.Link:
         known = leader.state.links.get(request.link.name)
         check_link_update(request.link, v1.Link() if known is None else convert.link(known, None, None, 0, None))
         fields = list(request.update_mask.paths)
         spec = convert.changed_link_spec(request.link, fields)
-        return describe(await links.update(spec, fields, validate_only=request.validate_only))
+        link = await links.update(spec, fields, validate_only=request.validate_only)
+        return await tried(link, known, fields) if request.validate_only and request.contact_remote_cluster else describe(link)
 
     async def get(request: v1.GetLinkRequest) -> v1.Link:
         return describe(links.get(request.name))
@@ -197,6 +205,9 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
     async def unblock(request: v1.UnblockProducersRequest) -> v1.MirrorTopic:
         return done(await stops.unblock(request.name, request.link, validate_only=False))
 
+    async def acknowledge(request: v1.AcknowledgeFormerSourceRequest) -> v1.MirrorTopic:
+        return done(await leader.former_sources.acknowledge(request.name, request.link))
+
     async def change(request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
         wanted = convert_mirrors.change(request)
         outcomes = await leader.bulk_changes.run(wanted)
@@ -214,6 +225,7 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         "FailoverMirrorTopic": failover,
         "ReverseMirrorTopic": reverse,
         "UnblockProducers": unblock,
+        "AcknowledgeFormerSource": acknowledge,
         "ChangeMirrorTopics": change,
     }
 
@@ -311,4 +323,6 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
         or leader.local_worker.doubts(mirror.name)
         or leader.guard.obstacle(mirror),
     )
-    return convert_mirrors.mirror_topic(mirror, now, partitions=partitions)
+    return add_former_source(
+        convert_mirrors.mirror_topic(mirror, now, partitions=partitions), leader.former_sources, mirror
+    )

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from clusterlink_engine.cli import advice
 from clusterlink_engine.cli.lag import missing_records, short_lag, sum_of
 from clusterlink_engine.cli.output import name_of
-from clusterlink_engine.printable import counted
+from clusterlink_engine.printable import command_line, counted
 from clusterlink_proto import v1
 
 NOT_FOUND = "MIRROR_TOPIC_NOT_FOUND"
@@ -47,6 +47,7 @@ RESUME = Verb(v1.MIRROR_TOPIC_ACTION_RESUME, "Resume", "resumed")
 CANCEL = Verb(v1.MIRROR_TOPIC_ACTION_CANCEL, "Cancellation", "mirrored as before")
 DELETE = Verb(v1.MIRROR_TOPIC_ACTION_DELETE, "Deletion", "deleted", is_final=True)
 UNBLOCK = Verb(v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS, "Release of the producers", "unblocked")
+ACKNOWLEDGE = Verb(v1.MIRROR_TOPIC_ACTION_ACKNOWLEDGE, "Acknowledgement", "acknowledged")
 PROMOTE = Verb(
     v1.MIRROR_TOPIC_ACTION_PROMOTE,
     "Promote",
@@ -227,7 +228,7 @@ def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping
         if more > 0:
             text += f" These are {more:,} more than in the preview, because the source has received records since then."
     if blocked := [result.mirror_topic for result in done if result.mirror_topic.stop_options.block_producers]:
-        command = f"clusterlink mirror unblock-producers --link {blocked[0].link} --all"
+        command = command_line("mirror unblock-producers", link=blocked[0].link, all=True)
         text += f" Producers at the source stay blocked; `{command}` lifts the block."
     return text
 

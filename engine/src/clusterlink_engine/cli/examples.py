@@ -32,6 +32,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "mirror reverse-and-start": ("clusterlink mirror reverse-and-start orders",),
     "mirror reverse-and-pause": ("clusterlink mirror reverse-and-pause orders",),
     "mirror unblock-producers": ("clusterlink mirror unblock-producers --link dr --all",),
+    "mirror acknowledge": ("clusterlink mirror acknowledge orders", "clusterlink mirror acknowledge --link dr --all"),
     "mirror truncate-and-restore": (
         "clusterlink mirror truncate-and-restore orders --dry-run",
         "clusterlink mirror truncate-and-restore orders",

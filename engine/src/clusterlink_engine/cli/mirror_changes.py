@@ -71,6 +71,11 @@ def add(mirror: Any) -> None:
             "let producers write to the source again after promote --block-producers",
         ),
         (
+            "acknowledge",
+            change_report.ACKNOWLEDGE,
+            "accept that the former sources of STOPPED mirror topics have records that are not here; changes no topic",
+        ),
+        (
             "delete",
             change_report.DELETE,
             "stop managing mirror topics; the topics keep their data if the copies were complete",

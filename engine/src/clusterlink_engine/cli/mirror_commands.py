@@ -17,9 +17,11 @@ from clusterlink_engine.cli.common import (
     require_link,
     verb,
 )
+from clusterlink_engine.cli.former_source import former_source
 from clusterlink_engine.cli.lag import behind, missing_records, short_lag, time_of
-from clusterlink_engine.cli.output import is_for_scripts, name_of, number, show, table
+from clusterlink_engine.cli.output import is_for_scripts, name_of, number, print_dry_run, show, table
 from clusterlink_engine.model.states import LOST_AT_SOURCE, ONLY_COPY
+from clusterlink_engine.printable import command_line
 from clusterlink_proto import v1
 
 EXIT_FAILURE = 1
@@ -84,6 +86,7 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("since", time_of(mirror.state_since) if mirror.HasField("state_since") else ""),
         ("lag", short_lag(mirror.lag) if mirror.HasField("lag") else ""),
         ("at failover", missing_records(mirror.missing_at_failover) if mirror.HasField("missing_at_failover") else ""),
+        ("former source", former_source(mirror)),
         ("last write", time_of(mirror.last_write_at) if mirror.HasField("last_write_at") else ""),
         ("producers", "blocked at the source" if mirror.producers_blocked else ""),
         ("unchanged", mirror.note),
@@ -150,7 +153,11 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
         config=properties(options.config),
     )
     request = v1.CreateMirrorTopicRequest(mirror_topic=mirror, validate_only=options.dry_run)
-    return show_mirror(options, mirrors(channel).CreateMirrorTopic(request, timeout=CALL_SECONDS))
+    show_mirror(options, mirrors(channel).CreateMirrorTopic(request, timeout=CALL_SECONDS))
+    if options.dry_run:
+        check = command_line("link check", [mirror.link], topic=mirror.source_topic)
+        print_dry_run(f"The source topic was found. Permissions were not checked; `{check}` checks them.")
+    return 0
 
 
 def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:

@@ -24,6 +24,7 @@ from clusterlink_engine.lifecycle.commands.verifications import Verifications
 from clusterlink_engine.lifecycle.permission_watch import PermissionWatch
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.chronicle import Chronicle
+from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
@@ -49,6 +50,7 @@ class Leader:
     Attributes:
         instance_id: Id of this leadership, as in the claim in the state topic.
         local_cluster_id: Id of the local cluster.
+        local_cluster: Its settings.
         limits: Limits that the commands enforce.
         local_worker: Links and partitions of this process.
         state: Only writer of the state topic.
@@ -62,6 +64,7 @@ class Leader:
         restores: Truncate and restore.
         verifications: Verifications of mirror topics against their sources.
         lags: Lag of all mirror topics.
+        former_sources: Records that only the former sources of STOPPED mirror topics have.
         state_tracker: Current states of links and mirror topics, with the times when they started.
         permissions: Checks of the permissions of links.
         overview: Lag and throughput of all links and mirror topics, also of the last hour.
@@ -105,6 +108,7 @@ class Leader:
         cluster = membership.cluster
         self.instance_id = instance_id
         self.local_cluster_id = cluster.cluster_id
+        self.local_cluster = settings.local_cluster
         self.limits = settings.limits
         self.state = state
         self.local_worker = local_worker
@@ -140,10 +144,11 @@ class Leader:
         self.links = Links(state, local_worker, self.coordinator, cluster, settings.limits, LinkCheck(engine_settings))
         self.mirror_topics = MirrorTopics(state, local_worker, self.coordinator, topics, self.reconciler, creation)
         self.lags = Lags(state, local_worker)
+        self.former_sources = FormerSources(state, local_worker, journal.add)
         self.stop_commands = StopCommands(state, local_worker, self.coordinator, self.reconciler, self.lags)
         self.restores = Restores(state, local_worker)
         self.bulk_changes = BulkChanges(
-            state, self.mirror_topics, self.stop_commands, self.restores, turns, self._tasks
+            state, self.mirror_topics, self.stop_commands, self.restores, self.former_sources, turns, self._tasks
         )
         self.verifications = Verifications(state, self.coordinator, settings, journal.add, self._tasks)
         self._chronicle = Chronicle(state, local_worker, journal.add)
@@ -156,13 +161,14 @@ class Leader:
         self._report("LEADING", f"{self._process} leads now. Its version is {__version__}.")
         self._tasks.start("catch up with the history", self._catch_up())
         self.reconciler.start()
-        self._tasks.start("coordinator", self.coordinator.run())
+        self._tasks.start("assigning shards", self.coordinator.run())
         self._tasks.start("states", self.state_tracker.run())
         self._tasks.start("lags", self.lags.run())
+        self._tasks.start("watching former sources", self.former_sources.run())
         self._tasks.start("overview", self.overview.run())
         self._tasks.start("permissions", self.permissions.run())
         self._tasks.start("state topic", self.state.keep())
-        self._tasks.start("write guard", self.guard.run())
+        self._tasks.start("guarding mirror topics with ACLs", self.guard.run())
 
     async def close(self) -> None:
         """Stop the loops. The next leader continues the unfinished operations."""

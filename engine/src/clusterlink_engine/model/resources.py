@@ -290,6 +290,8 @@ class Stopping(Stored):
     unsealed: tuple[int, ...] = ()
     """Partitions that were unreachable when the others were sealed. Each one is sealed, and removed
     from this list, as soon as it has a leader."""
+    acknowledged_ends: dict[int, int] = Field(default_factory=dict)
+    """Log ends of the former source up to which a user knows that it has records that are not here."""
 
 
 class Cohort(Stored):

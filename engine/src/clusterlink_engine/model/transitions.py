@@ -42,6 +42,7 @@ class Command(Enum):
     CANCEL = auto()
     FAILOVER = auto()
     UNBLOCK = auto()
+    ACKNOWLEDGE = auto()
     RESTORE = auto()
     KEEP_TOPIC = auto()
     DELETE_TOPIC = auto()
@@ -254,6 +255,7 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
             DELETING: _LEAVING,
         },
     ),
+    Command.ACKNOWLEDGE: _row(_NOT_STOPPED, {STOPPED: Special.SAME}),
     Command.UNBLOCK: _row(
         Unchanged("its producers were not blocked"),
         {
@@ -307,10 +309,7 @@ def outcome(mirror: MirrorTopic, trigger: Command | Result) -> Phase | Unchanged
     Raises:
         FailedPreconditionError: The command is not possible now.
     """
-    cell = TABLE[trigger][mirror.phase]
-    while isinstance(cell, If):
-        cell = cell.then if cell.holds(mirror) else cell.otherwise
-    match cell:
+    match cell := _cell(mirror, trigger):
         case Refusal():
             raise _error(mirror, cell)
         case Special.SAME:
@@ -319,6 +318,18 @@ def outcome(mirror: MirrorTopic, trigger: Command | Result) -> Phase | Unchanged
             return mirror.before.phase if mirror.before is not None else ACTIVE
         case Special.AS_BEFORE:
             return outcome(mirror.before or mirror, trigger)
+    return cell
+
+
+def changes(mirror: MirrorTopic, command: Command) -> bool:
+    """Return whether a command is possible now, and has something to do."""
+    return not isinstance(_cell(mirror, command), (Refusal, Unchanged))
+
+
+def _cell(mirror: MirrorTopic, trigger: Command | Result) -> Phase | Unchanged | Refusal | Special:
+    cell = TABLE[trigger][mirror.phase]
+    while isinstance(cell, If):
+        cell = cell.then if cell.holds(mirror) else cell.otherwise
     return cell
 
 
@@ -452,6 +463,13 @@ def unblock(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     terms = mirror.stopping.terms.model_copy(update={"blocks_producers": False})
     found = _next(mirror, Command.UNBLOCK, stopping=mirror.stopping.model_copy(update={"terms": terms}))
     return _IN_PROGRESS if found == mirror else found
+
+
+def acknowledge(mirror: MirrorTopic, ends: Mapping[int, int]) -> MirrorTopic | Unchanged:
+    """Remember the log ends of the former source up to which a user knows of its records."""
+    known = {**mirror.stopping.acknowledged_ends, **ends}
+    found = _next(mirror, Command.ACKNOWLEDGE, stopping=mirror.stopping.model_copy(update={"acknowledged_ends": known}))
+    return Unchanged("the engine has seen no unacknowledged records at its former source") if found == mirror else found
 
 
 def restore(

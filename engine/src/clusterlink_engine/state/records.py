@@ -49,7 +49,7 @@ PLAIN_VERSION = 9
 _GROUPS: Mapping[str, type[Stored]] = {"origin": Origin, "seed": Seed, "stopping": Stopping, "replacement": Replacement}
 
 # What version 10 has added: fields of a mirror topic with their defaults, warnings, and properties of a link.
-_NEW_FIELDS = {"terms": Terms().model_dump(), "cohort": None, "saved_ends": {}}
+_NEW_FIELDS = {"terms": Terms().model_dump(), "cohort": None, "saved_ends": {}, "acknowledged_ends": {}}
 _NEW_WARNINGS = {MirrorWarning.GROUPS_STILL_ACTIVE}
 _NEW_PROPERTIES = {GROUP_WAIT_MS, OFFSET_WAIT_MS}
 

@@ -12,6 +12,7 @@ from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
+from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase, Stop, Terms, TopicDisposal
 from clusterlink_engine.state.store import StateStore
 
@@ -37,6 +38,7 @@ class Action(StrEnum):
     DELETE = "DELETE"
     UNBLOCK_PRODUCERS = "UNBLOCK_PRODUCERS"
     TRUNCATE_AND_RESTORE = "TRUNCATE_AND_RESTORE"
+    ACKNOWLEDGE = "ACKNOWLEDGE"
 
 
 _REVERSALS = (Action.REVERSE_AND_START, Action.REVERSE_AND_PAUSE)
@@ -84,6 +86,7 @@ class BulkChanges:
         mirror_topics: MirrorTopics,
         stop_commands: StopCommands,
         restores: Restores,
+        former_sources: FormerSources,
         turns: CallerTurns,
         tasks: Tasks,
     ) -> None:
@@ -92,6 +95,7 @@ class BulkChanges:
         self._mirror_topics = mirror_topics
         self._stop_commands = stop_commands
         self._restores = restores
+        self._former_sources = former_sources
         self._turns = turns
         self._tasks = tasks
 
@@ -197,6 +201,8 @@ class BulkChanges:
                 return await topics.resume(name, link, validate_only=only)
             case Action.UNBLOCK_PRODUCERS:
                 return await self._stop_commands.unblock(name, link, validate_only=only)
+            case Action.ACKNOWLEDGE:
+                return await self._former_sources.acknowledge(name, link, validate_only=only)
             case Action.TRUNCATE_AND_RESTORE:
                 return await self._restores.truncate_and_restore(
                     name, link, change.start, ignores_transactions=change.ignores_transactions, validate_only=only
@@ -220,6 +226,8 @@ def _applies(action: Action, mirror: MirrorTopic) -> bool:
             return mirror.phase is Phase.PROMOTING
         case Action.UNBLOCK_PRODUCERS:
             return mirror.phase is Phase.STOPPED and bool(mirror.producer_block)
+        case Action.ACKNOWLEDGE:
+            return mirror.phase is Phase.STOPPED
         case Action.TRUNCATE_AND_RESTORE:
             return mirror.phase is Phase.STOPPED or mirror.is_restoring
     return mirror.phase is not Phase.STOPPED or action is Action.DELETE

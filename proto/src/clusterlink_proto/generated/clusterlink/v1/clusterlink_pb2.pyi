@@ -394,6 +394,8 @@ class _MirrorTopicActionEnumTypeWrapper(google.protobuf.internal.enum_type_wrapp
     """Cancels a promote or a reverse that is still waiting."""
     MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: _MirrorTopicAction.ValueType  # 9
     MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: _MirrorTopicAction.ValueType  # 10
+    MIRROR_TOPIC_ACTION_ACKNOWLEDGE: _MirrorTopicAction.ValueType  # 11
+    """As AcknowledgeFormerSource. With `all`, it includes the mirror topics that are STOPPED."""
 
 class MirrorTopicAction(_MirrorTopicAction, metaclass=_MirrorTopicActionEnumTypeWrapper): ...
 
@@ -409,6 +411,8 @@ MIRROR_TOPIC_ACTION_CANCEL: MirrorTopicAction.ValueType  # 8
 """Cancels a promote or a reverse that is still waiting."""
 MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: MirrorTopicAction.ValueType  # 9
 MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: MirrorTopicAction.ValueType  # 10
+MIRROR_TOPIC_ACTION_ACKNOWLEDGE: MirrorTopicAction.ValueType  # 11
+"""As AcknowledgeFormerSource. With `all`, it includes the mirror topics that are STOPPED."""
 global___MirrorTopicAction = MirrorTopicAction
 
 class _Severity:
@@ -653,6 +657,7 @@ class Link(google.protobuf.message.Message):
     AUTO_CREATE_MIRROR_TOPICS_FIELD_NUMBER: builtins.int
     ACL_SYNC_FIELD_NUMBER: builtins.int
     WRITE_GUARD_FIELD_NUMBER: builtins.int
+    VALIDATION_NOTE_FIELD_NUMBER: builtins.int
     name: builtins.str
     link_id: builtins.str
     """Assigned by the engine and never reused."""
@@ -678,6 +683,10 @@ class Link(google.protobuf.message.Message):
     """How the engine fills gaps in the offsets on the local cluster. Output only."""
     write_guard: global___WriteGuard.ValueType
     """Protection of mirror topics on the local cluster against writes of other clients. Output only."""
+    validation_note: builtins.str
+    """What a request with `contact_remote_cluster` has checked, and what not. Output only, and empty in
+    all other responses.
+    """
     @property
     def remote_cluster(self) -> global___RemoteCluster: ...
     @property
@@ -723,9 +732,10 @@ class Link(google.protobuf.message.Message):
         auto_create_mirror_topics: global___AutoCreateMirrorTopics | None = ...,
         acl_sync: global___AclSync | None = ...,
         write_guard: global___WriteGuard.ValueType = ...,
+        validation_note: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "consumer_offset_sync", b"consumer_offset_sync", "remote_cluster", b"remote_cluster", "state_since", b"state_since", "topic_config_sync", b"topic_config_sync"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consumer_offset_sync", b"consumer_offset_sync", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "remote_cluster", b"remote_cluster", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "write_guard", b"write_guard"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consumer_offset_sync", b"consumer_offset_sync", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "remote_cluster", b"remote_cluster", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
 
 global___Link = Link
 
@@ -1153,15 +1163,22 @@ class CreateLinkRequest(google.protobuf.message.Message):
     CLIENT_TOKEN_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     REPLACES_FIELD_NUMBER: builtins.int
+    CONTACT_REMOTE_CLUSTER_FIELD_NUMBER: builtins.int
     client_token: builtins.str
     """Chosen by the caller. A repeated create with the same token returns the link that the first
     call created.
     """
     validate_only: builtins.bool
-    """Only validates the request. Contacts no cluster and stores nothing."""
+    """Only validates the request. Stores nothing, and contacts no cluster unless `contact_remote_cluster`
+    is set.
+    """
     replaces: builtins.str
     """Name of a link that the new one replaces, and that the caller deletes next. If it exists, twice as
     many links as normally are allowed.
+    """
+    contact_remote_cluster: builtins.bool
+    """With `validate_only`, also connects to the remote cluster, and fails as the real call would. Needs
+    the role admin, because the caller decides where the engine connects to.
     """
     @property
     def link(self) -> global___Link: ...
@@ -1172,9 +1189,10 @@ class CreateLinkRequest(google.protobuf.message.Message):
         client_token: builtins.str = ...,
         validate_only: builtins.bool = ...,
         replaces: builtins.str = ...,
+        contact_remote_cluster: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["link", b"link"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["client_token", b"client_token", "link", b"link", "replaces", b"replaces", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["client_token", b"client_token", "contact_remote_cluster", b"contact_remote_cluster", "link", b"link", "replaces", b"replaces", "validate_only", b"validate_only"]) -> None: ...
 
 global___CreateLinkRequest = CreateLinkRequest
 
@@ -1226,7 +1244,11 @@ class UpdateLinkRequest(google.protobuf.message.Message):
     LINK_FIELD_NUMBER: builtins.int
     UPDATE_MASK_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    CONTACT_REMOTE_CLUSTER_FIELD_NUMBER: builtins.int
     validate_only: builtins.bool
+    """As in CreateLinkRequest."""
+    contact_remote_cluster: builtins.bool
+    """As in CreateLinkRequest. Only a change of `remote_cluster` causes a connection."""
     @property
     def link(self) -> global___Link: ...
     @property
@@ -1237,9 +1259,10 @@ class UpdateLinkRequest(google.protobuf.message.Message):
         link: global___Link | None = ...,
         update_mask: google.protobuf.field_mask_pb2.FieldMask | None = ...,
         validate_only: builtins.bool = ...,
+        contact_remote_cluster: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["link", b"link", "update_mask", b"update_mask"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "update_mask", b"update_mask", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["contact_remote_cluster", b"contact_remote_cluster", "link", b"link", "update_mask", b"update_mask", "validate_only", b"validate_only"]) -> None: ...
 
 global___UpdateLinkRequest = UpdateLinkRequest
 
@@ -1462,6 +1485,7 @@ class MirrorTopic(google.protobuf.message.Message):
     ALLOWED_ACTIONS_FIELD_NUMBER: builtins.int
     PROBLEM_FIELD_NUMBER: builtins.int
     CONSEQUENCES_FIELD_NUMBER: builtins.int
+    FORMER_SOURCE_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -1553,6 +1577,10 @@ class MirrorTopic(google.protobuf.message.Message):
     def consequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
         """Only in the response to a command with `validate_only`: what the command would cause."""
 
+    @property
+    def former_source(self) -> global___FormerSource:
+        """Only if the mirror topic is STOPPED, and the engine has tried to read its former source. Output only."""
+
     def __init__(
         self,
         *,
@@ -1585,9 +1613,10 @@ class MirrorTopic(google.protobuf.message.Message):
         allowed_actions: collections.abc.Iterable[builtins.str] | None = ...,
         problem: global___Problem | None = ...,
         consequences: collections.abc.Iterable[global___Consequence] | None = ...,
+        former_source: global___FormerSource | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["former_source", b"former_source", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
 
 global___MirrorTopic = MirrorTopic
 
@@ -2127,6 +2156,69 @@ class ReverseMirrorTopicRequest(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["direction", b"direction", "ignore_transactions", b"ignore_transactions", "link", b"link", "name", b"name", "options", b"options", "paused", b"paused", "validate_only", b"validate_only"]) -> None: ...
 
 global___ReverseMirrorTopicRequest = ReverseMirrorTopicRequest
+
+@typing.final
+class FormerSource(google.protobuf.message.Message):
+    """Records that the former source of a STOPPED mirror topic has, and the topic itself does not. The engine
+    reads its log ends every 5 to 30 seconds, also while the link is paused.
+    """
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    RECORDS_FIELD_NUMBER: builtins.int
+    UNACKNOWLEDGED_RECORDS_FIELD_NUMBER: builtins.int
+    GROWING_FIELD_NUMBER: builtins.int
+    SINCE_FIELD_NUMBER: builtins.int
+    AS_OF_FIELD_NUMBER: builtins.int
+    ERROR_FIELD_NUMBER: builtins.int
+    records: builtins.int
+    """Number of their offsets. 0 if the former source was deleted or re-created."""
+    unacknowledged_records: builtins.int
+    """Number of those offsets that no user has acknowledged."""
+    growing: builtins.bool
+    """Whether the former source has received records in the last minute."""
+    error: builtins.str
+    """Why the last read was not complete. Empty if it was."""
+    @property
+    def since(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time at which the engine leader first saw such records, or new ones after an acknowledgement."""
+
+    @property
+    def as_of(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time of the last complete read. Not set if there was none."""
+
+    def __init__(
+        self,
+        *,
+        records: builtins.int = ...,
+        unacknowledged_records: builtins.int = ...,
+        growing: builtins.bool = ...,
+        since: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        as_of: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        error: builtins.str = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["as_of", b"as_of", "since", b"since"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["as_of", b"as_of", "error", b"error", "growing", b"growing", "records", b"records", "since", b"since", "unacknowledged_records", b"unacknowledged_records"]) -> None: ...
+
+global___FormerSource = FormerSource
+
+@typing.final
+class AcknowledgeFormerSourceRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    LINK_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    link: builtins.str
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        link: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name"]) -> None: ...
+
+global___AcknowledgeFormerSourceRequest = AcknowledgeFormerSourceRequest
 
 @typing.final
 class UnblockProducersRequest(google.protobuf.message.Message):

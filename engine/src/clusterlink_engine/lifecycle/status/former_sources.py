@@ -1,0 +1,254 @@
+"""Watch the former sources of STOPPED mirror topics for records that are not here.
+
+A cluster that returns after a failover can have records that were never copied, and its producers can write more.
+Paused links are watched too, because users pause a link after a failover.
+
+Only acknowledgements are stored. A new engine leader reads the log ends again.
+"""
+
+import asyncio
+import logging
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
+
+from clusterlink_engine.admin.partitions import high_watermarks
+from clusterlink_engine.coordination.worker import LocalWorker
+from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.events.journal import Add
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.events import Event, EventKind
+from clusterlink_engine.model.lag import MAX_RECORDS
+from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase
+from clusterlink_engine.model.transitions import Unchanged
+from clusterlink_engine.printable import counted
+from clusterlink_engine.state.store import StateStore
+from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_engine.wire.metadata import TopicInfo
+from clusterlink_engine.wire.protocol.types import TopicPartition
+
+log = logging.getLogger(__name__)
+
+EVENT_STATE = "FORMER_SOURCE_HAS_RECORDS"
+
+# The pause between two reads grows with the number of topics, so that their CPU time stays small.
+_PAUSE_SECONDS, _PAUSE_SECONDS_PER_TOPIC, _MAX_PAUSE_SECONDS = 5.0, 0.02, 30.0
+
+_REQUEST_SECONDS = 5.0
+
+# A former source counts as growing for this time after a log end has moved. It is longer than any pause.
+_GROWING = timedelta(seconds=60)
+
+
+class FormerSource(NamedTuple):
+    """Records that the former source of a STOPPED mirror topic has, and the topic itself does not.
+
+    Attributes:
+        records: Number of their offsets.
+        unacknowledged: Number of those offsets that no user has acknowledged.
+        is_growing: Whether the former source has received records in the last minute.
+        since: Time at which this engine leader first saw such records, or new ones after an acknowledgement.
+    """
+
+    records: int
+    unacknowledged: int
+    is_growing: bool
+    since: datetime
+
+
+@dataclass(slots=True)
+class Reading:
+    """Last knowledge of a former source.
+
+    Attributes:
+        ends: High watermarks by partition. Empty if the topic was deleted or re-created.
+        read_at: Time of the last complete read.
+        error: Why the last read was not complete. Empty if it was.
+        grew_at: Time at which a log end was last seen to move.
+        since: See `FormerSource`.
+    """
+
+    ends: dict[int, int] = field(default_factory=dict)
+    read_at: datetime | None = None
+    error: str = ""
+    grew_at: datetime | None = None
+    since: datetime | None = None
+
+
+class FormerSources:
+    """Watch of the former sources of all STOPPED mirror topics."""
+
+    def __init__(self, state: StateStore, local_worker: LocalWorker, add: Add) -> None:
+        """Start without any knowledge. `add` takes an event, and the message for several mirror topics."""
+        self._state = state
+        self._local_worker = local_worker
+        self._add = add
+        self._readings: dict[tuple[str, str, str], Reading] = {}
+
+    def of(self, mirror: MirrorTopic) -> FormerSource | None:
+        """Return the records that only the former source has, or None if none are known."""
+        reading = self.reading(mirror)
+        if reading is None or reading.since is None or not (records := offsets_beyond(mirror, reading.ends, {})):
+            return None
+        is_growing = reading.grew_at is not None and datetime.now(UTC) - reading.grew_at < _GROWING
+        return FormerSource(records, _unacknowledged(mirror, reading), is_growing, reading.since)
+
+    def reading(self, mirror: MirrorTopic) -> Reading | None:
+        """Return the last knowledge of a former source. None unless the mirror topic is STOPPED and was looked at."""
+        return self._readings.get(_key(mirror)) if mirror.phase is Phase.STOPPED else None
+
+    def all(self) -> Iterator[tuple[MirrorTopic, FormerSource]]:
+        """Yield the mirror topics whose former sources have records that are not here."""
+        for name, _, _ in self._readings:
+            mirror = self._state.mirrors.get(name)
+            if mirror is not None and (found := self.of(mirror)) is not None:
+                yield mirror, found
+
+    async def acknowledge(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:
+        """Store that a user knows of the records that were last seen at the former source of a mirror topic.
+
+        The former source is not read again, because the user cannot know of newer records.
+
+        Raises:
+            NotFoundError: The mirror topic does not exist.
+            FailedPreconditionError: It is not STOPPED.
+            StateError: Nothing was stored.
+        """
+
+        def acknowledged(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
+            reading = self.reading(mirror)
+            is_new = reading is not None and _unacknowledged(mirror, reading)
+            return transitions.acknowledge(mirror, reading.ends if reading is not None and is_new else {})
+
+        async with self._state.locked("mirror", name, validate_only=validate_only):
+            return await apply_one(self._state, name, link, acknowledged, validate_only=validate_only)
+
+    async def run(self) -> None:
+        """Read the log ends of all former sources, again and again."""
+        while True:
+            stopped = [mirror for mirror in self._state.mirrors.values() if mirror.phase is Phase.STOPPED]
+            for gone in self._readings.keys() - set(map(_key, stopped)):
+                del self._readings[gone]
+            flows: defaultdict[tuple[str, Direction], list[MirrorTopic]] = defaultdict(list)
+            for mirror in stopped:
+                flows[mirror.link, mirror.direction].append(mirror)
+            await asyncio.gather(*(self._try_to_read(*flow, mirrors) for flow, mirrors in flows.items()))
+            await asyncio.sleep(min(_PAUSE_SECONDS + _PAUSE_SECONDS_PER_TOPIC * len(stopped), _MAX_PAUSE_SECONDS))
+
+    async def _try_to_read(self, link: str, direction: Direction, mirrors: Collection[MirrorTopic]) -> None:
+        runtime = self._local_worker.find(link)
+        if runtime is None:
+            return
+        try:
+            if runtime.is_started:
+                await self._read(runtime.flow(direction).source.cluster, mirrors)
+                return
+            error = str(runtime.error or "The link has not started yet.")
+        except (KafkaError, TimeoutError) as failure:
+            error = _explained(failure)
+        except Exception:
+            # A remote cluster may send data that no version of Kafka sends. Other links must continue.
+            log.exception("unexpected error in the watch of the former sources of link %s", link)
+            error = "Unexpected error in the engine; see its log for details."
+        for mirror in mirrors:
+            self._readings.setdefault(_key(mirror), Reading()).error = error
+
+    async def _read(self, cluster: Cluster, mirrors: Collection[MirrorTopic]) -> None:
+        topics = await asyncio.wait_for(cluster.topics([mirror.source_topic for mirror in mirrors]), _REQUEST_SECONDS)
+        same = {
+            mirror.source_topic: topic
+            for mirror in mirrors
+            if (topic := topics.get(mirror.source_topic)) and not topic.error
+            if topic.topic_id == mirror.source_topic_id
+        }
+        ends, errors = await _log_ends(cluster, same.values())
+        for mirror in mirrors:
+            reading, topic = self._readings.setdefault(_key(mirror), Reading()), topics.get(mirror.source_topic)
+            if mirror.source_topic in same:
+                reading.error = errors.get(mirror.source_topic, "")
+                self._note(self._state.mirrors.get(mirror.name, mirror), reading, ends[mirror.source_topic])
+            elif topic is not None and topic.error not in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION):
+                reading.error = str(broker_error(topic.error, f'Reading the topic "{topic.name}"', cluster.side))
+            else:
+                self._readings[_key(mirror)] = Reading(read_at=datetime.now(UTC))
+
+    def _note(self, mirror: MirrorTopic, reading: Reading, ends: Mapping[int, int]) -> None:
+        """Take new log ends, and report an event if they are the first with unacknowledged records."""
+        now, before = datetime.now(UTC), _unacknowledged(mirror, reading)
+        unseen = 0 if reading.read_at else MAX_RECORDS  # After a complete read, an unseen partition is a new one.
+        if any(end > reading.ends.get(index, unseen) for index, end in ends.items()):
+            reading.grew_at = now
+        reading.ends = {**reading.ends, **ends}
+        reading.read_at = reading.read_at if reading.error else now
+        if reading.since is None and offsets_beyond(mirror, reading.ends, {}):
+            reading.since = now
+        if not before and (records := _unacknowledged(mirror, reading)) and mirror.phase is Phase.STOPPED:
+            reading.since = now
+            event = Event(
+                time=now,
+                kind=EventKind.DATA_LOSS,
+                link=mirror.link,
+                mirror_topics=(mirror.name,),
+                state=EVENT_STATE,
+                message=f"The former source has {counted(records, 'offset')} that this topic does not have.",
+            )
+            self._add(event, "The former sources of {topics} topics have records that are not here.")
+
+
+def offsets_beyond(mirror: MirrorTopic, ends: Mapping[int, int], acknowledged: Mapping[int, int]) -> int:
+    """Return how many offsets below the log ends of a former source were neither copied nor acknowledged.
+
+    A partition that was added to the former source counts from its start. One whose copy has no known end is left out.
+    """
+    records = sum(
+        max(end - max(mirror.end_offsets.get(index, 0), acknowledged.get(index, 0)), 0)
+        for index, end in ends.items()
+        if index in mirror.end_offsets or index >= mirror.partition_count
+    )
+    return min(records, MAX_RECORDS)
+
+
+def _unacknowledged(mirror: MirrorTopic, reading: Reading) -> int:
+    return offsets_beyond(mirror, reading.ends, mirror.stopping.acknowledged_ends)
+
+
+async def _log_ends(
+    cluster: Cluster, topics: Collection[TopicInfo]
+) -> tuple[dict[str, dict[int, int]], dict[str, str]]:
+    """Return the high watermarks by topic and partition, and by topic why some are missing. Ask each broker once."""
+    ends: dict[str, dict[int, int]] = {topic.name: {} for topic in topics}
+    errors: dict[str, str] = {}
+    by_leader: defaultdict[int, list[TopicPartition]] = defaultdict(list)
+    for topic in topics:
+        for index, partition in topic.partitions.items():
+            if partition.leader >= 0:
+                by_leader[partition.leader].append((topic.name, index))
+            else:
+                errors[topic.name] = f"Partition {index} has no leader."
+
+    async def ask(leader: int, partitions: Collection[TopicPartition]) -> None:
+        try:
+            found = await asyncio.wait_for(high_watermarks(cluster, leader, partitions), _REQUEST_SECONDS)
+        except (KafkaError, TimeoutError) as failure:
+            errors.update((name, _explained(failure)) for name, _ in partitions)
+            return
+        for name, index in partitions:
+            if code := found[name, index].error:
+                errors[name] = str(broker_error(code, f"Reading the log end of partition {index}", cluster.side))
+            else:
+                ends[name][index] = found[name, index].offset
+
+    await asyncio.gather(*(ask(leader, partitions) for leader, partitions in by_leader.items()))
+    return ends, errors
+
+
+def _explained(failure: Exception) -> str:
+    return str(failure) or f"Its cluster did not respond within {_REQUEST_SECONDS:g} s."
+
+
+def _key(mirror: MirrorTopic) -> tuple[str, str, str]:
+    return mirror.name, mirror.topic_id, mirror.source_topic_id
