@@ -19,7 +19,7 @@ from clusterlink_engine.model.resources import Link, MirrorTopic
 from clusterlink_engine.printable import printable
 from clusterlink_engine.state.topic import StateTopic
 from clusterlink_engine.verify.comparing import Options, PartitionReport
-from clusterlink_engine.verify.job import NOT_YET, Job, obstacle
+from clusterlink_engine.verify.job import CHANGED, NOT_YET, Job, has_changed, obstacle
 from clusterlink_engine.verify.job import run as run_job
 from clusterlink_engine.verify.reading import UnreadableError
 
@@ -121,10 +121,15 @@ def run(options: argparse.Namespace) -> int:
             )
             for mirror in mirrors
         }
+        for name in _changed(loaded, [one for one in mirrors if any(report.count for report in reports[one.name])]):
+            print(f"skipped: {name} {CHANGED}", file=sys.stderr)
+            skipped[name] = CHANGED
+            del reports[name]
+        mirrors = [mirror for mirror in mirrors if mirror.name in reports]
     except settings.SettingsError as error:  # The key of the state is invalid.
         print_error(str(error))
         return EXIT_BAD_SETTINGS
-    except (ClusterlinkError, UnreadableError) as error:
+    except (ClusterlinkError, UnreadableError, ValueError) as error:  # A file with a certificate can be invalid.
         print_error(str(error))
         return EXIT_NOT_COMPARED
     equal = not any(report.count for partitions in reports.values() for report in partitions)
@@ -135,7 +140,21 @@ def run(options: argparse.Namespace) -> int:
         _print_table(mirrors, reports, seed if options.sample < 100 else None)
     if not equal:
         return EXIT_DIFFERENCE
-    return EXIT_NOT_COMPARED if NOT_YET in skipped.values() else 0
+    return EXIT_NOT_COMPARED if {NOT_YET, CHANGED} & set(skipped.values()) else 0
+
+
+async def _records(loaded: settings.Settings) -> Mapping[str, object]:
+    store = StateTopic(loaded.local_cluster, loaded.state, lambda _: None)
+    try:
+        return await store.read(_STATE_SECONDS)
+    finally:
+        await store.close()
+
+
+def _changed(loaded: settings.Settings, mirrors: Sequence[MirrorTopic]) -> list[str]:
+    """Return the names of the mirror topics that are not the same mirrors any more."""
+    records = asyncio.run(_records(loaded)) if mirrors else {}
+    return [mirror.name for mirror in mirrors if has_changed(mirror, records.get(f"mirror/{mirror.name}"))]
 
 
 async def _stored(loaded: settings.Settings, name: str, topic: str | None) -> tuple[Link, list[MirrorTopic]]:
@@ -146,11 +165,7 @@ async def _stored(loaded: settings.Settings, name: str, topic: str | None) -> tu
         StateError: The state cannot be read.
         UnreadableError: The link or mirror topic does not exist.
     """
-    store = StateTopic(loaded.local_cluster, loaded.state, lambda _: None)
-    try:
-        records = await store.read(_STATE_SECONDS)
-    finally:
-        await store.close()
+    records = await _records(loaded)
     link = records.get(f"link/{name}")
     if not isinstance(link, Link):
         raise UnreadableError(f'There is no link "{name}" in the state topic "{loaded.state.topic}".')

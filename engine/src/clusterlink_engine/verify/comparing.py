@@ -6,10 +6,14 @@ For a topic that is not compacted, the mirror must have the same record at every
 Each cluster compacts its topics independently. So for a compacted topic, records that exist on both
 sides at the same offset must be equal. The last record of each key must be the same, or deleted on
 both sides.
+
+Both logs change while they are read, and the mirror only follows its source. So the mirror is always
+asked first, and whatever retention or compaction can explain is checked again before it is reported.
 """
 
 import random
 import secrets
+import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from hashlib import blake2b
@@ -27,6 +31,13 @@ _DIGEST_KEY = secrets.token_bytes(16)
 
 # Keys are divided by the first bytes of their digests into this number of slots.
 _SLOTS = 2**32
+
+# Time that a running engine gets to repeat a deletion of the source on the mirror.
+_FOLLOW_SECONDS = 10.0
+_POLL_SECONDS = 0.1
+
+# Number of times that keys with different last records are read again. Compaction can disturb each of these reads.
+_CONFIRMATIONS = 2
 
 
 class Options(NamedTuple):
@@ -112,6 +123,7 @@ def compare(
     first_offset: int,
     *,
     own_until: int = 0,
+    keeps_purged: bool = False,
     compacted: bool,
     options: Options,
     progress: Progress,
@@ -125,17 +137,21 @@ def compare(
         first_offset: Configured start offset of the mirror. 0 for the start of the source.
         own_until: Offset below which the mirror has its own records, because it was the source when
             they were written. `read_uncommitted` consumers also see aborted records there.
-        compacted: Whether the mirror topic is compacted.
+        keeps_purged: Whether the mirror keeps records for some minutes after the source has deleted them.
+        compacted: Whether one of the topics is compacted.
         options: Options of the verification.
         progress: Called periodically.
 
     Raises:
         UnreadableError: One of the topics is unreadable.
     """
-    theirs, ours = source.bounds(partition, COMMITTED), mirror.bounds(partition, UNCOMMITTED)
+    theirs, ours = _bounds(source, mirror, partition)
+    if options.at_rest and not keeps_purged and ours.start < theirs.start <= ours.end:
+        # Retention also deletes records of a topic that is at rest.
+        theirs, ours = _wait(source, mirror, partition, lambda theirs, ours: ours.start >= theirs.start)
     report = PartitionReport(partition, theirs, ours)
     work = _Verification(source, mirror, report, options, progress)
-    work.compare_bounds(first_offset)
+    work.compare_bounds(first_offset, keeps_purged=keeps_purged)
     start = max(theirs.start, ours.start, options.first)
     end = min(theirs.end, ours.end, options.end if options.end is not None else theirs.end)
     report.ranges = _ranges(start, end, options)
@@ -145,8 +161,33 @@ def compare(
                 work.compare_records(isolation, max(first, lowest), last, both_only=compacted and not options.strict)
         if compacted and not options.strict and options.sample >= 100 and start >= lowest:
             work.compare_keys(isolation, start, end)
-    work.forgive_what_is_gone()
+    work.finish()
     return report
+
+
+def compare_absent(source: Topic, partition: int, options: Options) -> PartitionReport:
+    """Return the report of a partition that the mirror does not have yet. All its offsets are lag."""
+    report = PartitionReport(partition, source.bounds(partition, COMMITTED), Bounds(0, 0))
+    if options.at_rest and report.lag:
+        report.count = 1
+        report.differences = [Difference("log end", 0, "", str(report.source.end), "no such partition")]
+    return report
+
+
+def _bounds(source: Topic, mirror: Topic, partition: int) -> tuple[Bounds, Bounds]:
+    """Return the bounds of source and mirror. The mirror's are older, so they cannot be ahead in a correct mirror."""
+    ours = mirror.bounds(partition, UNCOMMITTED)
+    return source.bounds(partition, COMMITTED), ours
+
+
+def _wait(
+    source: Topic, mirror: Topic, partition: int, has_followed: Callable[[Bounds, Bounds], bool]
+) -> tuple[Bounds, Bounds]:
+    """Return the bounds of source and mirror as soon as they meet a condition, or when the time is over."""
+    deadline = time.monotonic() + _FOLLOW_SECONDS
+    while not has_followed(*(found := _bounds(source, mirror, partition))) and time.monotonic() < deadline:
+        time.sleep(_POLL_SECONDS)
+    return found
 
 
 class _Verification:
@@ -159,11 +200,13 @@ class _Verification:
         self._options = options
         self._progress = progress
         self._found: list[Difference] = []
+        self._gone = 0  # Offset below which one side has deleted its records.
+        self._is_full = False  # Whether further differences are only counted.
 
-    def compare_bounds(self, first_offset: int) -> None:
+    def compare_bounds(self, first_offset: int, *, keeps_purged: bool) -> None:
         theirs, ours = self._report.source, self._report.mirror
         start = max(theirs.start, first_offset)
-        if ours.start > start or (self._options.at_rest and ours.start != start):
+        if ours.start > start or (self._options.at_rest and ours.start != start and not keeps_purged):
             self._differs("log start", ours.start, "", str(start), str(ours.start))
         if ours.end > theirs.end or (self._options.at_rest and ours.end != theirs.end):
             self._differs("log end", min(ours.end, theirs.end), "", str(theirs.end), str(ours.end))
@@ -198,19 +241,32 @@ class _Verification:
             )
             ours, slots = self._last_records(self._mirror.records(partition, isolation, start, end), slots)
             is_small = 4 * max(len(theirs), len(ours)) <= self._options.max_keys
-            self._compare_last_records(isolation, end, _within(theirs, slots), ours)
+            suspects = _different_keys(_within(theirs, slots), ours, end)
+            del theirs, ours
+            for _ in range(_CONFIRMATIONS):
+                suspects = self._confirmed(isolation, suspects) if suspects else suspects
+            for suspect in suspects.values():
+                offset = (suspect.theirs or suspect.ours or _NOWHERE)[0]
+                shown = (_place(*(last or _NOWHERE)) for last in suspect)
+                self._differs("last record of a key", offset, isolation, *shown)
             low, width = slots.stop, len(slots) * (2 if is_small else 1)
 
-    def _compare_last_records(self, isolation: str, end: int, theirs: "_LastRecords", ours: "_LastRecords") -> None:
-        for key, (offset, digest) in theirs.items():
-            mine = ours.pop(key, None)
-            if offset < end and (mine or (offset, None)) != (offset, digest) and (digest or (mine and mine[1])):
-                self._differs(
-                    "last record of a key", offset, isolation, _place(offset, digest), _place(*(mine or (-1, None)))
-                )
-        for offset, digest in ours.values():
-            if digest is not None:
-                self._differs("last record of a key", offset, isolation, "nothing", _place(offset, digest))
+    def _confirmed(self, isolation: str, suspects: "_Suspects") -> "_Suspects":
+        """Read both logs again up to their present ends, and return the keys whose last records are still the same.
+
+        Compaction removes a record if its key has a newer one, which may be beyond the offsets that were read.
+        """
+        partition = self._report.partition
+        theirs, ours = _bounds(self._source, self._mirror, partition)
+        if ours.end < theirs.end and any(suspect.theirs is None for suspect in suspects.values()):
+            # The source may have removed a tombstone that is still on its way to the mirror.
+            needed = theirs.end
+            theirs, ours = _wait(self._source, self._mirror, partition, lambda _, ours: ours.end >= needed)
+        start = min(last[0] for suspect in suspects.values() for last in suspect if last is not None)
+        mine = _last_of(suspects, self._mirror.records(partition, isolation, start, ours.end))
+        end = self._source.bounds(partition, COMMITTED).end
+        others = _last_of(suspects, self._source.records(partition, COMMITTED, start, end))
+        return {key: suspect for key, suspect in suspects.items() if suspect == (others.get(key), mine.get(key))}
 
     def _last_records(self, records: Iterator[tuple[int, Content]], slots: range) -> tuple["_LastRecords", range]:
         """Return the last record of each key in a range of slots.
@@ -218,30 +274,37 @@ class _Verification:
         If there are too many keys, the range becomes smaller. The new range is returned, too.
         """
         last: _LastRecords = {}
-        for offset, (key, value, headers, _, timestamp) in records:
-            digest = _hash(key or b"", 16)
+        for offset, content in records:
+            digest = _key_digest(content)
             if _slot(digest) in slots:
-                content = repr((value, headers, timestamp)).encode() if value is not None else None
-                last[digest] = (offset, _hash(content, 16) if content is not None else None)
+                last[digest] = (offset, _record_digest(content))
                 while len(last) > self._options.max_keys and len(slots) > 1:
                     slots = slots[: len(slots) // 2]
                     last = _within(last, slots)
         return last, slots
 
-    def forgive_what_is_gone(self) -> None:
+    def finish(self) -> None:
+        """Add the differences to the report."""
+        self._forget_deleted()
+        self._report.count += len(self._found)
+        self._report.differences = self._found[: self._options.keep]
+
+    def _forget_deleted(self) -> None:
         """Ignore differences at offsets that one side has deleted during the verification."""
-        partition = self._report.partition
-        start = max(self._source.bounds(partition, COMMITTED).start, self._mirror.bounds(partition, UNCOMMITTED).start)
-        moved = start > max(self._report.source.start, self._report.mirror.start)
-        left = [one for one in self._found if not moved or one.offset >= start or one.kind.startswith("log ")]
-        self._report.count += len(left)
-        self._report.differences = left[: self._options.keep]
+        if self._found:
+            self._gone = max(bounds.start for bounds in _bounds(self._source, self._mirror, self._report.partition))
+            self._found = [one for one in self._found if one.offset >= self._gone or one.kind.startswith("log ")]
 
     def _differs(self, kind: str, offset: int, isolation: str, source: str, mirror: str) -> None:
-        if len(self._found) < _MAX_KEPT:
-            self._found.append(Difference(kind, offset, isolation, source, mirror))
-        else:
+        if len(self._found) >= _MAX_KEPT and not self._is_full:
+            self._forget_deleted()
+            self._is_full = len(self._found) >= _MAX_KEPT
+        if offset < self._gone:
+            return
+        if self._is_full:
             self._report.count += 1
+        else:
+            self._found.append(Difference(kind, offset, isolation, source, mirror))
 
 
 # Maximum number of differences to remember until the end, so that those at deleted offsets can be
@@ -249,8 +312,51 @@ class _Verification:
 _MAX_KEPT = 100_000
 
 
-_LastRecords = dict[bytes, tuple[int, bytes | None]]
-"""Offset and digest of the last record, by the digest of its key. The record's digest is None for a tombstone."""
+_Last = tuple[int, bytes | None]
+"""Offset and digest of the last record of a key. The digest is None for a tombstone."""
+
+_LastRecords = dict[bytes, _Last]
+"""Last records by the digests of their keys."""
+
+_NOWHERE: _Last = (-1, None)
+
+
+class _Suspect(NamedTuple):
+    """Different last records of a key at the source and on the mirror. None if a side does not have the key."""
+
+    theirs: _Last | None
+    ours: _Last | None
+
+
+_Suspects = dict[bytes, _Suspect]
+
+
+def _different_keys(theirs: _LastRecords, ours: _LastRecords, end: int) -> _Suspects:
+    """Return the keys whose last records differ, unless both sides have deleted them or the source's is beyond `end`."""
+    found = {key: _Suspect(None, last) for key, last in ours.items() if key not in theirs and last[1] is not None}
+    for key, last in theirs.items():
+        mine = ours.get(key)
+        if last[0] < end and mine != last and (last[1] or (mine and mine[1])):
+            found[key] = _Suspect(last, mine)
+    return found
+
+
+def _last_of(keys: _Suspects, records: Iterator[tuple[int, Content]]) -> _LastRecords:
+    """Return the last records of some keys."""
+    return {
+        digest: (offset, _record_digest(content))
+        for offset, content in records
+        if (digest := _key_digest(content)) in keys
+    }
+
+
+def _key_digest(content: Content) -> bytes:
+    return _hash(content[0] or b"", 16)
+
+
+def _record_digest(content: Content) -> bytes | None:
+    _, value, headers, _, timestamp = content
+    return None if value is None else _hash(repr((value, headers, timestamp)).encode(), 16)
 
 
 def _slot(digest: bytes) -> int:

@@ -1,17 +1,21 @@
 """Verification of one mirror topic against its source topic, as the command line and the engine run it."""
 
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
 
 from pydantic import BaseModel, ConfigDict
 
+from clusterlink_engine.model.applications import purge_delay_ms
 from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase
 from clusterlink_engine.security.librdkafka import librdkafka_settings
 from clusterlink_engine.settings import LocalCluster
-from clusterlink_engine.verify.comparing import Options, PartitionReport, Progress, compare
+from clusterlink_engine.verify.comparing import Options, PartitionReport, Progress, compare, compare_absent
 from clusterlink_engine.verify.reading import Topic, UnreadableError
 
 PROMOTED = "is a normal topic since its promotion or failover, so it may have records of other clients"
 NOT_YET = "is being created, promoted or reversed; try again later"
+CHANGED = "was promoted, reversed or deleted during the verification"
 
 
 class Job(BaseModel):
@@ -36,6 +40,17 @@ def obstacle(mirror: MirrorTopic) -> str:
     return PROMOTED if mirror.phase is Phase.STOPPED else NOT_YET
 
 
+def has_changed(before: MirrorTopic, now: object) -> bool:
+    """Return whether differences mean nothing, because other clients may have written to a topic in the meantime."""
+    if not isinstance(now, MirrorTopic) or obstacle(now):
+        return True
+    return (now.topic_id, now.direction, now.origin.own_until) != (
+        before.topic_id,
+        before.direction,
+        before.origin.own_until,
+    )
+
+
 def run(job: Job, progress: Progress) -> Iterator[PartitionReport]:
     """Compare a mirror topic, and yield the report of each partition as soon as it is complete.
 
@@ -51,20 +66,34 @@ def run(job: Job, progress: Progress) -> Iterator[PartitionReport]:
     else:
         source = Topic("source", mirror.source_topic, here)
         copy = Topic("mirror", mirror.name, there, job.bytes_per_second)
-    partitions, wanted = copy.partitions(), job.partitions
-    missing = (wanted or set(partitions)) - set(source.partitions())
-    if missing or wanted - set(partitions):
-        raise UnreadableError(f'"{mirror.source_topic}" has no partition {min(missing or wanted - set(partitions))}.')
+    # The mirror is asked first, because it gets a new partition after its source.
+    mirrored, partitions = copy.partitions(), source.partitions()
+    if missing := (job.partitions or set(mirrored)) - set(partitions):
+        raise UnreadableError(f'"{mirror.source_topic}" has no partition {min(missing)}.')
     compacted = copy.is_compacted()
-    for partition in partitions:
-        if not wanted or partition in wanted:
-            yield compare(
-                source,
-                copy,
-                partition,
-                mirror.origin.first_offsets.get(partition, 0),
-                own_until=mirror.origin.own_until.get(partition, 0),
-                compacted=compacted,
-                options=job.options,
-                progress=progress,
-            )
+    for partition in sorted(job.partitions or partitions):
+        if partition not in mirrored:
+            yield compare_absent(source, partition, job.options)
+            continue
+        compared = partial(
+            compare,
+            source,
+            copy,
+            partition,
+            mirror.origin.first_offsets.get(partition, 0),
+            own_until=mirror.origin.own_until.get(partition, 0),
+            keeps_purged=purge_delay_ms(job.link, mirror) > 0,
+            options=job.options,
+        )
+        report = compared(compacted=compacted, progress=progress)
+        if report.count and not compacted and _is_compacted_now(source, copy):
+            compacted = True
+            report = compared(compacted=True, progress=lambda *_: None)  # These records are counted already.
+        yield report
+
+
+def _is_compacted_now(source: Topic, copy: Topic) -> bool:
+    """Return whether one of the topics is compacted. The mirror gets a new cleanup policy later than its source."""
+    with suppress(UnreadableError):  # The differences stand if the link may not read the settings.
+        return copy.is_compacted() or source.is_compacted()
+    return False

@@ -23,6 +23,16 @@ _IDLE_SECONDS = 60.0
 _LUMP = 20_000
 _LUMP_SECONDS = 0.05
 
+# A partition that is new, or whose leader changes, returns these errors for a moment.
+_NO_LEADER = (
+    KafkaError.UNKNOWN_TOPIC_OR_PART,
+    KafkaError.LEADER_NOT_AVAILABLE,
+    KafkaError.NOT_LEADER_FOR_PARTITION,
+    KafkaError.OFFSET_NOT_AVAILABLE,
+    KafkaError._UNKNOWN_PARTITION,  # noqa: SLF001 - the library's public constant
+)
+_LEADER_SECONDS, _RETRY_SECONDS = 10.0, 0.2
+
 # Records to read at a time if the speed is limited, so that the pauses are short.
 _SLOW_LUMP = 200
 
@@ -83,15 +93,22 @@ class Topic:
             UnreadableError: The request failed.
         """
         level = IsolationLevel.READ_COMMITTED if isolation == COMMITTED else IsolationLevel.READ_UNCOMMITTED
-        where = TopicPartition(self.name, partition)
-        offsets = []
-        for spec in (OffsetSpec.earliest(), OffsetSpec.latest()):  # type: ignore[no-untyped-call]
+        specs = (OffsetSpec.earliest(), OffsetSpec.latest())  # type: ignore[no-untyped-call]
+        return Bounds(*(self._offset(partition, spec, level) for spec in specs))
+
+    def _offset(self, partition: int, spec: OffsetSpec, level: IsolationLevel) -> int:
+        where, deadline = TopicPartition(self.name, partition), time.monotonic() + _LEADER_SECONDS
+        while True:
             try:
                 future = self._admin.list_offsets({where: spec}, isolation_level=level)[where]
-                offsets.append(int(future.result(_CALL_SECONDS).offset))
+                return int(future.result(_CALL_SECONDS).offset)
             except KafkaException as error:
-                raise self._unreadable(partition, error.args[0]) from error
-        return Bounds(*offsets)
+                if error.args[0].code() not in _NO_LEADER or time.monotonic() > deadline:
+                    raise self._unreadable(partition, error.args[0]) from error
+            except TimeoutError as error:
+                raise UnreadableError(f"The {self.side} cluster did not respond within {_CALL_SECONDS:g} s.") from error
+            time.sleep(_RETRY_SECONDS)
+            self.partitions()  # This renews the leaders that the client knows.
 
     def is_compacted(self) -> bool:
         """Return whether the topic is compacted.
@@ -106,6 +123,8 @@ class Topic:
             raise UnreadableError(
                 f'Cannot read the settings of the {self.side} topic "{self.name}": {error.args[0].str()}.'
             ) from error
+        except TimeoutError as error:
+            raise UnreadableError(f"The {self.side} cluster did not respond within {_CALL_SECONDS:g} s.") from error
         return "compact" in (settings["cleanup.policy"].value or "")
 
     def records(self, partition: int, isolation: str, start: int, end: int) -> Iterator[tuple[int, Content]]:

@@ -30,7 +30,7 @@ from clusterlink_engine.printable import counted
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.verify.comparing import Options
-from clusterlink_engine.verify.job import Job, obstacle
+from clusterlink_engine.verify.job import CHANGED, Job, has_changed, obstacle
 
 log = logging.getLogger(__name__)
 
@@ -318,12 +318,8 @@ class Verifications:
             if message.get("error"):
                 verification.uncompared[name] = message["error"]
                 return False
-        now = self._state.mirrors.get(name)
-        if any(report["count"] for report in reports) and (
-            now is None or obstacle(now) or now.topic_id != mirror.topic_id
-        ):
-            # Other clients may have written to the topic since.
-            verification.uncompared[name] = "was promoted, reversed or deleted during the verification"
+        if any(report["count"] for report in reports) and has_changed(mirror, self._state.mirrors.get(name)):
+            verification.uncompared[name] = CHANGED
             return True
         verification.compared += 1
         for report in reports:
