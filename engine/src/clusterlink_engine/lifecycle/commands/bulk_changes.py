@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from clusterlink_engine.aio import CallerTurns, Tasks
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, UnfinishedError
+from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.restore import Restores
@@ -202,7 +203,9 @@ class BulkChanges:
             case Action.UNBLOCK_PRODUCERS:
                 return await self._stop_commands.unblock(name, link, validate_only=only)
             case Action.ACKNOWLEDGE:
-                return await self._former_sources.acknowledge(name, link, validate_only=only)
+                return await acknowledge_former_source(
+                    self._state, self._former_sources, name, link, validate_only=only
+                )
             case Action.TRUNCATE_AND_RESTORE:
                 return await self._restores.truncate_and_restore(
                     name, link, change.start, ignores_transactions=change.ignores_transactions, validate_only=only

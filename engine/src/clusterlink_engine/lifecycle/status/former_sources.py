@@ -18,14 +18,11 @@ from clusterlink_engine.admin.partitions import high_watermarks
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Add
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
-from clusterlink_engine.model import transitions
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase
-from clusterlink_engine.model.transitions import Unchanged
 from clusterlink_engine.printable import counted
-from clusterlink_engine.state.store import StateStore
+from clusterlink_engine.state.view import View
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
@@ -82,9 +79,9 @@ class Reading:
 class FormerSources:
     """Watch of the former sources of all STOPPED mirror topics."""
 
-    def __init__(self, state: StateStore, local_worker: LocalWorker, add: Add) -> None:
+    def __init__(self, view: View, local_worker: LocalWorker, add: Add) -> None:
         """Start without any knowledge. `add` takes an event, and the message for several mirror topics."""
-        self._state = state
+        self._view = view
         self._local_worker = local_worker
         self._add = add
         self._readings: dict[tuple[str, str, str], Reading] = {}
@@ -104,33 +101,14 @@ class FormerSources:
     def all(self) -> Iterator[tuple[MirrorTopic, FormerSource]]:
         """Yield the mirror topics whose former sources have records that are not here."""
         for name, _, _ in self._readings:
-            mirror = self._state.mirrors.get(name)
+            mirror = self._view.mirrors.get(name)
             if mirror is not None and (found := self.of(mirror)) is not None:
                 yield mirror, found
-
-    async def acknowledge(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:
-        """Store that a user knows of the records that were last seen at the former source of a mirror topic.
-
-        The former source is not read again, because the user cannot know of newer records.
-
-        Raises:
-            NotFoundError: The mirror topic does not exist.
-            FailedPreconditionError: It is not STOPPED.
-            StateError: Nothing was stored.
-        """
-
-        def acknowledged(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
-            reading = self.reading(mirror)
-            is_new = reading is not None and _unacknowledged(mirror, reading)
-            return transitions.acknowledge(mirror, reading.ends if reading is not None and is_new else {})
-
-        async with self._state.locked("mirror", name, validate_only=validate_only):
-            return await apply_one(self._state, name, link, acknowledged, validate_only=validate_only)
 
     async def run(self) -> None:
         """Read the log ends of all former sources, again and again."""
         while True:
-            stopped = [mirror for mirror in self._state.mirrors.values() if mirror.phase is Phase.STOPPED]
+            stopped = [mirror for mirror in self._view.mirrors.values() if mirror.phase is Phase.STOPPED]
             for gone in self._readings.keys() - set(map(_key, stopped)):
                 del self._readings[gone]
             flows: defaultdict[tuple[str, Direction], list[MirrorTopic]] = defaultdict(list)
@@ -170,7 +148,7 @@ class FormerSources:
             reading, topic = self._readings.setdefault(_key(mirror), Reading()), topics.get(mirror.source_topic)
             if mirror.source_topic in same:
                 reading.error = errors.get(mirror.source_topic, "")
-                self._note(self._state.mirrors.get(mirror.name, mirror), reading, ends[mirror.source_topic])
+                self._note(self._view.mirrors.get(mirror.name, mirror), reading, ends[mirror.source_topic])
             elif topic is not None and topic.error not in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION):
                 reading.error = str(broker_error(topic.error, f'Reading the topic "{topic.name}"', cluster.side))
             else:
