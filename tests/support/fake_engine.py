@@ -310,6 +310,10 @@ class FakeEngine:
         ]
         return v1.ListConsumerGroupsResponse(groups=groups, group_count=len(groups))
 
+    def _get_link_readiness(self, request: v1.GetLinkReadinessRequest) -> v1.LinkReadiness:
+        self._link(request.link)
+        return v1.LinkReadiness(link=request.link, status=v1.READINESS_STATUS_READY, groups=self.groups)
+
     def _pause_link(self, request: v1.PauseLinkRequest) -> v1.Link:
         link = self._link(request.name)
         link.paused, link.state = True, v1.LINK_STATE_PAUSED

@@ -4,7 +4,15 @@
 # (CLUSTERLINK_TOKEN) is enough.
 set -u
 code=0
-terraform plan -detailed-exitcode -input=false -lock=false -no-color "$@" || code=$?
+plan=$(terraform plan -detailed-exitcode -input=false -lock=false -no-color "$@") || code=$?
+printf '%s\n' "$plan"
+# A failed check block is only a warning for Terraform.
+case $code:$plan in
+  0:*"Check block assertion failed"*)
+    echo "Drift found: see the failed check above. 'terraform apply' does not remove it." >&2
+    exit 2
+    ;;
+esac
 case $code in
   0) echo "No drift." ;;
   2) echo "Drift found: see the differences in the plan above. To remove them, run 'terraform apply'." >&2 ;;

@@ -19,3 +19,9 @@ variable "topics" {
   description = "Topics to mirror."
   type        = set(string)
 }
+
+variable "automatic_prefixes" {
+  description = "The link mirrors all source topics with these prefixes by itself."
+  type        = set(string)
+  default     = []
+}

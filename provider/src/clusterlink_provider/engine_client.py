@@ -150,6 +150,14 @@ class EngineClient:
         request.update_mask.paths.extend(mask)
         return self._call_for_link(self._links.UpdateLink, request, link.name, seconds, f"update the link {link.name}")
 
+    def try_link_update(self, link: v1.Link, mask: Sequence[str], *, seconds: float) -> v1.Link:
+        """Validate an update, including the connection to the remote cluster, without changing anything."""
+        request = v1.UpdateLinkRequest(link=link, validate_only=True, contact_remote_cluster=True)
+        request.update_mask.paths.extend(mask)
+        action = f"check the link {link.name}"
+        response: v1.Link = self._call(self._links.UpdateLink, request, seconds, action, retry=False)
+        return response
+
     def check_link(self, name: str, source_topics: Sequence[str], *, seconds: float) -> Sequence[v1.LinkCheck]:
         """Check what an existing link needs, within 1 to 60 seconds."""
         request = v1.CheckLinkRequest(name=name, source_topics=source_topics, timeout_ms=round(seconds * 1000))
@@ -191,6 +199,13 @@ class EngineClient:
         request = v1.ListConsumerGroupsRequest(link=link, mirror_topic=mirror_topic)
         response: v1.ListConsumerGroupsResponse = self._call(
             self._links.ListConsumerGroups, request, READ_SECONDS, f"list the consumer groups of the link {link}"
+        )
+        return response
+
+    def get_link_readiness(self, request: v1.GetLinkReadinessRequest) -> v1.LinkReadiness:
+        """Return whether a link could be failed over now."""
+        response: v1.LinkReadiness = self._call(
+            self._links.GetLinkReadiness, request, READ_SECONDS, f"check the readiness of the link {request.link}"
         )
         return response
 

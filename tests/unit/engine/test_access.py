@@ -22,7 +22,7 @@ from clusterlink_engine.settings import Api, Role
 from clusterlink_proto import v1
 
 _READ = {
-    *("GetEngine", "GetStatus", "GetHistory", "ListEvents", "ListConsumerGroups"),
+    *("GetEngine", "GetStatus", "GetHistory", "ListEvents", "ListConsumerGroups", "GetLinkReadiness"),
     *("GetLink", "ListLinks", "CheckLink", "GetMirrorTopic", "ListMirrorTopics", "GetVerification"),
 }
 _OPERATE = {

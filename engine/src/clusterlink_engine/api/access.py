@@ -29,6 +29,7 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "CheckLink": Role.VIEWER,
         "CheckNewLink": Role.ADMIN,  # The caller decides where the engine connects to.
         "ListConsumerGroups": Role.VIEWER,
+        "GetLinkReadiness": Role.VIEWER,
     },
     "MirrorTopicService": {
         "CreateMirrorTopic": Role.ADMIN,

@@ -66,6 +66,10 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink link check dr",
         "clusterlink link check new --remote-bootstrap-server broker-1:9092 --topic orders",
     ),
+    "link readiness": (
+        "clusterlink link readiness dr",
+        "clusterlink link readiness dr --max-lag 10s --ignore QUOTAS -o json",
+    ),
     "link task list": ("clusterlink link task list dr",),
     "link configuration list": ("clusterlink link configuration list dr",),
     "link configuration update": ("clusterlink link configuration update dr --config acl.sync.ms=60000",),

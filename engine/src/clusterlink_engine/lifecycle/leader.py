@@ -22,6 +22,7 @@ from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.commands.verifications import Verifications
 from clusterlink_engine.lifecycle.permission_watch import PermissionWatch
+from clusterlink_engine.lifecycle.readiness.report import Readiness
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.chronicle import Chronicle
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
@@ -67,6 +68,7 @@ class Leader:
         former_sources: Records that only the former sources of STOPPED mirror topics have.
         state_tracker: Current states of links and mirror topics, with the times when they started.
         permissions: Checks of the permissions of links.
+        readiness: Readiness of links for a failover.
         overview: Lag and throughput of all links and mirror topics, also of the last hour.
         journal: Takes new events.
         events: Reads the events of this engine.
@@ -153,8 +155,13 @@ class Leader:
         self.verifications = Verifications(state, self.coordinator, settings, journal.add, self._tasks)
         self._chronicle = Chronicle(state, local_worker, journal.add)
         self.state_tracker = StateTracker(state, local_worker, self.coordinator, self._chronicle)
-        self.overview = Overview(state, local_worker, self.coordinator, self.lags, self.state_tracker)
+        self.overview = Overview(
+            state, local_worker, self.coordinator, self.lags, self.state_tracker, self.former_sources
+        )
         self.permissions = PermissionWatch(self.links, state)
+        self.readiness = Readiness(
+            state, local_worker, self.coordinator, self.lags, self.permissions, turns=turns, tasks=self._tasks
+        )
 
     def start(self) -> None:
         """Continue all unfinished operations, and start the loops."""
@@ -165,6 +172,7 @@ class Leader:
         self._tasks.start("states", self.state_tracker.run())
         self._tasks.start("lags", self.lags.run())
         self._tasks.start("watching former sources", self.former_sources.run())
+        self._tasks.start("comparing the clusters of links", self.readiness.run())
         self._tasks.start("overview", self.overview.run())
         self._tasks.start("permissions", self.permissions.run())
         self._tasks.start("state topic", self.state.keep())

@@ -45,6 +45,17 @@ mock_data "clusterlink_consumer_groups" {
   }
 }
 
+mock_data "clusterlink_link_readiness" {
+  defaults = {
+    findings        = []
+    groups          = []
+    ready           = false
+    records_at_risk = 1
+    seconds_at_risk = 1
+    status          = "ACTIVE"
+  }
+}
+
 mock_data "clusterlink_engine" {
   defaults = {
     local_cluster_id     = "mock-local-cluster-id"

@@ -444,6 +444,34 @@ SEVERITY_DOUBTFUL: Severity.ValueType  # 4
 """Something continues, but the result may be wrong or late."""
 global___Severity = Severity
 
+class _ReadinessStatus:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _ReadinessStatusEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_ReadinessStatus.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    READINESS_STATUS_UNSPECIFIED: _ReadinessStatus.ValueType  # 0
+    READINESS_STATUS_READY: _ReadinessStatus.ValueType  # 1
+    READINESS_STATUS_WARNING: _ReadinessStatus.ValueType  # 2
+    """Ready, but with a drawback."""
+    READINESS_STATUS_UNKNOWN: _ReadinessStatus.ValueType  # 3
+    """Not checked, because a cluster does not respond or a permission is missing."""
+    READINESS_STATUS_NOT_READY: _ReadinessStatus.ValueType  # 4
+    """A failover is not prevented, but records would be lost or applications would not work."""
+
+class ReadinessStatus(_ReadinessStatus, metaclass=_ReadinessStatusEnumTypeWrapper):
+    """A higher value is worse."""
+
+READINESS_STATUS_UNSPECIFIED: ReadinessStatus.ValueType  # 0
+READINESS_STATUS_READY: ReadinessStatus.ValueType  # 1
+READINESS_STATUS_WARNING: ReadinessStatus.ValueType  # 2
+"""Ready, but with a drawback."""
+READINESS_STATUS_UNKNOWN: ReadinessStatus.ValueType  # 3
+"""Not checked, because a cluster does not respond or a permission is missing."""
+READINESS_STATUS_NOT_READY: ReadinessStatus.ValueType  # 4
+"""A failover is not prevented, but records would be lost or applications would not work."""
+global___ReadinessStatus = ReadinessStatus
+
 class _EventKind:
     ValueType = typing.NewType("ValueType", builtins.int)
     V: typing_extensions.TypeAlias = ValueType
@@ -1292,9 +1320,17 @@ global___DeleteLinkRequest = DeleteLinkRequest
 class DeleteLinkResponse(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
+    CONSEQUENCES_FIELD_NUMBER: builtins.int
+    @property
+    def consequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
+        """What the link has left behind."""
+
     def __init__(
         self,
+        *,
+        consequences: collections.abc.Iterable[global___Consequence] | None = ...,
     ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["consequences", b"consequences"]) -> None: ...
 
 global___DeleteLinkResponse = DeleteLinkResponse
 
@@ -2511,6 +2547,7 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
     GROUPS_FIELD_NUMBER: builtins.int
     GROUPS_ERROR_FIELD_NUMBER: builtins.int
     CONSEQUENCES_FIELD_NUMBER: builtins.int
+    READINESS_FIELD_NUMBER: builtins.int
     groups_error: builtins.str
     """Why `groups` may be incomplete. Empty if it is complete."""
     @property
@@ -2528,6 +2565,10 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
     def consequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
         """Only with `validate_only`: what the action would cause, the most severe first."""
 
+    @property
+    def readiness(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ReadinessFinding]:
+        """Only for a failover with `validate_only`: the findings of GetLinkReadiness for these mirror topics."""
+
     def __init__(
         self,
         *,
@@ -2535,8 +2576,9 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
         groups: collections.abc.Iterable[global___AffectedGroup] | None = ...,
         groups_error: builtins.str = ...,
         consequences: collections.abc.Iterable[global___Consequence] | None = ...,
+        readiness: collections.abc.Iterable[global___ReadinessFinding] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["consequences", b"consequences", "groups", b"groups", "groups_error", b"groups_error", "results", b"results"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["consequences", b"consequences", "groups", b"groups", "groups_error", b"groups_error", "readiness", b"readiness", "results", b"results"]) -> None: ...
 
 global___ChangeMirrorTopicsResponse = ChangeMirrorTopicsResponse
 
@@ -2988,6 +3030,137 @@ class Measurement(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["lag_ms", b"lag_ms", "lag_records", b"lag_records", "records_per_second", b"records_per_second", "time", b"time"]) -> None: ...
 
 global___Measurement = Measurement
+
+@typing.final
+class GetLinkReadinessRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    MAX_LAG_MS_FIELD_NUMBER: builtins.int
+    MAX_LAG_RECORDS_FIELD_NUMBER: builtins.int
+    IGNORE_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    max_lag_ms: builtins.int
+    """Longest lag that counts as ready. Default: 60000."""
+    max_lag_records: builtins.int
+    """Most missing records that count as ready. Default: any number."""
+    @property
+    def ignore(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Codes of findings that do not count for the status of the link."""
+
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+        max_lag_ms: builtins.int | None = ...,
+        max_lag_records: builtins.int | None = ...,
+        ignore: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_max_lag_ms", b"_max_lag_ms", "_max_lag_records", b"_max_lag_records", "max_lag_ms", b"max_lag_ms", "max_lag_records", b"max_lag_records"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_max_lag_ms", b"_max_lag_ms", "_max_lag_records", b"_max_lag_records", "ignore", b"ignore", "link", b"link", "max_lag_ms", b"max_lag_ms", "max_lag_records", b"max_lag_records"]) -> None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_max_lag_ms", b"_max_lag_ms"]) -> typing.Literal["max_lag_ms"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_max_lag_records", b"_max_lag_records"]) -> typing.Literal["max_lag_records"] | None: ...
+
+global___GetLinkReadinessRequest = GetLinkReadinessRequest
+
+@typing.final
+class LinkReadiness(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    STATUS_FIELD_NUMBER: builtins.int
+    FINDINGS_FIELD_NUMBER: builtins.int
+    AT_RISK_FIELD_NUMBER: builtins.int
+    GROUPS_FIELD_NUMBER: builtins.int
+    GROUP_COUNT_FIELD_NUMBER: builtins.int
+    MIRROR_TOPIC_COUNT_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    status: global___ReadinessStatus.ValueType
+    """Worst status of the findings that are not ignored."""
+    group_count: builtins.int
+    """Number of all such groups."""
+    mirror_topic_count: builtins.int
+    """Number of mirror topics that a failover concerns."""
+    @property
+    def findings(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ReadinessFinding]:
+        """At most one for each code, the worst first."""
+
+    @property
+    def at_risk(self) -> global___MirrorLag:
+        """Records and time that a failover would lose."""
+
+    @property
+    def groups(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___AffectedGroup]:
+        """At most 1000 groups whose offsets were copied, as in the preview of a failover."""
+
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+        status: global___ReadinessStatus.ValueType = ...,
+        findings: collections.abc.Iterable[global___ReadinessFinding] | None = ...,
+        at_risk: global___MirrorLag | None = ...,
+        groups: collections.abc.Iterable[global___AffectedGroup] | None = ...,
+        group_count: builtins.int = ...,
+        mirror_topic_count: builtins.int = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["at_risk", b"at_risk"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["at_risk", b"at_risk", "findings", b"findings", "group_count", b"group_count", "groups", b"groups", "link", b"link", "mirror_topic_count", b"mirror_topic_count", "status", b"status"]) -> None: ...
+
+global___LinkReadiness = LinkReadiness
+
+@typing.final
+class ReadinessFinding(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    CODE_FIELD_NUMBER: builtins.int
+    STATUS_FIELD_NUMBER: builtins.int
+    TEXT_FIELD_NUMBER: builtins.int
+    COMMAND_FIELD_NUMBER: builtins.int
+    NAMES_FIELD_NUMBER: builtins.int
+    NAME_COUNT_FIELD_NUMBER: builtins.int
+    AGE_MS_FIELD_NUMBER: builtins.int
+    IGNORED_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    code: builtins.str
+    """Stable name of the check: MIRROR_TOPICS, LAG, GROUP_OFFSETS, UNSYNCED_GROUPS, USERS, ACLS, QUOTAS,
+    REPLICAS or FAILBACK. These appear only if they are not READY: SOURCE, SYNC_ERRORS, FAILED_TOPICS,
+    PAUSED_TOPICS, INCOMPLETE_TOPICS, DEGRADED_TOPICS, STOPPED_TOPICS, REVERSED_TOPICS and UNWISE_TOPICS.
+    """
+    status: global___ReadinessStatus.ValueType
+    text: builtins.str
+    """Sentences for users."""
+    command: builtins.str
+    """Command of the command line that helps. Empty if there is none."""
+    name_count: builtins.int
+    """Number of all of them."""
+    age_ms: builtins.int
+    """Age of the oldest response of a cluster that the finding relies on. 0 if it needs none."""
+    ignored: builtins.bool
+    """Whether the request has named the code in `ignore`."""
+    @property
+    def names(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """The topics, groups, users, ACLs or quotas concerned, at most 100."""
+
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+        code: builtins.str = ...,
+        status: global___ReadinessStatus.ValueType = ...,
+        text: builtins.str = ...,
+        command: builtins.str = ...,
+        names: collections.abc.Iterable[builtins.str] | None = ...,
+        name_count: builtins.int = ...,
+        age_ms: builtins.int = ...,
+        ignored: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "code", b"code", "command", b"command", "ignored", b"ignored", "link", b"link", "name_count", b"name_count", "names", b"names", "status", b"status", "text", b"text"]) -> None: ...
+
+global___ReadinessFinding = ReadinessFinding
 
 @typing.final
 class ListConsumerGroupsRequest(google.protobuf.message.Message):

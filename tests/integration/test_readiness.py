@@ -1,0 +1,134 @@
+"""`link readiness` compares real clusters, and responds while the source is down."""
+
+import subprocess
+import time
+
+import pytest
+from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
+
+from clusterlink_proto import v1
+from tests.support import cutover, groups, kafka_scripts, rights, topics
+from tests.support.cutover import RECORDS, as_json, linked
+from tests.support.waiting import wait_until
+
+
+def _findings(engine):
+    found = engine.links.GetLinkReadiness(v1.GetLinkReadinessRequest(link="link"), timeout=30)
+    return {finding.code: finding for finding in found.findings}
+
+
+def _wait_for(engine, **wanted):
+    """Wait until findings have some statuses, and return all findings."""
+    found = {}
+
+    def has_them():
+        found.clear()
+        found.update(_findings(engine))
+        statuses = {code: v1.ReadinessStatus.Name(one.status) for code, one in found.items()}
+        assert all(statuses.get(code) == f"READINESS_STATUS_{status}" for code, status in wanted.items()), found
+        return True
+
+    wait_until(has_them, 60, f"the findings {wanted}")
+    return found
+
+
+def test_groups_lag_and_pauses_decide_the_exit_code(source_cluster, start_engine, topic_name):
+    source, stray = source_cluster.bootstrap_servers, f"stray-{topic_name}"
+    engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
+    groups.commit(source, topic_name, topic_name, {0: 4})
+    groups.commit(source, stray, topic_name, {0: 1})
+    wait_until(lambda: f"{topic_name} {RECORDS - 4}" in _findings(engine)["GROUP_OFFSETS"].text, 30, "the group")
+    found = _wait_for(engine, UNSYNCED_GROUPS="WARNING", LAG="READY", FAILBACK="WARNING", REPLICAS="READY")
+    assert list(found["UNSYNCED_GROUPS"].names) == [stray]
+    assert "is ready for a failover, with warnings" in engine.run("link", "readiness", "link").stdout
+    assert stray in engine.run("mirror", "failover", topic_name, "--dry-run").stderr
+    engine.pause(topic_name)
+    paused = as_json(engine, "link", "readiness", "link", code=1)
+    assert (paused["status"], paused["findings"][0]["code"]) == ("NOT_READY", "PAUSED_TOPICS")
+    assert paused["findings"][0]["command"] == f"clusterlink mirror resume {topic_name}"
+    assert "NOT_READY (ignored)" in engine.run("link", "readiness", "link", "--ignore", "PAUSED_TOPICS").stdout
+    assert "is unknown; use some of" in engine.run("link", "readiness", "link", "--ignore", "X", code=2).stderr
+    engine.run("link", "readiness", "missing", code=2)
+    assert not cutover.logged_errors(engine)
+
+
+@pytest.mark.slow
+def test_a_source_that_hangs_delays_neither_the_response_nor_a_failover(source_cluster, start_engine, topic_name):
+    engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
+    groups.commit(source_cluster.bootstrap_servers, f"stray-{topic_name}", topic_name, {0: 1})
+    _wait_for(engine, UNSYNCED_GROUPS="WARNING", FAILBACK="READY")
+    time.sleep(2.5)  # The next call reads the clusters again.
+    (broker,) = source_cluster.nodes
+    broker.suspend()
+    try:
+        request = v1.ChangeMirrorTopicsRequest(
+            action=v1.MIRROR_TOPIC_ACTION_FAILOVER, names=[topic_name], validate_only=True
+        )
+        began = time.monotonic()
+        preview = engine.mirror_topics.ChangeMirrorTopics(request, timeout=30)
+        previewed = time.monotonic()
+        found = _findings(engine)
+        assert previewed - began < 3  # One second of it is the last look at the log ends.
+        assert time.monotonic() - previewed < 6
+        assert {one.code for one in preview.readiness} >= {"LAG", "UNSYNCED_GROUPS", "USERS"}
+        assert list(found["UNSYNCED_GROUPS"].names) == [f"stray-{topic_name}"]
+        assert "This is as of" in found["UNSYNCED_GROUPS"].text
+        assert found["UNSYNCED_GROUPS"].age_ms > 2000
+        assert "The limit is 3 s." in engine.run("link", "readiness", "link", "--max-lag", "3s", code=1).stdout
+        engine.kill()
+        engine.start()
+        _wait_for(engine, LAG="UNKNOWN", UNSYNCED_GROUPS="UNKNOWN", USERS="UNKNOWN", REPLICAS="UNKNOWN")
+        engine.run("link", "readiness", "link", code=2)
+    finally:
+        broker.resume()
+    _wait_for(engine, LAG="READY", USERS="READY")
+
+
+def _add_user(cluster, name):
+    client = topics.admin(cluster.bootstrap_servers)
+    user = UserScramCredentialUpsertion(name, ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096), b"secret")
+    client.alter_user_scram_credentials([user])[name].result(30)
+
+
+@pytest.mark.slow
+def test_users_acls_and_quotas_that_are_missing_here(secured_clusters, start_engine, topic_name, tmp_path):
+    source, local = secured_clusters
+    user = f"app-{topic_name[-8:]}"
+    kafka_scripts.install(tmp_path)
+
+    def provide(cluster):
+        _add_user(cluster, user)
+        rights.create(cluster.bootstrap_servers, rights.acl(topic_name, f"User:{user}"))
+        quota = ["--alter", "--user", user, "--add-config", "producer_byte_rate=1000"]
+        command = [tmp_path / "kafka-configs.sh", "--bootstrap-server", cluster.bootstrap_servers, *quota]
+        subprocess.run(command, check=True, capture_output=True, timeout=120)
+
+    provide(source)
+    engine = linked(source, start_engine(local.bootstrap_servers), topic_name, [topic_name])
+    found = _wait_for(engine, USERS="NOT_READY", ACLS="NOT_READY", QUOTAS="WARNING")
+    assert f"{user} (SCRAM-SHA-512)" in found["USERS"].names
+    assert f"ALLOW READ for User:{user} from * on TOPIC LITERAL {topic_name}" in found["ACLS"].names
+    assert f"producer_byte_rate of user={user}" in found["QUOTAS"].names
+    engine.run("link", "readiness", "link", code=1)
+    provide(local)
+    _wait_for(engine, USERS="READY", ACLS="READY", QUOTAS="READY")
+
+
+@pytest.mark.slow
+def test_a_missing_permission_is_named(secured_clusters, start_engine, topic_name):
+    source, local = secured_clusters
+    topics.create(source.bootstrap_servers, topic_name)
+    rights.grant(source.bootstrap_servers, "alice", rights.remote(topic_name))
+    engine = start_engine(local.bootstrap_servers)
+    remote = v1.RemoteCluster(bootstrap_servers=[source.sasl_bootstrap_servers], security_protocol="SASL_PLAINTEXT")
+    remote.sasl.mechanism, remote.sasl.username, remote.sasl.password = "SCRAM-SHA-256", "alice", "s"
+    link = v1.Link(name="link", remote_cluster=remote, mode=v1.LINK_MODE_BIDIRECTIONAL)
+    engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
+    engine.create_mirror("link", topic_name)
+    unknown = dict.fromkeys(("USERS", "ACLS", "QUOTAS", "UNSYNCED_GROUPS"), "UNKNOWN")
+    found = _wait_for(engine, LAG="READY", FAILBACK="WARNING", **unknown)
+    assert all("lacks the permission DESCRIBE" in found[code].text for code in unknown), found
+    assert "SOURCE" not in found  # A refusal must not break the connection that the link uses.
+    assert "ALTER on the cluster" in found["FAILBACK"].names
+    engine.run("link", "readiness", "link", code=2)
+    engine.run("link", "readiness", "link", "--ignore", ",".join(unknown))
