@@ -17,6 +17,7 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 _HTML = "<img src=x onerror=document.title='hostile'><script>document.title='hostile'</script>"
+_REVERSED = "<img\u202egnp"
 
 
 @pytest.mark.slow
@@ -64,13 +65,17 @@ def test_names_with_html_do_no_harm(
     engine.create_link("from-primary", source_cluster.bootstrap_servers, consumer_offset_sync=sync)
     engine.create_mirror("from-primary", topic_name)
     groups.commit(source_cluster.bootstrap_servers, _HTML, topic_name, {0: 5})
+    groups.commit(source_cluster.bootstrap_servers, _REVERSED, topic_name, {0: 5})
     try:
         browser.open(f"{engine.http_address}/#/links/from-primary/topics/{topic_name}?groups.filter=%3Cimg")
         browser.wait_for(_HTML)
+        browser.wait_for("<img\\u202egnp")
+        assert "\u202e" not in browser.text
         assert browser.driver.title == f"{topic_name} · clusterlink"
         assert browser.driver.find_elements(By.CSS_SELECTOR, "img, #page script") == []
     finally:
         groups.delete(source_cluster.bootstrap_servers, _HTML)
+        groups.delete(source_cluster.bootstrap_servers, _REVERSED)
     browser.open(f"{engine.http_address}/#/links/%3Cb%3Enone%3C%2Fb%3E")
     browser.wait_for('There is no link "<b>none</b>".')
     browser.errors()  # The browser reports the call for a link that does not exist.

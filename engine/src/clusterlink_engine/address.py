@@ -11,6 +11,7 @@ from ipaddress import IPv6Address, ip_address
 _PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _SCHEME = re.compile(r"([^:/\[\]]*)://(.*)", re.DOTALL)
 _ADDRESS = re.compile(r"(?P<host>[\w.-]{1,253}|\[[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*(%[\w.-]+)?\]):(?P<port>[0-9]{1,5})")
+_HARMLESS = re.compile(r"(\w*://)?([\w.-]*(:-?[0-9]{0,6})?|\[?[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,}\]?(:[0-9]*)?)/?")
 
 
 def bootstrap_addresses(servers: Iterable[str], protocol: str) -> tuple[str, ...]:
@@ -27,6 +28,11 @@ def bootstrap_addresses(servers: Iterable[str], protocol: str) -> tuple[str, ...
         ValueError: An address is invalid or missing. The message contains the correction.
     """
     texts = [part.strip() for server in servers for part in server.split(",")]
+    if any("@" in text for text in texts):  # A password can contain commas, so no part is shown.
+        raise ValueError(
+            'An address with "@" is not of the form host:port; remove the user name and password, and set them as '
+            "SASL credentials"
+        )
     found = tuple(_address(text, protocol) for text in texts if text)
     if not found:
         raise ValueError('The list of addresses is empty; add at least one, such as "broker-1:9092"')
@@ -43,7 +49,7 @@ def parse_address(value: str) -> tuple[str, int]:
     host, colon, port = value.rpartition(":")
     host = host.removeprefix("[").removesuffix("]")
     if not colon or not host or not port.isdecimal() or int(port) > 65535:
-        raise ValueError(f'"{value}" is not a valid address; write it as host:port')
+        raise ValueError(f"{quoted(value)} is not a valid address; write it as host:port")
     return host, int(port)
 
 
@@ -63,17 +69,22 @@ def network_of(host: str) -> str:
     return str(address.ipv4_mapped or IPv6Address(int(address) >> 64 << 64))
 
 
+def quoted(address: str) -> str:
+    """Return an invalid address for an error message, unless it has parts that could be a secret."""
+    return f'"{address}"' if _HARMLESS.fullmatch(address) else "An address (not shown, because it may contain a secret)"
+
+
 def _address(text: str, protocol: str) -> str:
     scheme = _SCHEME.fullmatch(text)
     address = (scheme[2] if scheme is not None else text).removesuffix("/")
     match = _ADDRESS.fullmatch(address)
     if match is None or not 0 < int(match["port"]) < 65536:
-        raise ValueError(f'"{text}" is not of the form host:port; {_correction(address)}')
+        raise ValueError(f"{quoted(text)} is not of the form host:port; {_correction(address)}")
     if scheme is None:
         return address
     name = scheme[1].upper()
     if name not in _PROTOCOLS:
-        raise ValueError(f'"{text}" does not begin with a security protocol; write "{address}"')
+        raise ValueError(f'{quoted(text)} does not begin with a security protocol; write "{address}"')
     if protocol and name != protocol:
         raise ValueError(
             f'"{text}" does not fit the security protocol {protocol}; set the security protocol to {name}, or '

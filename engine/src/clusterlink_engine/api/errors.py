@@ -22,6 +22,7 @@ from clusterlink_engine.errors import (
     UnauthenticatedError,
     is_retriable,
 )
+from clusterlink_engine.printable import printable
 
 DOMAIN = "clusterlink.v1"
 DETAILS_KEY = "grpc-status-details-bin"
@@ -74,7 +75,7 @@ def details_of(error: ClusterlinkError) -> tuple[tuple[str, bytes], ...]:
     """
     details = [error_details_pb2.ErrorInfo(reason=error.reason, domain=DOMAIN, metadata=error.metadata)]
     if isinstance(error, RequestError) and error.field:
-        violation = error_details_pb2.BadRequest.FieldViolation(field=error.field, description=str(error))
+        violation = error_details_pb2.BadRequest.FieldViolation(field=printable(error.field), description=str(error))
         details.append(error_details_pb2.BadRequest(field_violations=[violation]))
     packed = []
     for detail in details:

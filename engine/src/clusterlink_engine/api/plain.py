@@ -20,6 +20,12 @@ from clusterlink_engine.errors import InvalidArgumentError
 
 _M = TypeVar("_M", bound=Message)
 
+Admit = Callable[[Any, str, int], bool]
+"""Function that receives a field, its path and its number of entries. It returns whether to convert them, or raises."""
+
+# Maximum length of a name from a request in an error.
+_SHOWN = 100
+
 _TIME, _MASK = "google.protobuf.Timestamp", "google.protobuf.FieldMask"
 _UNSPECIFIED = "UNSPECIFIED"
 _KINDS: Mapping[int, tuple[tuple[type, ...], str]] = {
@@ -61,16 +67,21 @@ def to_json(message: Message) -> str:
     return f"{{{','.join(parts)}}}"
 
 
-def from_plain(data: object, message_type: type[_M]) -> _M:
+def from_plain(data: object, message_type: type[_M], admit: Admit = lambda *_: True) -> _M:
     """Convert plain data to a message of the given type.
 
     Enum values may have their short or their full names. A field that is null is not set.
+
+    Args:
+        data: Plain data.
+        message_type: Type of the message.
+        admit: Decides about each list and map before its entries are converted.
 
     Raises:
         InvalidArgumentError: The data has an unknown field, or a value of the wrong type.
     """
     message = message_type()
-    _fill(message, data, "")
+    _fill(message, data, "", admit)
     return message
 
 
@@ -136,37 +147,40 @@ def _reader_of_one(field: Any) -> Callable[[Any], Any]:
     return to_plain
 
 
-def _fill(message: Message, data: object, path: str) -> None:
+def _fill(message: Message, data: object, path: str, admit: Admit) -> None:
     if not isinstance(data, Mapping):
         raise _unexpected(path, data, "an object")
     # The maps of protobuf raise a SystemError for names that are not valid Unicode.
     fields = {field.name: field for field in message.DESCRIPTOR.fields}
     for name, value in data.items():
         field = fields.get(name)
-        below = f"{path}.{name}" if path else str(name)
+        shown = str(name)[:_SHOWN]
+        below = f"{path}.{shown}" if path else shown
         if field is None:
-            raise _unknown(below, str(name), fields)
+            raise _unknown(below, shown, fields)
         if value is None:
             continue
+        if field.is_repeated and isinstance(value, list | tuple | Mapping) and not admit(field, below, len(value)):
+            continue
         try:
-            _set(message, field, value, below)
-        except (ValueError, TypeError) as error:
+            _set(message, field, value, below, admit)
+        except (ValueError, TypeError, OverflowError) as error:
             raise InvalidArgumentError(
                 f"{below}: the value is not possible; a number may be too large, or a string not valid Unicode.",
                 field=below,
             ) from error
 
 
-def _set(message: Message, field: Any, value: object, path: str) -> None:
+def _set(message: Message, field: Any, value: object, path: str, admit: Admit) -> None:
     target = getattr(message, field.name)
     if isinstance(target, MutableMapping):
         if not isinstance(value, Mapping):
             raise _unexpected(path, value, "an object")
         of_values = field.message_type.fields_by_name["value"]
         for key, entry in value.items():
-            target[key] = _scalar(of_values, entry, f"{path}.{key}")
+            target[key] = _scalar(of_values, entry, f"{path}.{str(key)[:_SHOWN]}")
     elif isinstance(target, MutableSequence):
-        _extend(target, field, value, path)
+        _extend(target, field, value, path, admit)
     elif field.message_type is None:
         setattr(message, field.name, _scalar(field, value, path))
     elif field.message_type.full_name == _TIME:
@@ -174,20 +188,21 @@ def _set(message: Message, field: Any, value: object, path: str) -> None:
     elif field.message_type.full_name == _MASK:
         if not isinstance(value, str):
             raise _unexpected(path, value, "the paths of fields, separated by commas")
-        target.paths.extend(part.strip() for part in value.split(",") if part.strip())
+        if admit(field.message_type.fields_by_name["paths"], f"{path}.paths", value.count(",") + 1):
+            target.paths.extend(part.strip() for part in value.split(",") if part.strip())
     else:
         target.SetInParent()  # An empty message is different from one that is not set.
-        _fill(target, value, path)
+        _fill(target, value, path, admit)
 
 
-def _extend(target: Any, field: Any, value: object, path: str) -> None:
+def _extend(target: Any, field: Any, value: object, path: str, admit: Admit) -> None:
     if not isinstance(value, list | tuple):
         raise _unexpected(path, value, "a list")
     for number, entry in enumerate(value):
         if field.message_type is None:
             target.append(_scalar(field, entry, f"{path}[{number}]"))
         else:
-            _fill(target.add(), entry, f"{path}[{number}]")
+            _fill(target.add(), entry, f"{path}[{number}]", admit)
 
 
 def _set_time(target: Any, value: object, path: str) -> None:

@@ -16,6 +16,7 @@ from clusterlink_proto import v1
 
 _TEXT = 1024
 _ENTRIES = 100
+_MAX_STORED_ENTRIES = 5000
 
 # Users bring the whole bundle of their system: Debian's has 220 KB, and that of certifi 290 KB with its comments.
 _CA_BUNDLE = 400 * 1024
@@ -48,7 +49,7 @@ _LISTS: Mapping[str, int] = {
 # dropped instead of rejected.
 _FILLED_BY_ENGINE = frozenset(
     {
-        *("Link.tasks", "Link.error", "Link.error_message"),
+        *("Link.tasks", "Link.error", "Link.error_message", "Link.validation_note"),
         *("MirrorTopic.partitions", "MirrorTopic.error", "MirrorTopic.error_message", "MirrorTopic.state_detail"),
     }
 )
@@ -80,6 +81,21 @@ def check_sizes(request: Message) -> None:
     """
     is_update = isinstance(request, v1.UpdateLinkRequest)
     _check(_sizes(request.update_mask, "update_mask.") if is_update else _sizes(request, ""), {})  # type: ignore[attr-defined]
+
+
+def admit_list(request: type[Message], field: FieldDescriptor, at: str, length: int) -> bool:
+    """Return whether a list or map of a JSON request is needed. It is counted first, because converting it takes long.
+
+    Raises:
+        InvalidArgumentError: It has too many entries.
+    """
+    if _name(field) in _FILLED_BY_ENGINE:
+        return False
+    # `check_link_update` decides about a link that is already larger than the limit.
+    is_stored = request is v1.UpdateLinkRequest and at.startswith("link.")
+    if not is_stored or length > _MAX_STORED_ENTRIES:
+        _check(iter([_Size(field, at, "{:,} entries", length, limit_of(field))]), {})
+    return True
 
 
 def check_link_update(wanted: v1.Link, stored: v1.Link) -> None:

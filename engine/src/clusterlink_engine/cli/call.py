@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 
 from clusterlink_engine import __version__
+from clusterlink_engine.address import quoted
 from clusterlink_engine.cli.common import UsageError, read_file
 from clusterlink_engine.cli.output import print_error
 from clusterlink_engine.cli.parser import (
@@ -71,9 +72,9 @@ def endpoint(options: argparse.Namespace) -> str:
     given: str = options.engine or os.environ.get(ENDPOINT_VARIABLE) or DEFAULT_ENDPOINT
     if given.startswith("unix:"):
         return given
-    if "://" in given:
+    if "://" in given or "@" in given:
         raise UsageError(
-            f'"{given}" is not an address of the API; write it as HOST:PORT, for example {DEFAULT_ENDPOINT}'
+            f"{quoted(given)} is not an address of the API; write it as HOST:PORT, for example {DEFAULT_ENDPOINT}"
         )
     if given.count(":") > 1 and not given.startswith("["):
         given = f"[{given}]"

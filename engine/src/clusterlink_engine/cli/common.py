@@ -22,6 +22,9 @@ Command = Callable[[grpc.Channel, argparse.Namespace], int]
 # separates two properties only if a name and an equals sign follow.
 _NEXT_PROPERTY = re.compile(r",(?=[a-z][a-z0-9._-]*=)")
 
+# Anything else before an equals sign may be a part of a secret, so errors must not repeat it.
+PROPERTY_NAME = re.compile(r"[\w.-]+")
+
 _UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000}
 _DURATION = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?) ?({'|'.join(_UNITS)})?")
 
@@ -98,10 +101,10 @@ def properties(texts: Iterable[str]) -> dict[str, str]:
         UsageError: A part is not a property.
     """
     found: dict[str, str] = {}
-    for part in (part for text in texts for part in _NEXT_PROPERTY.split(text)):
+    for number, part in enumerate((part for text in texts for part in _NEXT_PROPERTY.split(text)), 1):
         name, equals, value = part.partition("=")
-        if not name or not equals:
-            raise UsageError(f'"{part}" is not a property; write it as NAME=VALUE')
+        if not equals or not PROPERTY_NAME.fullmatch(name.strip()):
+            raise UsageError(f"entry {number} of --config is not a property; write it as NAME=VALUE")
         found[name.strip()] = value.strip()
     return found
 

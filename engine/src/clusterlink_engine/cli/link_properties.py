@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 
-from clusterlink_engine.cli.common import UsageError
+from clusterlink_engine.cli.common import PROPERTY_NAME, UsageError
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_proto import v1
 
@@ -81,7 +81,8 @@ def put(link: v1.Link, properties: Mapping[str, str]) -> list[str]:
         try:
             _put(link, name, path, text)
         except ValueError as error:
-            raise UsageError(f'{name}: "{text}" is invalid: {error}') from error
+            # The value can be a secret, for example the content of a file that was named by mistake.
+            raise UsageError(f"{name}: the value is invalid: {error}") from error
         group, _, rest = path.partition(".")
         fields.append(f"{group}.{rest.partition('.')[0]}" if group == "remote_cluster" else group)
     if link.topic_config_sync.include_is_default and _INCLUDE not in properties:
@@ -104,11 +105,11 @@ def from_lines(text: str) -> dict[str, str]:
         UsageError: A line is not a property.
     """
     found: dict[str, str] = {}
-    for line in (line.strip() for line in text.splitlines()):
+    for number, line in enumerate(map(str.strip, text.removeprefix("\ufeff").splitlines()), 1):
         if line and not line.startswith("#"):
             name, equals, value = line.partition("=")
-            if not equals:
-                raise UsageError(f'the line "{line}" is not a property; write it as NAME=VALUE')
+            if not equals or not PROPERTY_NAME.fullmatch(name.strip()):
+                raise UsageError(f"line {number} of --config-file is not a property; write it as NAME=VALUE")
             found[name.strip()] = value.strip()
     return found
 
@@ -198,6 +199,8 @@ def _pairs(text: str) -> dict[str, str]:
 def _filters(name: str, text: str) -> Iterable[Message]:
     try:
         entries = _object(json.loads(text), (_LISTS[name],)).get(_LISTS[name], [])
+    except RecursionError as error:
+        raise ValueError(f"it is nested too deeply; write it as {_EXAMPLES[name]}") from error
     except ValueError as error:
         raise ValueError(f"{error}; write it as {_EXAMPLES[name]}") from error
     if not isinstance(entries, list):

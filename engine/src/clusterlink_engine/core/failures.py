@@ -2,6 +2,7 @@
 
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.model.states import MirrorError
+from clusterlink_engine.printable import command_line
 
 
 def batch_refused(name: str, first: int, end: int, response: str) -> Refusal:
@@ -80,4 +81,4 @@ def _offsets(first: int, end: int) -> str:
 
 def _rebuild(name: str) -> str:
     """Return the sentence that tells users how to repair the mirror of a partition."""
-    return f"Run `clusterlink mirror rebuild {name.rpartition('-')[0]}` to copy the topic again."
+    return f"Run `{command_line('mirror rebuild', [name.rpartition('-')[0]])}` to copy the topic again."

@@ -26,6 +26,11 @@ def _check(what: str, value: str, longest: int, field: str) -> None:
 def check_link_name(value: str, field: str) -> None:
     """Raise InvalidArgumentError if `value` is not a valid link name."""
     _check("link name", value, MAX_TOPIC_NAME, field)
+    if value.startswith("-"):
+        raise InvalidArgumentError(
+            f'The link name "{value}" begins with "-", so commands would read it as an option; choose another name.',
+            field=field,
+        )
 
 
 def check_topic_name(value: str, field: str) -> None:

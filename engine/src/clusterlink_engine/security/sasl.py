@@ -58,7 +58,8 @@ class OAuth(Section):
             parts = urlsplit(value)
             host, _ = parts.hostname, parts.port
         except ValueError as error:
-            raise ValueError(f"the URL of the token endpoint is invalid: {error}") from error
+            # The text of the error can repeat a password, which `urlsplit` takes for the port.
+            raise ValueError("the URL of the token endpoint is invalid; check its host and port") from error
         if parts.scheme not in ("https", "http") or not host or not value.isascii() or not value.isprintable():
             raise ValueError("the URL of the token endpoint is invalid; write it as https://HOST[:PORT]/PATH")
         if parts.username is not None or parts.fragment or " " in value:

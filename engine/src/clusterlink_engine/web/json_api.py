@@ -3,6 +3,7 @@
 import json
 from collections.abc import Coroutine
 from contextlib import ExitStack
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Protocol, TypeVar, cast
 
@@ -21,7 +22,7 @@ from clusterlink_engine.api.audit import current_caller
 from clusterlink_engine.api.errors import Refusal, plain_error, refusal_of
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.api.plain import from_plain, to_json
-from clusterlink_engine.api.request_limits import check_sizes
+from clusterlink_engine.api.request_limits import admit_list, check_sizes
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, PermissionDeniedError
 from clusterlink_proto import v1
 from clusterlink_proto.discarded import lines
@@ -97,7 +98,8 @@ class JsonApi:
             body = await self._body(request, caller)
             with self._gate.slot(caller):
                 async with self._turns:
-                    message = from_plain(_parsed(body), GetMessageClass(method.input_type))
+                    kind = GetMessageClass(method.input_type)
+                    message = from_plain(_parsed(body), kind, partial(admit_list, kind))
                     check_sizes(message)
                 reply = await self._on_loop(self._admitted(caller, service, method.name, message))
                 async with self._turns:
@@ -203,8 +205,9 @@ def _method(request: Request) -> tuple[Any, Any]:
     if request.method != "POST":
         raise HTTPException(HTTPStatus.METHOD_NOT_ALLOWED, "Call the methods of the API with POST.", {"allow": "POST"})
     service_name, _, name = request.path_params["method"].partition("/")
-    service = v1.DESCRIPTOR.services_by_name.get(service_name)
-    method = service.methods_by_name.get(name) if service is not None else None
+    # The maps of protobuf ignore everything after a NUL character.
+    service = dict(v1.DESCRIPTOR.services_by_name).get(service_name)
+    method = dict(service.methods_by_name).get(name) if service is not None else None
     if method is None:
         raise NotFoundError(f"{request.url.path}: the API has no such method.")
     return service, method

@@ -6,6 +6,7 @@ from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.model.resources import Direction, LinkMode, MirrorTopic
+from clusterlink_engine.printable import command_line
 from clusterlink_engine.state.store import StateStore
 
 
@@ -35,7 +36,8 @@ async def prepare_failback(
         remedy = (
             "A link with a topic prefix cannot become one."
             if link.topic_prefix
-            else f"Change it with `clusterlink link update {link.name} --mode BIDIRECTIONAL`, or with `mode` in Terraform."
+            else f"Change it with `{command_line('link update', [link.name], mode='BIDIRECTIONAL')}`, "
+            "or with `mode` in Terraform."
         )
         raise FailedPreconditionError(
             f'The mode of the link "{link.name}" is {link.mode}; only a BIDIRECTIONAL link can reverse its mirror topics. '

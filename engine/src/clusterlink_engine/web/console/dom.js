@@ -11,6 +11,9 @@ const SVG_TAGS = new Set(["svg", "path", "circle", "line", "rect", "g"]);
 // Attributes that a browser would run as code or use for navigation. Only addresses within the page are allowed.
 const LOCAL_ADDRESS = /^#/;
 
+// Characters that are invisible or change the writing direction, so that one name could look like another.
+const UNPRINTABLE = /(?![\n\t])[\p{C}\p{Zl}\p{Zp}]/gu;
+
 // Description from which an element was made, so that the next update finds what has changed.
 const described = new WeakMap();
 
@@ -85,7 +88,7 @@ function isSameKind(node, child) {
 }
 
 function create(child) {
-  if (!child.tag) return document.createTextNode(String(child));
+  if (!child.tag) return document.createTextNode(printable(child));
   const node = SVG_TAGS.has(child.tag) ? document.createElementNS(SVG, child.tag) : document.createElement(child.tag);
   update(node, child);
   return node;
@@ -93,7 +96,7 @@ function create(child) {
 
 function update(node, child) {
   if (!child.tag) {
-    const text = String(child);
+    const text = printable(child);
     if (node.data !== text) node.data = text;
     return;
   }
@@ -116,5 +119,14 @@ function set(node, name, value) {
   else if (name === "value" || name === "checked" || name === "indeterminate") node[name] = value ?? "";
   else if (value == null || value === false) node.removeAttribute(name);
   else if (name === "href" && !LOCAL_ADDRESS.test(value)) throw new Error(`not an address within the page: ${value}`);
-  else node.setAttribute(name, value === true ? "" : value);
+  else node.setAttribute(name, value === true ? "" : printable(value));
+}
+
+/** Return a text with its unprintable characters escaped, in the same form as on the command line. */
+function printable(value) {
+  return String(value).replace(UNPRINTABLE, (char) => {
+    const code = char.codePointAt(0);
+    const [letter, digits] = code < 0x100 ? ["x", 2] : code < 0x10000 ? ["u", 4] : ["U", 8];
+    return `\\${letter}${code.toString(16).padStart(digits, "0")}`;
+  });
 }
