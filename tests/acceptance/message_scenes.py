@@ -260,6 +260,23 @@ def _(s: Scene) -> None:
     s.show("plan")
 
 
+@scene("Checks of a changed connection")
+def _(s: Scene) -> None:
+    s.make(link())
+    s.write(link().replace("broker-1:9092", "broker-2:9092"))
+    for fault in (
+        Fault(
+            grpc.StatusCode.FAILED_PRECONDITION, reason="TIMEOUT_ERROR", message="The remote cluster did not respond."
+        ),
+        Fault(
+            grpc.StatusCode.PERMISSION_DENIED, reason="PERMISSION_DENIED", message="UpdateLink needs the role admin."
+        ),
+    ):
+        for one in (Fault(), fault):  # The first call only validates the values.
+            s.engine.inject("UpdateLink(validate_only)", one)
+        s.show("plan")
+
+
 @scene("Errors of the engine")
 def _(s: Scene) -> None:
     for fault in (

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+import pytest
+
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import Listener
@@ -44,3 +46,19 @@ def test_local_cluster_as_remote_cluster_and_unreachable_source(
     planned = terraform.plan()
     assert planned.actions == {LINK: "create"}
     assert [warning["summary"] for warning in planned.diagnostics("warning")] == ["Link cannot be created yet"]
+
+
+@pytest.mark.slow
+def test_a_new_connection_of_a_link_is_checked(
+    terraform: Terraform, source_cluster: KafkaCluster, destination_cluster: KafkaCluster
+) -> None:
+    terraform.step(CONFIG % source_cluster.bootstrap_servers, {LINK: "create"})
+    terraform.write(CONFIG % destination_cluster.bootstrap_servers)
+    assert terraform.plan().error("Wrong remote cluster", source_cluster.cluster_id)
+    terraform.write(CONFIG % f"127.0.0.1:{ports.free_port()}")
+    planned = terraform.plan()
+    assert planned.actions == {LINK: "update"}
+    assert [warning["summary"] for warning in planned.diagnostics("warning")] == ["Link cannot be changed yet"]
+    later = f'resource "terraform_data" "later" {{ input = "{source_cluster.bootstrap_servers}" }}'
+    terraform.write(CONFIG % "${terraform_data.later.output}" + later)
+    assert [warning["summary"] for warning in terraform.plan().diagnostics("warning")] == ["Link not checked"]

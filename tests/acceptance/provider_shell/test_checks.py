@@ -54,18 +54,13 @@ def test_a_wrong_cluster_is_an_error(terraform: Terraform, fake_engine: FakeEngi
 
 
 @pytest.mark.parametrize(
-    ("code", "is_told"),
-    [
-        (grpc.StatusCode.PERMISSION_DENIED, False),
-        (grpc.StatusCode.UNIMPLEMENTED, False),
-        (grpc.StatusCode.UNAVAILABLE, True),
-    ],
+    "code", [grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.UNAVAILABLE]
 )
 def test_a_link_that_cannot_be_checked_is_planned(
-    terraform: Terraform, fake_engine: FakeEngine, code: grpc.StatusCode, is_told: bool
+    terraform: Terraform, fake_engine: FakeEngine, code: grpc.StatusCode
 ) -> None:
     fake_engine.inject("CheckNewLink", Fault(code))
     terraform.write(CONFIG)
     planned = terraform.plan()
     assert planned.actions == {LINK: "create"}
-    assert ("Link not checked" in planned.output) is is_told
+    assert "Link not checked" in planned.output

@@ -100,6 +100,12 @@ def print_error(text: str) -> None:
     print(f"clusterlink: {printable(text)}", file=sys.stderr)
 
 
+def print_dry_run(text: str) -> None:
+    """Say on standard error, below the result, that a command has changed nothing. `text` says what it has checked."""
+    sys.stdout.flush()
+    print(f"Dry run: nothing was changed. {printable(text)}", file=sys.stderr)
+
+
 def name_of(enum: Any, value: int) -> str:
     """Return the name of an enum value without the prefix of the enum."""
     from clusterlink_engine.api.plain import short_name

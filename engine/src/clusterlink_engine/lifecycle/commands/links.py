@@ -33,7 +33,7 @@ from clusterlink_engine.preflight.connectivity import require_a_broker
 from clusterlink_engine.preflight.link_check import LinkCheck
 from clusterlink_engine.preflight.permissions import Feature
 from clusterlink_engine.preflight.report import Check, Status
-from clusterlink_engine.printable import some_of
+from clusterlink_engine.printable import command_line, some_of
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
@@ -45,6 +45,12 @@ log = logging.getLogger(__name__)
 
 # Time limit for create and update to reach the remote cluster.
 _CONNECT_SECONDS = 10.0
+
+_CONTACTED = "The remote cluster accepted the connection. Permissions were not checked."
+_NOT_CONTACTED = (
+    "The remote cluster was not contacted, because the connection does not change. Permissions were not checked."
+)
+_NOT_REACHED = "The remote cluster could not be reached, so credentials and permissions were not checked."
 
 _BOOTSTRAP = "link.remote_cluster.bootstrap_servers"
 _SASL, _TLS = "remote_cluster.sasl", "remote_cluster.tls"
@@ -185,10 +191,7 @@ class Links:
                 _check_recipient(link, changed.remote)
             if validate_only:
                 return changed
-            if changed.remote != link.remote:
-                changed = changed.model_copy(update={"remote": await self._with_cluster_id(changed)})
-            elif _SASL in fields or _TLS in fields:
-                await self._try_credentials(changed)
+            changed, _ = await self.try_out(changed, link, fields)
             if changed == link:
                 return link
             await self._state.write(changed)
@@ -198,6 +201,27 @@ class Links:
             self._local_worker[link.name].run_syncs_now()
         log.info("link %s updated", link.name)
         return changed
+
+    async def try_out(self, link: Link, stored: Link | None, fields: Collection[str]) -> tuple[Link, str]:
+        """Contact the remote cluster as the creation or update of a link does.
+
+        Args:
+            link: Link that `create` or `update` has validated.
+            stored: Link before the update. None for a new link.
+            fields: Fields of the update.
+
+        Returns:
+            Link with the id of its remote cluster, and sentences about what was checked.
+
+        Raises:
+            FailedPreconditionError: The cluster cannot be reached, refuses the credentials, or is the wrong one.
+            KafkaError: The cluster rejects a request.
+        """
+        if stored is None or link.remote != stored.remote:
+            return link.model_copy(update={"remote": await self._with_cluster_id(link)}), _CONTACTED
+        if _SASL not in fields and _TLS not in fields:
+            return link, _NOT_CONTACTED
+        return link, _CONTACTED if await self._try_credentials(link) else _NOT_REACHED
 
     async def pause(self, name: str) -> Link:
         """Pause all mirror topics of a link. This has no effect if the link is paused."""
@@ -285,7 +309,7 @@ class Links:
             )
             raise FailedPreconditionError(
                 f'The link "{name}" has {len(mirrors)} mirror topics ({names}); delete them first: '
-                f"`clusterlink mirror delete --link {name} --all` keeps their topics."
+                f"`{command_line('mirror delete', link=name, all=True)}` keeps their topics."
                 + (hint if all(mirror.automatic for mirror in mirrors) else ""),
                 field="name",
                 reason="LINK_HAS_MIRROR_TOPICS",
@@ -363,11 +387,14 @@ class Links:
             cluster.close()
         return remote.model_copy(update={"cluster_id": metadata.cluster_id})
 
-    async def _try_credentials(self, link: Link) -> None:
-        """Raise FailedPreconditionError if the remote cluster refuses the credentials that a link has already.
+    async def _try_credentials(self, link: Link) -> bool:
+        """Try the credentials that a link has already, and return whether the remote cluster has responded.
 
         Existing connections outlive a password, so the link may seem to work. A cluster that does not respond is no
         error, because nothing changes.
+
+        Raises:
+            FailedPreconditionError: The cluster refuses the credentials.
         """
         try:
             await self._with_cluster_id(link)
@@ -376,6 +403,9 @@ class Links:
                 raise
         except KafkaError as error:
             log.info("the credentials of link %s were not tried: %s", link.name, error)
+        else:
+            return True
+        return False
 
     async def _check_is_another(self, remote: Cluster) -> None:
         is_local = await is_local_cluster(self._local, remote, self._preflight.state_topic)

@@ -134,7 +134,10 @@ def _validate_with_engine(context: PlanContext[Session], session: Session, plann
     mask = convert.changed_fields(prior, planned) if prior is not None else []
     if mask:
         session.links.record_update(planned["name"], mask)
+    changes_connection = any(field.startswith("remote_cluster") for field in mask) and not context.is_applied
     if not cty.is_wholly_known({key: value for key, value in context.config.items() if key != "timeouts"}):
+        if prior is None or changes_connection:
+            preflight.report_unchecked(context.diagnostics, planned["name"], "Some values are only known after apply.")
         return
     message = convert.to_message(planned, context.config)
     try:
@@ -143,13 +146,18 @@ def _validate_with_engine(context: PlanContext[Session], session: Session, plann
             preflight.check_new_link(context, session, message)
         elif mask:
             session.client.update_link(message, mask, seconds=READ_SECONDS, validate_only=True)
+            if changes_connection:
+                preflight.check_update(context, session, message, mask)
     except EngineError as error:
         # The replaced link still exists, so its name, prefix and place are still in use.
         replaced = prior is None and session.link_names.contains(message.name)
         if replaced and error.code is not grpc.StatusCode.INVALID_ARGUMENT and not error.is_unreachable:
+            preflight.check_new_link(context, session, message)
             return
         # The limit was checked above. The engine cannot know that a renamed link replaces another
         # one.
         if error.code is grpc.StatusCode.RESOURCE_EXHAUSTED:
+            if prior is None:
+                preflight.check_new_link(context, session, message)
             return
         raise DiagnosticError(error.diagnostics) from error

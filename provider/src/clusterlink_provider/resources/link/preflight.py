@@ -1,4 +1,4 @@
-"""The check of both clusters before a new link is created.
+"""The check of both clusters before a link is created, or gets another connection.
 
 Missing users, permissions and brokers are only warnings, because the same apply may create them. A
 wrong cluster is an error.
@@ -24,26 +24,65 @@ _RESPONSE_SECONDS = 2.0
 _BROKERS = ("remote_cluster", "bootstrap_servers")
 # The only check whose failure no other resource can solve.
 _IDENTITY = "cluster id"
+_NOT_CHECKED = "Link not checked"
 
 
 def check_new_link(context: PlanContext[Session], session: Session, link: v1.Link) -> None:
-    """Ask the engine to check the requirements of a new link.
-
-    A caller without the permission to create links gets no warning.
-    """
+    """Ask the engine to check the requirements of a new link."""
     try:
         checks = session.client.check_new_link(link, seconds=_SECONDS, response_seconds=_RESPONSE_SECONDS)
     except EngineError as error:
-        if error.code not in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):
-            context.diagnostics.warning(
-                "Link not checked",
-                f"The engine could not check what the link {link.name} needs: {sentence(error.message)} To check it after "
-                f"apply, run `clusterlink link check {link.name}`.",
-            )
+        context.diagnostics.warning(
+            _NOT_CHECKED,
+            f"The engine could not check what the link {link.name} needs: {sentence(error.message)} To check it after "
+            f"apply, run `clusterlink link check {link.name}`.",
+        )
         _log.info("the link %s was not checked: %s", link.name, error.message)
         return
-    report_missing(
-        context.diagnostics, link.name, [check for check in checks if check.status == v1.CHECK_STATUS_MISSING]
+    missing = [check for check in checks if check.status == v1.CHECK_STATUS_MISSING]
+    report_missing(context.diagnostics, link.name, missing)
+    unknown = [check for check in checks if check.required and check.status == v1.CHECK_STATUS_UNKNOWN]
+    if unknown and not any(check.required for check in missing):
+        report_unchecked(context.diagnostics, link.name, f"These checks had no result:\n\n{rows(unknown)}")
+
+
+def check_update(context: PlanContext[Session], session: Session, link: v1.Link, mask: Sequence[str]) -> None:
+    """Ask the engine to try the new connection of a link."""
+    diagnostics = context.diagnostics
+    try:
+        tried = session.client.try_link_update(link, mask, seconds=_SECONDS + _RESPONSE_SECONDS)
+    except EngineError as error:
+        if error.reason == "WRONG_CLUSTER":
+            _report_wrong_cluster(diagnostics, link.name, error.message)
+        elif error.code is grpc.StatusCode.FAILED_PRECONDITION:
+            diagnostics.warning(
+                "Link cannot be changed yet",
+                f"The engine will refuse to change the link {link.name} until this problem is solved: "
+                f"{sentence(error.message)}",
+                ("remote_cluster",),
+            )
+        else:
+            report_unchecked(diagnostics, link.name, sentence(error.message))
+        return
+    if not tried.validation_note:
+        report_unchecked(diagnostics, link.name, "This version of the engine cannot do that during a plan.")
+
+
+def report_unchecked(diagnostics: Diagnostics, name: str, reason: str) -> None:
+    """Warn that a plan does not show whether apply can connect to the remote cluster."""
+    diagnostics.warning(
+        _NOT_CHECKED,
+        f"The address, the cluster id and the credentials of the link {name} were not checked, so apply may still "
+        f"fail. {reason}",
+    )
+
+
+def _report_wrong_cluster(diagnostics: Diagnostics, name: str, detail: str) -> None:
+    diagnostics.error(
+        "Wrong remote cluster",
+        f"The link {name} cannot use this remote cluster: {sentence(detail)} Check `bootstrap_servers` and "
+        "`cluster_id` in `remote_cluster`.",
+        _BROKERS,
     )
 
 
@@ -51,12 +90,7 @@ def report_missing(diagnostics: Diagnostics, name: str, missing: Sequence[v1.Lin
     """Report what is missing: first a wrong cluster, then what prevents the creation, then the rest."""
     for check in missing:
         if check.check == _IDENTITY:
-            diagnostics.error(
-                "Wrong remote cluster",
-                f"The link {name} cannot use this remote cluster: {sentence(check.detail)} Check `bootstrap_servers` and "
-                "`cluster_id` in `remote_cluster`.",
-                _BROKERS,
-            )
+            _report_wrong_cluster(diagnostics, name, check.detail)
     required = [check for check in missing if check.required and check.check != _IDENTITY]
     others = [check for check in missing if not check.required]
     if required:
