@@ -18,7 +18,9 @@ from google.protobuf import any_pb2
 from google.protobuf.timestamp_pb2 import Timestamp
 from google.rpc import error_details_pb2, status_pb2
 
+from clusterlink_engine.api import consequences
 from clusterlink_proto import rpc, v1
+from tests.support import fake_advice
 from tests.support.certificates import Certificate
 from tests.support.fake_links import RefusedError, check_link, fill_link, shown
 
@@ -163,12 +165,13 @@ class FakeEngine:
     def create_source_topic(self, name: str, partitions: int = 1) -> None:
         self.source_topics[name] = partitions
 
-    def fail_mirror_topic(self, name: str) -> None:
-        """Make a mirror topic fail as if another client had written a record."""
+    def fail_mirror_topic(self, name: str, error: str = "FOREIGN_WRITE") -> None:
+        """Make a mirror topic fail, by default as if another client had written a record."""
         with self.lock:
             topic = self.topics[name]
             topic.state = v1.MIRROR_TOPIC_STATE_FAILED
-            topic.error, topic.error_message = "FOREIGN_WRITE", "Partition 0: offset 7 was written by another client."
+            topic.error, topic.error_message = error, "Partition 0: offset 7 was written by another client."
+            fake_advice.add_failure(topic)
 
     def inject(self, method: str, *faults: Fault) -> None:
         self.faults.setdefault(method, []).extend(faults)
@@ -293,12 +296,13 @@ class FakeEngine:
         ]
         if self._link(request.name).mirror_topic_count > len(detached):
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "LINK_HAS_MIRROR_TOPICS", "Mirror topics are live.")
+        left = consequences.of_link_deletion([topic for topic in self.topics.values() if topic.link == request.name])
         for name in detached:
             self._delete_mirror_topic(
                 v1.DeleteMirrorTopicRequest(name=name, topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC)
             )
         del self.links[request.name]
-        return v1.DeleteLinkResponse()
+        return v1.DeleteLinkResponse(consequences=left)
 
     def _list_consumer_groups(self, request: v1.ListConsumerGroupsRequest) -> v1.ListConsumerGroupsResponse:
         self._link(request.link)
@@ -433,8 +437,11 @@ class FakeEngine:
 
     def _rebuild_mirror_topic(self, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._live(request)
+        if request.validate_only:
+            return v1.MirrorTopic(name=topic.name, consequences=consequences.of_rebuild(topic))
         if topic.state == v1.MIRROR_TOPIC_STATE_FAILED or topic.warnings:
             del topic.warnings[:]
+            topic.ClearField("problem")
             topic.state = v1.MIRROR_TOPIC_STATE_PAUSED if topic.paused else v1.MIRROR_TOPIC_STATE_ACTIVE
             topic.error = topic.error_message = ""
             topic.topic_id = uuid.uuid4().hex
@@ -581,7 +588,10 @@ class FakeEngine:
         if not request.validate_only:
             self.changes.append(request)
         results = [self._change_one(request, name) for name in names]
-        return v1.ChangeMirrorTopicsResponse(results=results, groups=self.groups if request.validate_only else ())
+        if not request.validate_only:
+            return v1.ChangeMirrorTopicsResponse(results=results)
+        found = fake_advice.consequences_of(request, results, self.links)
+        return v1.ChangeMirrorTopicsResponse(results=results, groups=self.groups, consequences=found)
 
     def _change_one(self, request: v1.ChangeMirrorTopicsRequest, name: str) -> v1.MirrorTopicResult:
         action = v1.MirrorTopicAction.Name(request.action).removeprefix("MIRROR_TOPIC_ACTION_").lower()

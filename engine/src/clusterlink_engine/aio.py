@@ -1,12 +1,14 @@
-"""Long-lived asyncio tasks that cannot fail unnoticed, and the back-off between retries."""
+"""Long-lived asyncio tasks that cannot fail unnoticed, and sharing of the event loop."""
 
 import asyncio
 import logging
-import random
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from contextvars import copy_context
 from typing import Any, Self, TypeVar, cast
 from weakref import WeakValueDictionary
+
+from clusterlink_engine.retries import WORK, Work
 
 log = logging.getLogger(__name__)
 
@@ -54,13 +56,17 @@ class Tasks:
     starts the owner again, because the behaviour without the task is undefined.
     """
 
-    def __init__(self, on_fatal: FatalHandler) -> None:
+    def __init__(self, on_fatal: FatalHandler, link: str = "") -> None:
+        """Start without tasks. `link` is the link for which all of them work, if there is one."""
+        self._link = link
         self._on_fatal = on_fatal
         self._tasks: set[asyncio.Task[None]] = set()
 
     def start(self, name: str, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Start a task. The coroutine may return, but must not raise."""
-        task = asyncio.get_running_loop().create_task(coroutine, name=name)
+        """Start a task. The coroutine may return, but must not raise. Users see the name if it keeps failing."""
+        context = copy_context()
+        context.run(WORK.set, Work(name, self._link))
+        task = asyncio.get_running_loop().create_task(coroutine, name=name, context=context)
         self._tasks.add(task)
         task.add_done_callback(self._done)
         return task
@@ -83,28 +89,6 @@ class Tasks:
         if error is not None:
             log.error("task %s failed", task.get_name(), exc_info=error)
             self._on_fatal(error)
-
-
-class Backoff:
-    """Delays that double from `first` to `longest` seconds, each reduced by up to a quarter of jitter."""
-
-    def __init__(self, first: float = 0.05, longest: float = 5.0) -> None:
-        self._first = first
-        self._longest = longest
-        self._next = first
-
-    def reset(self) -> None:
-        """Restart with the first delay after a successful attempt."""
-        self._next = self._first
-
-    def next(self) -> float:
-        """Return the seconds to wait before the next attempt."""
-        delay, self._next = self._next, min(self._next * 2, self._longest)
-        return delay * random.uniform(0.75, 1.0)
-
-    async def wait(self) -> None:
-        """Wait before the next attempt."""
-        await asyncio.sleep(self.next())
 
 
 class Turns:

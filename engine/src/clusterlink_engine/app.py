@@ -19,7 +19,7 @@ from prometheus_client import ProcessCollector
 from clusterlink_engine import __version__
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import Backoff, CallerTurns, FatalHandler, Tasks
+from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.api.audit import current_caller
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
@@ -46,6 +46,7 @@ from clusterlink_engine.lifecycle.topic_watcher import TopicWatcher
 from clusterlink_engine.model.resources import Direction, Link, PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.observability.exposition import render
+from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.metrics import describe
 from clusterlink_engine.preflight.patience import StartPatience
 from clusterlink_engine.replication.destination import Destination
@@ -55,6 +56,7 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.replication.throttle import Bucket
+from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.runtime.link import LinkRuntime, Local
 from clusterlink_engine.runtime.roles import Listeners
@@ -216,13 +218,13 @@ class Process:
         await self._server.start()
         records = await self._patience.repeat(lambda: self._state_topic.read(_STATE_SECONDS))
         await _remove_dead_members(records, self._membership)
-        self._members.start("membership", self._membership.run())
+        self._members.start("membership in the group of engine processes", self._membership.run())
         takeover_watch = TakeoverWatch(self._cluster, self._settings.state.topic, self._membership.lease)
-        self._members.start("takeover watch", takeover_watch.run())
+        self._members.start("watching the state topic", takeover_watch.run())
         group_view = await self._membership.change(self._membership.group_view)
         self._tasks.start("events", self._journal.run())
         self._local.destination.start()
-        self._tasks.start("gap filling", self._local_worker.gaps.run())
+        self._tasks.start("choosing how to fill gaps", self._local_worker.gaps.run())
         if self._supervised is not None:
             self._tasks.start("listen", self._listen_when_allowed(self._supervised))
         elif self._membership.leads:
@@ -232,7 +234,7 @@ class Process:
         if self._membership.leads:
             await self._patience.repeat(self._lead)
         else:
-            self._tasks.start("follow", self._follow(group_view))
+            self._tasks.start("taking the lead", self._follow(group_view))
         code = "compiled" if self._local.splitter is cut_compiled else "Python"
         log.info(
             "engine %s for cluster %s is running; record code: %s; modules: %s",
@@ -263,12 +265,13 @@ class Process:
                 return await self._lead()
             except (KafkaError, StateUnavailableError) as error:
                 log.warning("this process must lead, but cannot yet: %s", error)
+                backoff.failed(error)
             await backoff.wait()
             group_view = self._membership.group_view
 
     async def _follow_leader(self, group_view: GroupView) -> None:
         """Follow the leader until this process must lead."""
-        backoff = Backoff(0.1, 1.0)
+        backoff = Delays(0.1, 1.0)  # The leader reports a process that does not follow it.
         logged = ""
         while not self._membership.leads:
             place = self._leader_place()
@@ -348,6 +351,8 @@ class Process:
         tracker = self.leader.state_tracker if self.leader is not None else None
         paused = self.leader.lags.paused() if self.leader is not None else {}
         families = [*await describe(self._local_worker, self._local, tracker, paused, self._turns), *_USAGE.collect()]
+        if self.leader is not None:
+            families += former_source_metrics(self.leader.former_sources.all())
         return await asyncio.to_thread(render, families, worker)
 
     async def _is_ready(self) -> bool:

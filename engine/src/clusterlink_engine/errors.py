@@ -141,9 +141,17 @@ class UnresolvableBootstrapError(ClusterUnavailableError):
 
 
 class ClusterTimeoutError(ClusterUnavailableError):
-    """No response arrived before the deadline. The request may have been executed."""
+    """No response arrived before the deadline. The request may have been executed.
+
+    Attributes:
+        waited: Seconds for which the engine has waited. 0 if that is unknown.
+    """
 
     reason = "TIMEOUT_ERROR"
+
+    def __init__(self, message: str, *, side: Side, waited: float = 0.0) -> None:
+        super().__init__(message, side=side)
+        self.waited = waited
 
 
 class BrokerRefusedError(KafkaError):

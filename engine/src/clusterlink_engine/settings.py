@@ -48,6 +48,13 @@ class LocalCluster(Security):
     bootstrap_servers: tuple[str, ...] = Field(min_length=1)
     """Addresses `host:port` of some brokers of the local cluster, as a list or separated by commas. Required."""
 
+    name: str = Field(default="", max_length=64)
+    """Name of the cluster in the console and in `clusterlink status`, such as "production"."""
+
+    client_servers: tuple[str, ...] = ()
+    """Addresses that applications use for this cluster, if they differ from `bootstrap_servers`. They are shown
+    after a failover."""
+
     sasl: LocalSasl | None = None
     """Credentials. Required for SASL_PLAINTEXT and SASL_SSL, and not allowed for other protocols."""
 
@@ -55,7 +62,7 @@ class LocalCluster(Security):
     """TLS certificates, for SSL and SASL_SSL only. By default the engine trusts the CAs of its machine
     and presents no client certificate."""
 
-    @field_validator("bootstrap_servers", mode="before")
+    @field_validator("bootstrap_servers", "client_servers", mode="before")
     @classmethod
     def _listed(cls, value: Any) -> Any:
         return (value,) if isinstance(value, str) else value
@@ -287,7 +294,7 @@ def load(
             values = tomllib.loads(path.read_text(encoding="utf-8"))
         except OSError as error:
             raise SettingsError(f"{path}: cannot be read: {error.strerror}") from error
-        except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+        except (ValueError, RecursionError) as error:  # Also for too many digits, or too deep nesting.
             raise SettingsError(f"{path}: is not valid TOML: {error}") from error
     _merge(values, _from_environment(environment))
     _merge(values, dict(flags or {}))
@@ -337,7 +344,7 @@ def _from_text(text: str) -> Any:
     if text.startswith("["):
         try:
             return json.loads(text)
-        except json.JSONDecodeError:
+        except (ValueError, RecursionError):
             return text
     return text
 

@@ -5,11 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from clusterlink_engine.api.consequences import of_detach
 from clusterlink_engine.cli import main
-from clusterlink_engine.cli.advice import deletion_with_data, kept_settings, ways_out, without_groups
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.properties import check_config
 from clusterlink_proto import v1
+from tests.support.fake_advice import consequences_of
 from tests.support.fake_engine import FakeEngine
 
 
@@ -42,13 +43,17 @@ def automatic(*filters: tuple[str, str, str]) -> v1.Link:
     return link
 
 
+def codes(link: v1.Link, **request: object) -> set[str]:
+    results = [v1.MirrorTopicResult(mirror_topic=mirror())]
+    return {one.code for one in consequences_of(v1.ChangeMirrorTopicsRequest(**request), results, {"dr": link})}
+
+
 def test_a_deletion_says_whether_the_link_creates_the_mirror_topic_again() -> None:
-    again = "creates the mirror topic again"
+    delete = {"action": v1.MIRROR_TOPIC_ACTION_DELETE, "topic_disposal": v1.TOPIC_DISPOSAL_DELETE_TOPIC}
     every = ("*", "LITERAL", "INCLUDE")
-    assert again in deletion_with_data([mirror()], [automatic(every)])
-    assert again not in deletion_with_data([mirror()], [automatic(every, ("ord", "PREFIXED", "EXCLUDE"))])
-    assert again not in deletion_with_data([mirror()], [v1.Link(name="dr")])
-    assert again not in deletion_with_data([mirror()], [])
+    assert codes(automatic(every), **delete) == {"TOPIC_DELETED", "CREATED_AGAIN"}
+    assert codes(automatic(every, ("ord", "PREFIXED", "EXCLUDE")), **delete) == {"TOPIC_DELETED"}
+    assert codes(v1.Link(name="dr"), **delete) == {"TOPIC_DELETED"}
 
 
 def test_a_topic_that_is_kept_has_the_settings_of_a_mirror(
@@ -59,7 +64,7 @@ def test_a_topic_that_is_kept_has_the_settings_of_a_mirror(
     assert printed.out.splitlines()[1].split() == ["orders", "done"]
     assert printed.err.startswith("1 mirror topic deleted.\n")
     assert "such as retention.ms=-1" in printed.err
-    assert kept_settings([mirror("STOPPED")]) == ""
+    assert not of_detach([mirror("STOPPED")])
 
 
 def test_a_failed_mirror_topic_names_the_commands_that_help(
@@ -67,8 +72,7 @@ def test_a_failed_mirror_topic_names_the_commands_that_help(
 ) -> None:
     engine.fail_mirror_topic("orders")
     assert main.main(["mirror", "resume", "orders"]) == 1
-    assert "`clusterlink mirror rebuild orders --link dr` copies the topic again" in capsys.readouterr().out
-    assert ways_out(mirror()) == ""
+    assert "`clusterlink mirror rebuild orders --link dr` deletes the topic with its data" in capsys.readouterr().out
 
 
 def test_a_link_that_does_not_exist_is_an_error_in_a_list(
@@ -154,19 +158,19 @@ def test_a_failover_says_that_consumers_cannot_continue(engine: FakeEngine, caps
     warning = "The link dr does not copy the offsets of consumer groups"
     command = "`clusterlink link update dr --include-groups '*'`"
     for arguments in (["failover", "orders", "--dry-run"], ["promote", "--link", "dr", "--all", "--dry-run"]):
-        engine.links["dr"].state = v1.LINK_STATE_ACTIVE
+        engine.topics["orders"] = mirror()
         assert main.main(["mirror", *arguments]) == 0
         printed = capsys.readouterr().err
         assert warning in printed
         assert command in printed
-        engine.links["dr"].state = v1.LINK_STATE_UNAVAILABLE
+        engine.topics["orders"] = mirror("SOURCE_UNAVAILABLE")
         assert main.main(["mirror", *arguments]) == 0
         printed = capsys.readouterr().err
         assert warning in printed
         assert command not in printed  # The source cannot tell the offsets.
     synced = v1.Link(name="dr")
     synced.consumer_offset_sync.enable = True
-    assert not without_groups([mirror()], [synced, v1.Link(name="other")])
+    assert codes(synced, action=v1.MIRROR_TOPIC_ACTION_FAILOVER) == {"IRREVERSIBLE"}
 
 
 def test_a_topic_that_was_failed_over_is_not_deleted(engine: FakeEngine, capsys: pytest.CaptureFixture[str]) -> None:

@@ -25,7 +25,7 @@ class _Cursor:
     """As much of a cursor as the search needs."""
 
     is_ending = False
-    source_topic = "orders"
+    topic = source_topic = "orders"
 
     def __init__(self) -> None:
         self.core = _Core()

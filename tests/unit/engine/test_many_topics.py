@@ -9,9 +9,9 @@ import pytest
 from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.partitions import LogEnd, NewTopic
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import AlreadyExistsError, BrokerRefusedError, Side
 from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
 from clusterlink_engine.wire.protocol.types import TopicPartition

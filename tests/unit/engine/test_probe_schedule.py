@@ -5,10 +5,11 @@ import pytest
 from clusterlink_engine.core.events import Probe
 from clusterlink_engine.replication.probe_schedule import ProbeSchedule
 from clusterlink_engine.replication.write_refusal import ALLOWED_SECONDS, WriteRefusal
+from clusterlink_engine.retries import Backoff
 
 
 def test_a_probe_runs_at_once_unless_the_core_wants_to_back_off() -> None:
-    schedule = ProbeSchedule(Probe())
+    schedule = ProbeSchedule(Probe(), Backoff())
     assert schedule.due_at == 0
     schedule.request(Probe(), 100)
     assert schedule.due_at == 100
@@ -17,7 +18,7 @@ def test_a_probe_runs_at_once_unless_the_core_wants_to_back_off() -> None:
 
 
 def test_a_probe_in_doubt_waits_for_the_grace_period_and_its_repetition_again() -> None:
-    schedule = ProbeSchedule(Probe(settle=True))
+    schedule = ProbeSchedule(Probe(settle=True), Backoff())
     schedule.settled_at = 130.0
     assert schedule.due_at == 130
     schedule.repeat(140)
@@ -26,7 +27,7 @@ def test_a_probe_in_doubt_waits_for_the_grace_period_and_its_repetition_again() 
 
 
 def test_a_moving_log_end_is_tolerated_for_a_few_probes_in_a_row() -> None:
-    schedule = ProbeSchedule(Probe())
+    schedule = ProbeSchedule(Probe(), Backoff())
     tolerated = 0
     while schedule.moved():
         tolerated += 1

@@ -1,13 +1,14 @@
 """What needs the attention of an operator, as `GetStatus` reports it."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
+from clusterlink_engine.api.actions import allowed
 from clusterlink_engine.api.problems import find, worst_first
-from clusterlink_engine.cli.advice import without_source
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import AuthenticationFailedError, ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
@@ -16,6 +17,7 @@ from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Pha
 from clusterlink_engine.model.shards import Worker
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
 from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Status
+from clusterlink_engine.retries import RETRYING, Stall
 from clusterlink_engine.sync.task import TaskError
 from clusterlink_proto import v1
 from tests.support.stored import mirror_topic
@@ -36,6 +38,7 @@ def topic(
     minutes: int = 10,
     warns: bool = False,
     is_asked: bool = True,
+    error: MirrorError = MirrorError.FOREIGN_WRITE,
     **stored: Any,
 ) -> TopicNow:
     """Return a mirror topic that has been in its state for some minutes."""
@@ -48,6 +51,7 @@ def topic(
         TopicLag(records, int(records > 0), unknown, heard_at, -1 if unknown else lag_ms or silent_ms),
         warns,
         Heard(heard_at, heard_at) if is_asked else None,
+        {error} if state == "FAILED" else (),
     )
 
 
@@ -66,7 +70,9 @@ def link(
 
 def described(mirror: MirrorTopic) -> v1.MirrorTopic:
     """Return the API's description, as far as the texts need it."""
+    actions = allowed(mirror, link().link, MirrorTopicState.ACTIVE, has_warnings=True, may_clear=True)
     return v1.MirrorTopic(
+        allowed_actions=actions,
         name=mirror.name,
         link=mirror.link,
         error="FOREIGN_WRITE",
@@ -74,6 +80,10 @@ def described(mirror: MirrorTopic) -> v1.MirrorTopic:
         state_detail="3 offsets are missing",
         warnings=[v1.MirrorTopicWarning(code="W", message="Records may be missing.")],
     )
+
+
+def without_source(problem: v1.Problem) -> bool:
+    return any(action.code == "FAILOVER_ALL" for action in problem.actions)
 
 
 def seen(*links: LinkNow) -> list[v1.Problem]:
@@ -96,7 +106,7 @@ def test_the_worst_comes_first_with_the_command_that_helps() -> None:
             topic("odd", "DEGRADED", warns=True),
             topic("late", lag_ms=90_000),
             topic("bad topic", "FAILED"),
-            topic("was odd", "STOPPED", warns=True),
+            topic("was odd", "STOPPED", warns=True, phase=Phase.STOPPED),
             tasks={"AclSync": errors, "TopicConfigsSync": errors[:1]},
         )
     )
@@ -108,11 +118,10 @@ def test_the_worst_comes_first_with_the_command_that_helps() -> None:
         ("STOPPED", "was odd", "clusterlink mirror clear-warnings 'was odd' --link a"),
         ("INTERNAL", "TopicConfigsSync", "clusterlink link task list a"),
     ]
-    assert found[0].reason == (
-        "FOREIGN_WRITE: Another client wrote. Stop the other client first, or the mirror topic fails again."
-    )
+    assert found[0].reason == "FOREIGN_WRITE: Another client wrote."
+    assert found[0].help.startswith("Stop the other client first, or the mirror topic fails again.")
     assert found[1].reason == "READ is missing. (1 more error)"
-    assert found[2].reason == "It is 90 s behind its source. 3 offsets are missing"
+    assert found[2].reason == "It is 90 s behind its source: 3 offsets are missing."
 
 
 @pytest.mark.parametrize(("state", "shown"), [("ACTIVE", "SILENT"), ("UNAVAILABLE", "UNAVAILABLE")])
@@ -160,23 +169,61 @@ def test_a_failover_does_not_help_if_the_cluster_with_the_mirrors_is_down() -> N
 @pytest.mark.parametrize("error", list(MirrorError))
 def test_no_advice_deletes_the_only_copy_of_records(error: MirrorError) -> None:
     """The source was re-created or lost its disks, and the mirror still has everything."""
-    described_so = v1.MirrorTopic(name="t", link="a", error=error, error_message="It has failed.")
-    findings = find([], [], Snapshot(NOW_MS, [link(topic("t", "FAILED"))]), lambda _: (), lambda _: described_so)
-    (found,) = [each.describe() for each in filter(None, findings)]
+    (found,) = seen(link(topic("t", "FAILED", error=error)))
     has_only_copy = error.startswith("SOURCE_") or error is MirrorError.UNEXPECTED_TRUNCATION
     assert ("A failover keeps them, and a rebuild deletes them." in found.reason) is has_only_copy
-    assert found.command == f"clusterlink mirror {'describe' if has_only_copy else 'rebuild'} t --link a"
+    assert any(action.code == "REBUILD" for action in found.actions) is not has_only_copy
+
+
+def test_one_partition_whose_source_has_lost_records_decides() -> None:
+    mixed = replace(topic("t", "FAILED"), errors={MirrorError.FOREIGN_WRITE, MirrorError.UNEXPECTED_TRUNCATION})
+    assert [problem.code for problem in seen(link(mixed))] == ["MAY_BE_ONLY_COPY"]
+
+
+def test_a_finished_failover_is_not_advised_again() -> None:
+    (found,) = seen(link(topic("t", "STOPPED", phase=Phase.STOPPED), state="UNAVAILABLE", error=DOWN))
+    assert (found.code, found.command) == ("FORMER_SOURCE_DOWN", "clusterlink link pause a")
+    assert not without_source(found)
+
+
+def test_commands_are_safe_for_a_name_that_looks_like_an_option() -> None:
+    (found,) = seen(link(topic("--all", "FAILED")))
+    assert [action.command for action in found.actions] == [
+        "clusterlink mirror rebuild --link a -- --all",
+        "clusterlink mirror failover --link a -- --all",
+    ]
+
+
+def test_what_keeps_failing_is_a_problem_with_its_cause_and_age() -> None:
+    stall = Stall(NOW_MS - 25_000, RETRYING, "", "t", "seeding", "The policy refuses segment.bytes.")
+    (found,) = seen(link(replace(topic("t", "SEEDING"), stalls=[stall])))
+    assert found.reason == "Seeding has failed for 25 s: The policy refuses segment.bytes."
+    assert found.since.ToMilliseconds() == stall.since
+
+
+@pytest.mark.parametrize(
+    ("state", "seconds", "codes"),
+    [("ACTIVE", 29, []), ("ACTIVE", 31, ["STALLED"]), ("SEEDING", 31, []), ("SEEDING", 121, ["STALLED"])],
+)
+def test_a_mirror_topic_without_errors_needs_evidence(state: str, seconds: int, codes: list[str]) -> None:
+    still = replace(topic("t", state), worked_at=NOW_MS - seconds * 1000)
+    assert [problem.code for problem in seen(link(still))] == codes
+
+
+def test_records_that_retention_has_deleted_are_a_problem() -> None:
+    (found,) = seen(link(replace(topic("t"), lost=40)))
+    assert (found.code, "40 offsets" in found.reason) == ("RECORDS_LOST", True)
 
 
 def test_a_source_that_is_not_asked_is_not_silent() -> None:
     """The mirror has no leader, so the engine fetches nothing for it."""
     (found,) = seen(link(topic("t", silent_ms=62_000, is_asked=False)))
-    assert (found.kind, found.reason) == ("mirror topic", "It is 62 s behind its source. 3 offsets are missing")
+    assert (found.kind, found.reason) == ("mirror topic", "It is 62 s behind its source: 3 offsets are missing.")
 
 
 def test_a_partition_whose_lag_stays_unknown() -> None:
     (found,) = seen(link(topic("t"), topic("u", unknown=3, is_asked=False)))
-    assert (found.name, found.reason) == ("u", "The lag of 3 partitions is unknown. 3 offsets are missing")
+    assert (found.name, found.reason) == ("u", "The lag of 3 partitions is unknown: 3 offsets are missing.")
 
 
 @pytest.mark.parametrize(

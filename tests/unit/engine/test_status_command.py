@@ -10,6 +10,7 @@ from unittest.mock import patch
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from clusterlink_engine.api.advice import add_advice
 from clusterlink_engine.cli import main, status
 from clusterlink_proto import v1
 
@@ -56,6 +57,8 @@ def test_the_command_has_an_exit_code_for_scripts(
         "lag_seconds": 0.5,
         "last_heard_seconds": 0.0,
         "records_per_second": 1234.5,
+        "shown_state": "",
+        "failover": None,
     }
     text = capsys.readouterr().out
     assert text.startswith("Everything is healthy." if code == 0 else "1 problem, the worst first:")
@@ -75,11 +78,13 @@ def test_each_problem_has_its_state_reason_and_command(capsys: pytest.CaptureFix
 
 def test_a_source_that_does_not_respond_to_needs_a_decision(capsys: pytest.CaptureFixture[str]) -> None:
     shown = _status(1)
-    shown.problems[0].MergeFrom(v1.Problem(severity=v1.SEVERITY_SILENT, kind="link", name="a", state="UNAVAILABLE"))
+    shown.problems[0].MergeFrom(v1.Problem(code="SOURCE_DOWN", kind="link", name="a", state="UNAVAILABLE"))
+    add_advice(shown.problems[0])
     with patch.object(status, "_read", return_value=shown):
         main.main(["status"])
     text = capsys.readouterr().out
-    assert "  If the source stays down: clusterlink mirror failover --link a --all --dry-run\n" in text
+    assert "If the source will be back soon, wait" in text
+    assert "  Try: clusterlink link check a\n  Or:  clusterlink mirror failover --link a --all --dry-run\n" in text
 
 
 def test_what_is_paused_is_not_forgotten(capsys: pytest.CaptureFixture[str]) -> None:

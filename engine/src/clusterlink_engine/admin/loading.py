@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import BrokerRefusedError, is_retriable
+from clusterlink_engine.retries import Delays
 
 Response = TypeVar("Response")
 
@@ -17,7 +17,7 @@ async def when_loaded(ask: Callable[[], Awaitable[Response]], seconds: float) ->
         BrokerRefusedError: The reason does not pass, or has lasted for `seconds`.
         KafkaError: The request failed.
     """
-    backoff = Backoff(0.02, 1.0)
+    backoff = Delays(0.02, 1.0)
     give_up_at = asyncio.get_running_loop().time() + seconds
     while True:
         try:

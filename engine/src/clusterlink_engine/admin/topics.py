@@ -13,7 +13,6 @@ from clusterlink_engine.admin.partitions import NewTopic
 from clusterlink_engine.admin.reassignments import after_moves
 from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.admin.topic_admin import Changes, TopicAdmin, apply_allowed
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import (
     AlreadyExistsError,
     BrokerRefusedError,
@@ -23,6 +22,7 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.model.topic_settings import COMMON
+from clusterlink_engine.retries import Delays
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error, is_about_settings
 from clusterlink_engine.wire.metadata import TopicInfo
@@ -345,7 +345,7 @@ class Topics:
             ClusterUnavailableError: The time limit was exceeded.
             KafkaError: The request failed.
         """
-        backoff = Backoff(0.05, 0.5)
+        backoff = Delays(0.05, 0.5)
         try:
             async with asyncio.timeout(_VISIBLE_SECONDS):
                 while True:
@@ -376,7 +376,7 @@ async def read_offsets(cluster: Cluster, topic: TopicInfo, reader: OffsetReader)
     Raises:
         KafkaError: A request failed.
     """
-    backoff = Backoff(longest=1.0)
+    backoff = Delays(longest=1.0)
     waiting_until = asyncio.get_running_loop().time() + _LEADER_SECONDS
     while True:
         try:

@@ -15,7 +15,7 @@ from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, mi
 from clusterlink_engine.model.resources import Direction, Failure, MirrorTopic, Phase, Stop, Terms, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
-from clusterlink_engine.replication.status import PartitionStatus, silence_of
+from clusterlink_engine.replication.status import Blocker, PartitionStatus, silence_of
 from clusterlink_engine.wire.records.contents import Record
 from clusterlink_proto import v1
 
@@ -171,6 +171,7 @@ class MirrorNow:
             partition.
         waits_for: What a running operation waits for, or what prevents the topic from being
             protected. Empty if nothing does.
+        is_moving: Whether its log ends have moved recently.
     """
 
     entered: Entered[MirrorTopicState]
@@ -181,6 +182,7 @@ class MirrorNow:
     lags: Mapping[int, PartitionLag]
     lost_offsets: Mapping[int, int]
     waits_for: str
+    is_moving: bool = True
 
 
 def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool = False) -> v1.MirrorTopic:
@@ -209,7 +211,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         message.state = v1.MirrorTopicState.Value(f"MIRROR_TOPIC_STATE_{state}")
         message.state_since.FromDatetime(now.entered.since)
         seconds = (datetime.now(UTC) - now.entered.since).total_seconds()
-        detail = state_detail(state, stored, now.failures.keys(), now.statuses, seconds)
+        detail = state_detail(state, stored, now.failures.keys(), now.statuses, seconds if now.is_moving else None)
         message.state_detail = now.waits_for or detail
         time_ms = time.time_ns() // 1_000_000
         lag = total((now.lags.get(index) for index in range(stored.partition_count)), time_ms)
@@ -301,7 +303,10 @@ def _partition(index: int, now: MirrorNow, idle: str) -> v1.MirrorPartition:
         offsets_lost=now.lost_offsets.get(index, 0),
     )
     if status is not None:
-        message.state = status.log_state
+        is_unreadable = now.entered.state is MirrorTopicState.SOURCE_UNAVAILABLE and (
+            now.error is not None or status.blocked_by in (Blocker.NO_SOURCE_LEADER, Blocker.FETCH_REFUSED)
+        )
+        message.state = now.entered.state if is_unreadable else status.log_state
         message.source_last_stable_offset = status.source_last_stable
         message.held_by_open_transaction = status.is_held
         message.offsets_filled = status.offsets_filled

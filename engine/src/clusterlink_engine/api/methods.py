@@ -1,18 +1,23 @@
 """Methods of the API: convert the request, call a command of the leader, and convert the result."""
 
 import asyncio
+import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from typing import TypeVar
 
 from clusterlink_engine.aio import CallerTurns
-from clusterlink_engine.api import convert, convert_mirrors
+from clusterlink_engine.api import consequences, convert, convert_mirrors
+from clusterlink_engine.api.actions import allowed
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.former_sources import add_former_source
 from clusterlink_engine.api.overview import OverviewMethods
+from clusterlink_engine.api.readiness import get_link_readiness, preview_findings
 from clusterlink_engine.api.request_limits import check_link_update
+from clusterlink_engine.api.topic_problems import diagnose, problem_of
 from clusterlink_engine.api.verifications import verification_methods
+from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.lifecycle.commands.discarded import read_discarded
 from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
@@ -24,6 +29,9 @@ from clusterlink_engine.model.resources import MIRRORED, Link, MirrorTopic, Phas
 from clusterlink_proto import v1
 
 _MAX_GROUPS = 1000
+
+# The overview looks every ten seconds.
+_MOVING_MS = 12_000
 
 Stored = TypeVar("Stored", Link, MirrorTopic, Outcome)
 Description = TypeVar("Description", v1.Link, v1.MirrorTopic, v1.MirrorTopicResult)
@@ -57,7 +65,9 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         link = await links.create(
             spec, request.client_token, validate_only=request.validate_only, replaces=request.replaces
         )
-        return await tried(link, None, ()) if request.validate_only and request.contact_remote_cluster else describe(link)
+        return (
+            await tried(link, None, ()) if request.validate_only and request.contact_remote_cluster else describe(link)
+        )
 
     async def tried(link: Link, stored: Link | None, fields: Collection[str]) -> v1.Link:
         link, note = await links.try_out(link, stored, fields)
@@ -71,7 +81,11 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         fields = list(request.update_mask.paths)
         spec = convert.changed_link_spec(request.link, fields)
         link = await links.update(spec, fields, validate_only=request.validate_only)
-        return await tried(link, known, fields) if request.validate_only and request.contact_remote_cluster else describe(link)
+        return (
+            await tried(link, known, fields)
+            if request.validate_only and request.contact_remote_cluster
+            else describe(link)
+        )
 
     async def get(request: v1.GetLinkRequest) -> v1.Link:
         return describe(links.get(request.name))
@@ -80,11 +94,12 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         return v1.ListLinksResponse(links=await _described(leader.turns, links.list(), describe))
 
     async def delete(request: v1.DeleteLinkRequest) -> v1.DeleteLinkResponse:
+        left = await _described(leader.turns, leader.mirror_topics.list(request.name), partial(_mirror_topic, leader))
         if request.detach_automatic_mirror_topics:
             await delete_with_automatic_topics(links, leader.mirror_topics, request.name)
         else:
             await links.delete(request.name)
-        return v1.DeleteLinkResponse()
+        return v1.DeleteLinkResponse(consequences=consequences.of_link_deletion(left))
 
     async def pause(request: v1.PauseLinkRequest) -> v1.Link:
         return describe(await links.pause(request.name))
@@ -103,6 +118,7 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
     return {
         "CheckLink": check,
         "CheckNewLink": check_new,
+        "GetLinkReadiness": partial(get_link_readiness, leader),
         "CreateLink": create,
         "GetLink": get,
         "ListLinks": list_all,
@@ -143,10 +159,18 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         )
 
     async def rebuild(request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
-        return done(await topics.rebuild(request.name, request.link))
+        message = done(await topics.rebuild(request.name, request.link, validate_only=request.validate_only))
+        if request.validate_only and not message.note:
+            message.consequences.extend(consequences.of_rebuild(message))
+        return message
 
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
-        return done(await topics.clear_warnings(request.name, request.link))
+        outcome = await topics.clear_warnings(request.name, request.link)
+        if leader.state_tracker.forget_losses(outcome.record()):
+            leader.overview.outdate()
+            await leader.overview.look()
+            outcome = outcome._replace(note="")
+        return done(outcome)
 
     async def delete(request: v1.DeleteMirrorTopicRequest) -> v1.DeleteMirrorTopicResponse:
         await topics.delete(request.name, request.link, convert_mirrors.disposal(request.topic_disposal))
@@ -206,17 +230,24 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         return done(await stops.unblock(request.name, request.link, validate_only=False))
 
     async def acknowledge(request: v1.AcknowledgeFormerSourceRequest) -> v1.MirrorTopic:
-        return done(await leader.former_sources.acknowledge(request.name, request.link))
+        return done(await acknowledge_former_source(leader.state, leader.former_sources, request.name, request.link))
 
     async def change(request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
         wanted = convert_mirrors.change(request)
         outcomes = await leader.bulk_changes.run(wanted)
         results = await _described(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
         response = v1.ChangeMirrorTopicsResponse(results=results)
+        if wanted.validate_only:
+            ready = [one.mirror_topic for one in results if not one.reason and not one.mirror_topic.note]
+            known = [mirror for mirror in ready if mirror.link in leader.state.links]
+            response.consequences.extend(consequences.of_change(wanted, known, leader.state.links))
         if wanted.validate_only and wanted.action in Stop.__members__:
             await _add_groups(
                 leader, response, [one.mirror for one in outcomes if one.mirror and not one.error], wanted.action
             )
+        if wanted.validate_only and wanted.action is Action.FAILOVER:
+            possible = [one.mirror for one in outcomes if one.mirror and not one.error]
+            response.readiness.extend(await preview_findings(leader, possible))
         return response
 
     return {
@@ -311,6 +342,7 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
         for index in range(mirror.partition_count if partitions else 0)
     }
     statuses = leader.coordinator.statuses(mirror.name)
+    topic, now_ms = leader.overview.topic(mirror, entered), time.time_ns() // 1_000_000
     now = convert_mirrors.MirrorNow(
         entered,
         runtime.error,
@@ -322,7 +354,13 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
         leader.reconciler.waits_for(mirror.name)
         or leader.local_worker.doubts(mirror.name)
         or leader.guard.obstacle(mirror),
+        is_moving=not topic.worked_at or now_ms - topic.worked_at < _MOVING_MS,
     )
-    return add_former_source(
-        convert_mirrors.mirror_topic(mirror, now, partitions=partitions), leader.former_sources, mirror
+    message = convert_mirrors.mirror_topic(mirror, now, partitions=partitions)
+    link, is_marked = leader.state.links[mirror.link], bool(now.warnings or topic.lost)
+    message.allowed_actions.extend(
+        allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)
     )
+    if found := diagnose(topic, now_ms, is_source_down=runtime.error is not None):
+        message.problem.CopyFrom(problem_of(found, message))
+    return add_former_source(message, leader.former_sources, mirror)

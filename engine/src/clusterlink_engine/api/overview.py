@@ -1,17 +1,18 @@
 """API methods that show the whole engine: status, history and consumer groups."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from math import isnan
 
 from clusterlink_engine.aio import CallerTurns, Turns
 from clusterlink_engine.api import convert
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
-from clusterlink_engine.api.problems import MAX_PROBLEMS, find, states, worst_first
+from clusterlink_engine.api.next_steps import after_failover
+from clusterlink_engine.api.problems import MAX_PROBLEMS, find, of_link, worst_first
 from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.lifecycle.status.history import Point
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
-from clusterlink_engine.model.resources import MirrorTopic, SyncedGroup
+from clusterlink_engine.model.resources import MirrorTopic, Phase, SyncedGroup
 from clusterlink_engine.model.states import LinkState
 from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
@@ -38,13 +39,18 @@ class OverviewMethods:
 
     def _engine(self) -> v1.Engine:
         leader = self._leader
-        return convert.engine(
+        engine = convert.engine(
             leader.local_cluster_id,
             leader.limits,
             leader.instance_id,
             leader.coordinator.processes(),
             filter(None, (leader.state.problem, leader.coordinator.problem, leader.events.problem)),
         )
+        engine.local_cluster_name = leader.local_cluster.name
+        engine.local_bootstrap_servers.extend(
+            leader.local_cluster.client_servers or leader.local_cluster.bootstrap_servers
+        )
+        return engine
 
     async def status(self, _: v1.GetStatusRequest) -> v1.Status:
         """Return what needs attention, and a summary of all links. The process that knows the caller adds the role."""
@@ -73,7 +79,7 @@ class OverviewMethods:
             engine=engine,
             problems=problems,
             problem_count=len(found),
-            links=[_summary(link, snapshot.at) for link in snapshot.links],
+            links=[_summary(link, snapshot.at, engine.local_bootstrap_servers) for link in snapshot.links],
         )
 
     async def history(self, request: v1.GetHistoryRequest) -> v1.History:
@@ -153,12 +159,16 @@ def _history(points: Sequence[tuple[int, Point]]) -> v1.History:
     return history
 
 
-def _summary(link: LinkNow, now: int) -> v1.LinkSummary:
+def _summary(link: LinkNow, now: int, local_servers: Sequence[str]) -> v1.LinkSummary:
+    problem, live = of_link(link, now), [topic for topic in link.topics if topic.mirror.phase is not Phase.STOPPED]
     summary = v1.LinkSummary(
         name=link.link.name,
         state=v1.LinkState.Value(f"LINK_STATE_{link.entered.state}"),
         error_message=str(link.error or "") if link.entered.state in (LinkState.UNAVAILABLE, LinkState.FAILED) else "",
-        mirror_topics=states(link.topics),
+        mirror_topics=Counter(str(topic.entered.state) for topic in link.topics),
+        directions=Counter(str(topic.mirror.direction) for topic in live),
+        shown_state=problem.state if problem is not None else link.entered.state,
+        failover=after_failover(link, local_servers),
         records_per_second=link.records_per_second,
         bootstrap_servers=link.link.remote.bootstrap_servers,
     )

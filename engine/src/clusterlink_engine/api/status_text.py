@@ -36,7 +36,7 @@ Statuses = Mapping[int, PartitionStatus]
 
 
 def state_detail(
-    state: MirrorTopicState, mirror: MirrorTopic, failed: Collection[int], statuses: Statuses, seconds: float
+    state: MirrorTopicState, mirror: MirrorTopic, failed: Collection[int], statuses: Statuses, seconds: float | None
 ) -> str:
     """Return what the mirror topic is waiting for. The text is empty if the state needs no explanation.
 
@@ -45,7 +45,7 @@ def state_detail(
         mirror: Stored record of the mirror topic.
         failed: Partitions that failed permanently.
         statuses: Status of the partitions that are being mirrored.
-        seconds: Time since the mirror topic entered the state.
+        seconds: Time since the mirror topic entered the state. None if it does not move, so that no time is estimated.
     """
     if state in (MirrorTopicState.SEEDING, MirrorTopicState.PENDING_RESTORE):
         return _seeding(mirror, statuses, seconds)
@@ -58,14 +58,14 @@ def state_detail(
     return _held(mirror, statuses) if is_copied else ""
 
 
-def _seeding(mirror: MirrorTopic, statuses: Statuses, seconds: float) -> str:
+def _seeding(mirror: MirrorTopic, statuses: Statuses, seconds: float | None) -> str:
     targets = {index: _seeded_until(mirror, index, status) for index, status in statuses.items()}
     total = sum(targets.values())
     done = sum(min(max(statuses[index].log_end, 0), target) for index, target in targets.items())
     before = sum(min(max(statuses[index].began_at, 0), target) for index, target in targets.items())
     if done < total:
         sentence = f"seeding: {done:,} of {total:,} offsets"
-        if done <= before or seconds < _RATE_SECONDS:
+        if done <= before or seconds is None or seconds < _RATE_SECONDS:
             return sentence
         return f"{sentence}, about {duration(seconds * (total - done) / (done - before))} left"
     if total:

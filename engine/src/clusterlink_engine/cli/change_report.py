@@ -172,7 +172,7 @@ def judge_resumed(result: v1.MirrorTopicResult) -> v1.MirrorTopicResult:
     mirror = result.mirror_topic
     if result.reason or mirror.state != v1.MIRROR_TOPIC_STATE_FAILED:
         return result
-    text = f"{mirror.error_message} To continue: {advice.ways_out(mirror)}."
+    text = f"{mirror.error_message} To continue: {advice.ways_out(mirror.problem)}."
     return v1.MirrorTopicResult(name=result.name, mirror_topic=mirror, reason=mirror.error, message=text)
 
 

@@ -9,30 +9,33 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli import advice, group_commands, link_properties
+from clusterlink_engine.cli import advice, group_commands, link_properties, readiness
 from clusterlink_engine.cli.common import (
     CALL_SECONDS,
     UsageError,
     add_properties,
     links,
-    mirrors,
     properties,
     read_file,
     verb,
     verbs_of,
 )
 from clusterlink_engine.cli.lag import time_of
-from clusterlink_engine.cli.output import for_scripts, is_for_scripts, name_of, show, table
-from clusterlink_engine.printable import counted, printable
+from clusterlink_engine.cli.output import for_scripts, is_for_scripts, name_of, print_dry_run, show, table
+from clusterlink_engine.printable import counted, printable, some_of
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.mechanisms import AWS_MSK_IAM, OAUTHBEARER
 from clusterlink_proto import v1
 
 PASSWORD_VARIABLE = "CLUSTERLINK_REMOTE_PASSWORD"  # noqa: S105 - the name of the variable
 
+_DRY_RUN = "validate and connect as the real command does, but change nothing"
+
 _SASL, _TLS = "remote_cluster.sasl", "remote_cluster.tls"
 # Kind of PEM block that each file must contain, by the beginning of the option's name.
 _PEM_FILES = {"ca": pem.CERTIFICATE, "certificate": pem.CERTIFICATE, "key": pem.PRIVATE_KEY}
+
+_FILTER_FILES = (link_properties.GROUP_FILTERS, link_properties.TOPIC_FILTERS, link_properties.ACL_FILTERS)
 
 # Filters that have options of their own, with the property that enables them.
 _SELECTIONS = {
@@ -65,7 +68,7 @@ def add(link: Any) -> None:
             _add_connection(parser)
             _add_configuration(parser)
         if name in ("create", "update"):
-            parser.add_argument("--dry-run", action="store_true", help="only validate, change nothing")
+            parser.add_argument("--dry-run", action="store_true", help=_DRY_RUN)
         if name == "check":
             parser.add_argument(
                 *("--topic", "-t"),
@@ -93,6 +96,7 @@ def add(link: Any) -> None:
                 metavar="ID",
                 help="expected id of the remote cluster; another cluster is rejected",
             )
+    readiness.add(link)
     task = verbs_of(link, "task", "show the synchronization tasks of a link")
     verb(task, "list", "list the tasks of a link, with their errors", _list_tasks).add_argument("name", metavar="LINK")
     group_commands.add(verbs_of(link, "group", "show the consumer groups of a link"))
@@ -104,7 +108,7 @@ def add(link: Any) -> None:
     changed.set_defaults(bootstrap=None, username=None, password_file=None, mode=None)
     changed.set_defaults(**{f"tls_{part}_file": None for part in _PEM_FILES})
     _add_configuration(changed)
-    changed.add_argument("--dry-run", action="store_true", help="only validate, change nothing")
+    changed.add_argument("--dry-run", action="store_true", help=_DRY_RUN)
 
 
 def _add_connection(parser: argparse.ArgumentParser) -> None:
@@ -180,8 +184,40 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
     link = _new(options)
     if not link.remote_cluster.bootstrap_servers:
         raise UsageError("add --remote-bootstrap-server with a broker of the remote cluster, such as broker-1:9092")
-    request = v1.CreateLinkRequest(link=link, validate_only=options.dry_run)
-    return _show(options, links(channel).CreateLink(request, timeout=CALL_SECONDS))
+    return _send(links(channel).CreateLink, v1.CreateLinkRequest(link=link), options)
+
+
+def _send(method: Any, request: v1.CreateLinkRequest | v1.UpdateLinkRequest, options: argparse.Namespace) -> int:
+    """Create or update a link. A dry run goes as far as the role of the caller allows, and says how far that was."""
+    if not options.dry_run:
+        return _show(options, method(request, timeout=CALL_SECONDS))
+    request.validate_only = request.contact_remote_cluster = True
+    reason = "this version of the engine cannot do that in a dry run"
+    try:
+        link = method(request, timeout=CALL_SECONDS)
+    except grpc.RpcError as error:
+        failure: Any = error  # Every error of a call is also a Call, although the type does not say so.
+        if failure.code() is not grpc.StatusCode.PERMISSION_DENIED:
+            raise
+        request.contact_remote_cluster, reason = False, "that needs the role admin"
+        link = method(request, timeout=CALL_SECONDS)
+    _show(options, link)
+    note = link.validation_note or (
+        f"The remote cluster was not contacted, because {reason}. Its address, its id, the credentials and permissions "
+        "were not checked."
+    )
+    print_dry_run(f"{note} `clusterlink link check` checks permissions, too.")
+    return 0
+
+
+def _say_if_refused(channel: grpc.Channel, link: v1.Link) -> None:
+    """Say if the engine would not create a link. The check still passes, because it also tests settings for an update."""
+    try:
+        links(channel).CreateLink(v1.CreateLinkRequest(link=link, validate_only=True), timeout=CALL_SECONDS)
+    except grpc.RpcError as error:
+        failure: Any = error
+        if failure.code() in (grpc.StatusCode.ALREADY_EXISTS, grpc.StatusCode.RESOURCE_EXHAUSTED):
+            print(f"`clusterlink link create` would be refused: {printable(failure.details())}", file=sys.stderr)
 
 
 def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
@@ -196,7 +232,9 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
                 "to check a new link, add --remote-bootstrap-server; to check an existing link, give only its name"
             )
         response = links(channel).CheckNewLink(v1.CheckNewLinkRequest(link=link, **known), timeout=timeout)
+        _say_if_refused(channel, link)
     else:
+        _say_if_ignored(options)
         response = links(channel).CheckLink(v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
     rows = [
         (
@@ -219,9 +257,17 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
         ]
         if failed:
             print("", f"{counted(len(failed), 'check')} failed:", *map(printable, failed), sep="\n")
+        unknown = [
+            f"{row.check} ({name_of(v1.LinkSide, row.side).lower()})"
+            for row in response.checks
+            if row.status == v1.CHECK_STATUS_UNKNOWN
+        ]
         commands = list(dict.fromkeys(row.command for row in response.checks if row.command))
         if commands:
             print("", "Run these commands to grant the missing permissions:", *commands, sep="\n")
+        if unknown:
+            sys.stdout.flush()
+            print(printable(f"Not checked: {some_of(unknown)}. The table has the reasons."), file=sys.stderr)
     return 1 if missing else 0
 
 
@@ -232,6 +278,17 @@ def _says_more(options: argparse.Namespace) -> bool:
         *(options.include_topics, options.include_groups),
     )
     return bool(options.config) or any(value is not None for value in given)
+
+
+def _say_if_ignored(options: argparse.Namespace) -> None:
+    """Say if the check of an existing link does not use files that the arguments name."""
+    names = ("password_file", *(f"tls_{part}_file" for part in _PEM_FILES), *_FILTER_FILES)
+    if any(getattr(options, name) is not None for name in names):
+        print(
+            "The files in the options were not checked, because this check uses the stored link. To try them, use "
+            "`clusterlink link update --dry-run`.",
+            file=sys.stderr,
+        )
 
 
 def _new(options: argparse.Namespace) -> v1.Link:
@@ -247,17 +304,16 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
     fields = _put(link, _properties(options), options)
     if not fields:
         raise UsageError("nothing to change; name a new value, for example with --config")
-    request = v1.UpdateLinkRequest(link=link, validate_only=options.dry_run)
+    request = v1.UpdateLinkRequest(link=link)
     request.update_mask.paths.extend(fields)
-    return _show(options, links(channel).UpdateLink(request, timeout=CALL_SECONDS))
+    return _send(links(channel).UpdateLink, request, options)
 
 
 def _delete(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.DeleteLinkRequest(name=options.name, detach_automatic_mirror_topics=options.detach)
-    listed = v1.ListMirrorTopicsRequest(link=options.name)
-    detached = mirrors(channel).ListMirrorTopics(listed, timeout=CALL_SECONDS).mirror_topics
-    response: v1.DeleteLinkResponse = links(channel).DeleteLink(request, timeout=CALL_SECONDS + len(detached) / 10)
-    for text in filter(None, (advice.kept_settings(detached), advice.kept_blocks(detached))):
+    count = _get(channel, options).mirror_topic_count if options.detach else 0
+    response: v1.DeleteLinkResponse = links(channel).DeleteLink(request, timeout=CALL_SECONDS + count / 10)
+    for text in advice.texts(response.consequences):
         print(text, file=sys.stderr)
     return show(options, response, None, [(f"Link {options.name} deleted.",)])
 
@@ -302,7 +358,7 @@ def _properties(options: argparse.Namespace) -> dict[str, str]:
     if options.config_file is not None:
         found |= link_properties.from_lines(read_file(options.config_file))
     found |= properties(options.config)
-    for name in (link_properties.GROUP_FILTERS, link_properties.TOPIC_FILTERS, link_properties.ACL_FILTERS):
+    for name in _FILTER_FILES:
         path = getattr(options, name)
         if path is not None:
             found[name] = read_file(path)

@@ -13,14 +13,13 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli import advice, applications, change_report
+from clusterlink_engine.cli import advice, applications, change_report, readiness
 from clusterlink_engine.cli.change_report import UNFINISHED, Verb, is_ready
 from clusterlink_engine.cli.common import (
     CALL_SECONDS,
     add_question,
     add_transactions_option,
     is_confirmed,
-    links,
     milliseconds,
     mirrors,
     require_names_or_all,
@@ -146,12 +145,12 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     ready = [result.mirror_topic for result in found if is_ready(result)]
     if options.dry_run:
         if ready:
-            print(_preview(channel, options, what, preview), file=sys.stderr)
+            print(_preview(options, what, preview), file=sys.stderr)
         return _finish(channel, options, preview, is_preview=True)
     unknown = [result for result in found if result.reason == change_report.NOT_FOUND]
     if unknown or (found and all(result.reason for result in found)):
         return _refuse(unknown or found)
-    if ready and not _may_begin(channel, options, what, preview):
+    if ready and not _may_begin(options, what, preview):
         return EXIT_FAILURE
     results = {result.name: result for result in found}
     before = {mirror.name: mirror for mirror in ready}
@@ -161,12 +160,8 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     code = _finish(channel, options, v1.ChangeMirrorTopicsResponse(results=results.values()))
     if found:
         print(change_report.summary(what, list(results.values()), before), file=sys.stderr)
-    kept = [
-        mirror for mirror in ready if not _is_deleted_with_topic(options, mirror) and not results[mirror.name].reason
-    ]
-    if what is change_report.DELETE:
-        deleted = [mirror for mirror in ready if not results[mirror.name].reason]
-        for text in filter(None, (advice.kept_settings(kept), advice.kept_blocks(deleted))):
+    if what is change_report.DELETE and not _asks(options, what, preview) and not code:
+        for text in advice.texts(preview.consequences):
             print(text, file=sys.stderr)
     return code
 
@@ -244,29 +239,18 @@ def _refuse(results: Sequence[v1.MirrorTopicResult]) -> int:
 
 
 def _may_begin(
-    channel: grpc.Channel,
     options: argparse.Namespace,
     what: Verb,
     preview: v1.ChangeMirrorTopicsResponse,
 ) -> bool:
-    """Return whether the user agrees. Only commands that lose something, or are hard to undo, ask."""
+    """Return whether the user agrees, or is not asked."""
     ready = [result.mirror_topic for result in preview.results if is_ready(result)]
     refused = [result.message for result in preview.results if result.reason]
-    deleted = [mirror for mirror in ready if _is_deleted_with_topic(options, mirror)]
-    if what is change_report.DELETE:
-        asks = bool(deleted) or options.all
-    elif what is change_report.FAILOVER:
-        asks = not all(mirror.stop == what.stop for mirror in ready)  # Otherwise all have begun already.
-    else:
-        asks = what.is_final and options.all
-    if not asks:
+    if not _asks(options, what, preview):
         if what.stop and what is not change_report.FAILOVER and (lines := _applications(options, what, preview, ready)):
             print(*lines, sep="\n", file=sys.stderr)
         return True
-    lines = [_preview(channel, options, what, preview)]
-    if what is change_report.DELETE and deleted:
-        known = links(channel).ListLinks(v1.ListLinksRequest(), timeout=CALL_SECONDS).links
-        lines.append(advice.deletion_with_data(deleted, known))
+    lines = [_preview(options, what, preview)]
     if refused:
         lines.append(
             f"Not possible for {counted(len(refused), 'other mirror topic')}: {some_of(refused, _MAX_REFUSALS)}"
@@ -275,20 +259,16 @@ def _may_begin(
     return is_confirmed(options, "\n".join(lines), only_at_terminal=what is change_report.FAILOVER and not options.all)
 
 
-def _preview(
-    channel: grpc.Channel, options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse
-) -> str:
+def _preview(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> str:
     ready = [result.mirror_topic for result in preview.results if is_ready(result)]
     lines = [change_report.preview(what, options.link if options.all else "", ready)]
     if what is change_report.FAILOVER:
-        lines.append(applications.repeating_groups(preview))
+        lines += [applications.repeating_groups(preview), readiness.in_preview(preview)]
     elif what.stop:
         lines += _applications(options, what, preview, ready) or [
             applications.last_write(ready, time.time_ns() // 1_000_000)
         ]
-    if what in (change_report.PROMOTE, change_report.FAILOVER):
-        known = links(channel).ListLinks(v1.ListLinksRequest(), timeout=CALL_SECONDS).links
-        lines += [advice.without_groups(ready, known), advice.without_failback(ready, known)]
+    lines += advice.texts(preview.consequences)
     return "\n".join(filter(None, lines))
 
 
@@ -305,8 +285,13 @@ def _applications(
     return [f"{applications.last_write(ready, now)} {producers}".rstrip(), *filter(None, [groups])]
 
 
-def _is_deleted_with_topic(options: argparse.Namespace, mirror: v1.MirrorTopic) -> bool:
-    return options.what is change_report.DELETE and (options.delete_topic or mirror.state in advice.UNFINISHED)
+def _asks(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:
+    """Return whether a command needs a confirmation, because it loses something or is hard to undo."""
+    if what is change_report.DELETE:
+        return bool(options.all or options.delete_topic or any(one.severe for one in preview.consequences))
+    if what is change_report.FAILOVER:  # Unless all have begun already.
+        return any(is_ready(result) and result.mirror_topic.stop != what.stop for result in preview.results)
+    return bool(what.is_final and options.all)
 
 
 def _wait(

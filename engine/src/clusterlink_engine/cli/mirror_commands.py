@@ -20,7 +20,6 @@ from clusterlink_engine.cli.common import (
 from clusterlink_engine.cli.former_source import former_source
 from clusterlink_engine.cli.lag import behind, missing_records, short_lag, time_of
 from clusterlink_engine.cli.output import is_for_scripts, name_of, number, print_dry_run, show, table
-from clusterlink_engine.model.states import LOST_AT_SOURCE, ONLY_COPY
 from clusterlink_engine.printable import command_line
 from clusterlink_proto import v1
 
@@ -91,7 +90,9 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("producers", "blocked at the source" if mirror.producers_blocked else ""),
         ("unchanged", mirror.note),
         ("why", _why(mirror)),
-        ("try", advice.ways_out(mirror)),
+        ("problem", mirror.problem.reason if not (mirror.error or mirror.warnings) else ""),
+        ("advice", mirror.problem.help),
+        ("try", advice.ways_out(mirror.problem)),
     ]
     show(options, mirror, None, [row for row in rows if row[1]])
     if mirror.partitions and not is_for_scripts(options):
@@ -163,13 +164,13 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
 def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
     mirror = get(channel, options)
     if mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings:
-        text = (
-            f"{advice.topic_of(mirror)} will be deleted with its data and copied again from the start. Consumer groups "
-            "lose their offsets on it."
-        )
-        if mirror.error in set(LOST_AT_SOURCE):
-            text += f" {ONLY_COPY}"
-        if not is_confirmed(options, text):
+        lines = [f"The topic of {mirror.name} will be deleted with its data."]
+        if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
+            preview = v1.RebuildMirrorTopicRequest(name=options.name, link=options.link, validate_only=True)
+            lines = (
+                advice.texts(mirrors(channel).RebuildMirrorTopic(preview, timeout=CALL_SECONDS).consequences) or lines
+            )
+        if not is_confirmed(options, " ".join(lines)):
             return EXIT_FAILURE
     else:
         print(f"{mirror.name} is neither FAILED nor DEGRADED, so nothing is changed.", file=sys.stderr)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
-from clusterlink_engine.cli.advice import without_source
+from clusterlink_engine.cli.advice import action_lines
 from clusterlink_engine.cli.call import explain
 from clusterlink_engine.cli.common import CALL_SECONDS, UsageError, asks_engine
 from clusterlink_engine.cli.lag import short_lag, time_of
@@ -80,12 +80,14 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
     if is_for_scripts(options):
         for_scripts(options, _for_scripts(status))
     else:
-        for line in _problem_lines(status):
+        if status.engine.local_cluster_name:
+            print(f"Cluster {printable(status.engine.local_cluster_name)}")
+        for line in (*_problem_lines(status), *_failover_lines(status.links)):
             print(line)
         rows = [
             (
                 link.name,
-                name_of(v1.LinkState, link.state),
+                link.shown_state or name_of(v1.LinkState, link.state),
                 ", ".join(f"{count} {state}" for state, count in sorted(link.mirror_topics.items())),
                 short_lag(link.lag) if link.HasField("lag") else "",
                 f"{link.records_per_second:,.0f}",
@@ -119,13 +121,24 @@ def _problem_lines(status: v1.Status) -> Iterator[str]:
         yield ""
         yield printable(f"{problem.state}  {problem.kind} {problem.name}".rstrip() + f"{of_link}{since}")
         yield from wrapped(printable(problem.reason), "  ", "  ", sys.stdout)
-        if problem.command:
-            yield f"  Try: {printable(problem.command)}"
-        if command := without_source(problem):
-            yield f"  If the source stays down: {printable(command)}"
+        if problem.help:
+            yield from wrapped(printable(problem.help), "  ", "  ", sys.stdout)
+        yield from (f"  {line}" for line in action_lines(problem))
     if status.problem_count > _MAX_PROBLEMS:
         yield ""
         yield f"{status.problem_count - _MAX_PROBLEMS} more; `clusterlink status -o json` lists up to 100."
+
+
+def _failover_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
+    """Yield what to do after a failover. Pausing the link is the last urgent step, and ends these lines."""
+    for link in links:
+        if link.HasField("failover") and link.state != v1.LINK_STATE_PAUSED:
+            count = counted(link.failover.mirror_topic_count, "mirror topic")
+            yield ""
+            yield f"{count} of link {printable(link.name)} failed over at {time_of(link.failover.time)}. Next:"
+            for number, step in enumerate(link.failover.next_steps, 1):
+                yield f"  {number}. {step.text}"
+                yield from [f"     {printable(step.code)}"] * bool(step.code)
 
 
 def _paused(links: Iterable[v1.LinkSummary]) -> str:
@@ -150,6 +163,7 @@ def _for_scripts(status: v1.Status) -> dict[str, object]:
         ],
         "version": status.engine.version,
         "modules": status.engine.modules,
+        "cluster_name": status.engine.local_cluster_name,
     }
 
 
@@ -163,4 +177,6 @@ def _link_summary(link: v1.LinkSummary) -> dict[str, object]:
         "lag_seconds": link.lag.lag_ms / 1000 if is_known else None,
         "last_heard_seconds": link.lag.age_ms / 1000 if is_known else None,
         "records_per_second": link.records_per_second,
+        "shown_state": link.shown_state,
+        "failover": to_plain(link.failover) if link.HasField("failover") else None,
     }

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from functools import reduce
 
 from clusterlink_engine.admin.transactions import init_producer
-from clusterlink_engine.aio import Backoff, wait_for
+from clusterlink_engine.aio import wait_for
 from clusterlink_engine.coordination.assignment import (
     ASSIGNMENT,
     MemberStatus,
@@ -38,6 +38,7 @@ from clusterlink_engine.replication.status import (
     Glance,
     PartitionStatus,
 )
+from clusterlink_engine.retries import Backoff, Stall, stalls
 from clusterlink_engine.state.records import encode, key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
@@ -131,6 +132,10 @@ class Coordinator:
         `now` is the current time in milliseconds since 1970.
         """
         return {name: member.copy_status(mirror, now) for name, member in self._members.items()}
+
+    def stalls(self) -> list[Stall]:
+        """Return what has been failing in any process for too long, the oldest first."""
+        return sorted([*stalls(), *(stall for member in self._members.values() for stall in member.stalls)])
 
     def processes(self) -> list[tuple[Worker, int]]:
         """Return the engine processes, each with its number of shards."""

@@ -1,6 +1,6 @@
 """Engine processes as the coordinator sees them: by their reports, or directly if it is its own process."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, WorkerReport
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -16,6 +16,7 @@ from clusterlink_engine.replication.status import (
     glance_over,
     status_of,
 )
+from clusterlink_engine.retries import Stall
 
 
 class MemberProcess:
@@ -43,6 +44,7 @@ class MemberProcess:
         self.undrained: tuple[int, ...] = ()
         self.leaving = False
         self.outranked_by = 0
+        self.stalls: Sequence[Stall] = ()
         self._send = send
         self._statuses: dict[str, dict[int, PartitionStatus]] = {}  # By mirror topic and partition.
 
@@ -56,7 +58,7 @@ class MemberProcess:
             self._statuses.setdefault(topic, {})[index] = status
         for topic, index in report.gone:
             self._statuses.get(topic, {}).pop(index, None)
-        self.applied, self.leaving = report.number, report.leaving
+        self.applied, self.leaving, self.stalls = report.number, report.leaving, report.stalls
         self.claimed, self.undrained, self.outranked_by = report.claimed, report.undrained, report.outranked_by
 
     def send(self, **parts: object) -> None:

@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, NamedTuple
 
 from clusterlink_engine.replication.status import PartitionStatus
+from clusterlink_engine.retries import Stall
 
 Key = tuple[str, int]
 
@@ -80,6 +81,7 @@ class WorkerReport:
         leaving: Whether the process is stopping.
         outranked_by: Highest generation that a partition remembers, if it is above the grants of
             the process; else 0.
+        stalls: What has been failing in the process for too long.
     """
 
     member_id: str
@@ -93,6 +95,7 @@ class WorkerReport:
     undrained: tuple[int, ...] = ()
     leaving: bool = False
     outranked_by: int = 0
+    stalls: tuple[Stall, ...] = ()
 
     def encode(self) -> bytes:
         """Encode the report for another process."""
@@ -107,4 +110,5 @@ class WorkerReport:
         values["changed"] = {(topic, index): PartitionStatus(*status) for topic, index, status in values["changed"]}
         values["gone"] = tuple((topic, index) for topic, index in values["gone"])
         values["claimed"], values["undrained"] = tuple(values["claimed"]), tuple(values["undrained"])
+        values["stalls"] = tuple(Stall(*stall) for stall in values["stalls"])
         return WorkerReport(**values)

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import islice
 
-from clusterlink_engine.aio import Backoff, Tasks
+from clusterlink_engine.aio import Tasks
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.errors import ClusterlinkError, StateFencedError, is_retriable
@@ -13,6 +13,7 @@ from clusterlink_engine.model.applications import is_purged_by_streams
 from clusterlink_engine.model.resources import Failure, PartitionProgress
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.state.view import View
 
 log = logging.getLogger(__name__)
@@ -88,7 +89,7 @@ class ProgressKeeper:
         self._new[cursor] = None
         if not self._storing:
             self._storing = True
-            self._tasks.start("store the progress of partitions", self._store_all())
+            self._tasks.start("storing the progress of partitions", self._store_all())
 
     async def _store_all(self) -> None:
         """Store all changes, and retry until that succeeds."""

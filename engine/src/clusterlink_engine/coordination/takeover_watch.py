@@ -16,9 +16,9 @@ import asyncio
 import logging
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.replication.lease import Lease
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.protocol import fetch
@@ -61,6 +61,7 @@ class TakeoverWatch:
                 await self._use_connection(backoff)
             except (KafkaError, TimeoutError) as error:
                 log.debug("cannot watch the state topic %s: %r", self._topic, error)
+                backoff.failed(error)
             await backoff.wait()
 
     async def _use_connection(self, backoff: Backoff) -> None:

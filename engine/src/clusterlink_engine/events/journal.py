@@ -10,10 +10,11 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime
 
-from clusterlink_engine.aio import Backoff, wait_for
+from clusterlink_engine.aio import wait_for
 from clusterlink_engine.core.events import AppendError
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, NotLeadingError, is_retriable
 from clusterlink_engine.model.events import Event, EventKind, Occurrence, combine, limited
+from clusterlink_engine.retries import Delays
 from clusterlink_engine.wire.error_codes import append_error
 
 log = logging.getLogger(__name__)
@@ -86,7 +87,7 @@ class Journal:
 
     async def run(self) -> None:
         """Write events until cancelled."""
-        backoff = Backoff(0.5, 15.0)
+        backoff = Delays(0.5, 15.0)
         while True:
             await self._added.wait()
             if not self._writing:

@@ -13,11 +13,12 @@ import logging
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from clusterlink_engine.aio import Backoff, Tasks, wait_for
+from clusterlink_engine.aio import Tasks, wait_for
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
 from clusterlink_engine.lifecycle.steps.table import Step, Waits
 from clusterlink_engine.model.resources import MirrorTopic, Phase, Stored
+from clusterlink_engine.retries import Delays, Trouble
 from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
@@ -42,6 +43,7 @@ class _Job:
         attempt: Attempt that is running, or None.
         attempted: Mirror topics with which that attempt began.
         wake: Set when the next attempt is to begin at once.
+        troubles: Errors of the attempts, by mirror topic.
         backoff: Pauses between attempts.
     """
 
@@ -52,7 +54,8 @@ class _Job:
     attempt: "asyncio.Task[Waits] | None" = None
     attempted: frozenset[str] = frozenset()
     wake: asyncio.Event = field(default_factory=asyncio.Event)
-    backoff: Backoff = field(default_factory=lambda: Backoff(_SHORTEST_SECONDS, _ERROR_SECONDS))
+    troubles: dict[str, Trouble] = field(default_factory=dict)
+    backoff: Delays = field(default_factory=lambda: Delays(_SHORTEST_SECONDS, _ERROR_SECONDS))
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +137,7 @@ class MirrorTopicReconciler:
         for job in outdated:
             job.names.discard(name)
             job.waits.pop(name, None)
+            job.troubles.pop(name, None)
             job.wake.set()
         if jobs := [*due, *(job for job in outdated if name in job.attempted)]:
             self._jobs_of[name] = jobs
@@ -190,6 +194,10 @@ class MirrorTopicReconciler:
             name, result = mirror.name, waits.get(mirror.name, "")
             if isinstance(result, Exception) and (error := self._explain(job, mirror, result)):
                 errors[name] = error
+                trouble = Trouble(_ERROR_SECONDS, topic=name, activity="its operation")
+                job.troubles.setdefault(name, trouble).failed(error)
+            else:
+                job.troubles.pop(name, None)
             if name in job.names:
                 job.waits[name] = str(errors.get(name, result))
             else:

@@ -19,8 +19,9 @@ from clusterlink_engine.core.topic_rules import (
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, is_retriable
 from clusterlink_engine.model.properties import value_of
 from clusterlink_engine.model.resources import MIRRORED, Direction, MirrorTopic
-from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.states import EXTRA_PARTITIONS, MirrorWarning
 from clusterlink_engine.printable import duration
+from clusterlink_engine.retries import RETRYING, Trouble
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.error_codes import Code, name_of
 from clusterlink_engine.wire.metadata import Metadata, TopicInfo
@@ -58,6 +59,7 @@ class TopicWatcher:
         # By mirror topic, and which of its two topics (`source` or `mirror`).
         self._suspicions: dict[tuple[str, str], Suspicion] = {}
         self._changing: set[str] = set()
+        self._troubles: dict[tuple[str, str], Trouble] = {}  # By mirror topic and code.
 
     def source_seen(self, link: str, direction: Direction, metadata: Metadata) -> None:
         """Process the metadata of the source topics of a link in one direction."""
@@ -109,8 +111,22 @@ class TopicWatcher:
             )
             if claim is not None or seen.error:
                 cluster.ask_another()
-            elif found.replication_factor != mirror.replication_factor:
+                continue
+            if len(found.partitions) > mirror.partition_count:  # While it follows its source, this lasts a moment.
+                text = f"The topic has {len(found.partitions)} partitions, but its source has {mirror.partition_count}."
+                self._trouble(mirror, EXTRA_PARTITIONS).failed(text)
+            if found.replication_factor != mirror.replication_factor:
                 self._change_soon(mirror, self._note_replicas)
+
+    def _trouble(self, mirror: MirrorTopic, code: str) -> Trouble:
+        if (mirror.name, code) not in self._troubles:
+            view = self._local_worker.view
+            self._troubles = {key: one for key, one in self._troubles.items() if key[0] in view.mirrors}
+            interval = value_of(view.links[mirror.link].config, "metadata.max.age.ms") / 1000
+            self._troubles[mirror.name, code] = Trouble(
+                interval, topic=mirror.name, activity="following its partitions", code=code
+            )
+        return self._troubles[mirror.name, code]
 
     def _watched(self, link: str | None, direction: Direction) -> list[MirrorTopic]:
         """Return the running mirror topics of one direction, of one link or of all links."""
@@ -171,6 +187,8 @@ class TopicWatcher:
             await change(state, mirror)
         except ClusterlinkError as error:
             log.warning("a change of topic %s cannot be applied: %s", mirror.name, error)
+            if mirror.link in self._local_worker.view.links:
+                self._trouble(mirror, RETRYING).failed(error)
         except Exception:  # Of data that no version of Kafka sends. Other mirror topics must go on.
             log.exception("unexpected error in a change of topic %s", mirror.name)
         finally:

@@ -26,7 +26,7 @@ from clusterlink_engine.admin.acls import (
     may_be_open,
     may_describe,
 )
-from clusterlink_engine.aio import Backoff, wait_for
+from clusterlink_engine.aio import wait_for
 from clusterlink_engine.errors import (
     BrokerRefusedError,
     ClusterlinkError,
@@ -37,6 +37,7 @@ from clusterlink_engine.errors import (
 from clusterlink_engine.model.acls import Acl, AclFilter
 from clusterlink_engine.model.resources import MIRRORED, Direction, GuardAcl, MirrorTopic, Phase, Stored
 from clusterlink_engine.model.states import WriteGuardMethod
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
@@ -186,8 +187,13 @@ class WriteGuard:
                 is_done = await self._update()
             except ClusterlinkError as error:
                 self._log(str(error))
+                backoff.failed(error)
             else:
-                self._log("; ".join(sorted(set(self._refusals.values()))))
+                refusals = "; ".join(sorted(set(self._refusals.values())))
+                self._log(refusals)
+                backoff.failed(
+                    refusals or "Changes of ACLs (CreateAcls, DeleteAcls) do not take effect on all brokers."
+                )
             if is_done:
                 backoff.reset()
             await wait_for(self._wake, _INTERVAL_SECONDS if is_done else backoff.next())

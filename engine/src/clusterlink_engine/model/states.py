@@ -30,6 +30,10 @@ A failover of all mirror topics would be wrong then, because most of them still 
 """
 
 
+EXTRA_PARTITIONS = "EXTRA_PARTITIONS"
+"""Code of the problem that another client has added partitions to a mirror topic."""
+
+
 class MirrorTopicState(StrEnum):
     """Current state of a mirror topic, derived from its record, its link and its partitions."""
 

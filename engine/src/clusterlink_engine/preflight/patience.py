@@ -5,10 +5,10 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, Side, is_retriable, lacks_permission
 from clusterlink_engine.preflight.permissions import RIGHTS, Feature
 from clusterlink_engine.preflight.report import Grantee
+from clusterlink_engine.retries import Delays
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.wire.error_codes import Code
 
@@ -38,7 +38,7 @@ class StartPatience:
             ClusterlinkError: The cluster was unavailable for a minute, or a retry cannot solve the
                 problem.
         """
-        backoff, clock = Backoff(0.1, 2.0), asyncio.get_running_loop().time
+        backoff, clock = Delays(0.1, 2.0), asyncio.get_running_loop().time
         deadline = clock() + _SILENT_SECONDS
         logged = ""
         while True:

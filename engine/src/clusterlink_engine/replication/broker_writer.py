@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Sequence
 from time import monotonic
 
 from clusterlink_engine.admin.partitions import ask_log_ends, read_offsets
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lease import Lease
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 
@@ -114,6 +114,7 @@ class BrokerWriter(ReadyQueue, ABC):
                 await self._use_connection()
             except KafkaError as error:
                 log.warning("cannot write to broker %d of the %s cluster: %s", self.node, self._cluster.side, error)
+                self._backoff.failed(error)
                 self.on_moved()
                 self._probe_idle()
             await self._backoff.wait()

@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Sequence
 from time import monotonic, time_ns
 
-from clusterlink_engine.aio import Backoff, Turns, wait_for
+from clusterlink_engine.aio import Turns, wait_for
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep
 from clusterlink_engine.core.events import AppendError, Fetched, LogState, Probe, ProbeResult, Producer, Step
@@ -34,6 +34,7 @@ from clusterlink_engine.replication.probe_schedule import ProbeSchedule
 from clusterlink_engine.replication.roles import BatchWriter, FetchLoop, LogReader, Watcher, Writer
 from clusterlink_engine.replication.write_queue import Waiting, WriteQueue
 from clusterlink_engine.replication.write_refusal import WriteRefusal
+from clusterlink_engine.retries import Backoff, Trouble
 from clusterlink_engine.wire.error_codes import Code, append_error, is_moved, name_of
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement, ProducePartition
@@ -50,6 +51,9 @@ _MAX_QUEUED_PIECES = 4096
 # Maximum number of waiting batches and gaps from one response. Each takes some hundred bytes of memory in
 # addition to the frame.
 _MAX_OF_AN_RESPONSE = 32_768
+
+# Longest time between two checks or deletions of a mirror's log, as long as there are not very many logs.
+_TROUBLE_SECONDS = 10.0
 
 
 class Cursor:
@@ -128,7 +132,8 @@ class Cursor:
         self.prober: LogReader[Cursor] | None = None
         self.generation = 0
         self.activity = 0
-        self.probe = ProbeSchedule(core.first_probe)
+        self._write_backoff = Backoff(0.05, 5.0, topic=topic, activity="writing to the mirror")
+        self.probe = ProbeSchedule(core.first_probe, self._write_backoff)
         self.fetch_not_before = 0.0
         self.settled = asyncio.Event()
         self.trim_to: int | None = None
@@ -154,7 +159,8 @@ class Cursor:
         self._held = BufferUsage()
         self._in_flight: deque[Waiting] = deque()
         self._filling: Gap | None = None
-        self._fetch_backoff = Backoff(0.1, 5.0)
+        self._fetch_backoff = Backoff(0.1, 5.0, topic=topic, activity="fetching from the source")
+        self._troubles: dict[str, Trouble] = {}
         self._trim_due_at: int | None = None
 
     def __repr__(self) -> str:
@@ -356,6 +362,7 @@ class Cursor:
         self.fetch_error = code
         self.lag.unfollow()
         loop = asyncio.get_running_loop()
+        self._fetch_backoff.failed(f"Fetch of {self.source_topic}-{self.index} ends with {name_of(code)}.")
         self.fetch_not_before = monotonic() + self._fetch_backoff.next()
         loop.call_at(self.fetch_not_before, self._notify_source)
         self.ask_again()
@@ -402,6 +409,7 @@ class Cursor:
                 self.refusal.note(code, monotonic())
             detail = f"{name_of(code)}, {printable(response.message)}" if response.message else name_of(code)
             log.info("%s-%d: the broker refused a batch: %s", self.topic, self.index, detail)
+            self._write_backoff.failed(f"Produce to {self.core.name} ends with {detail}.")
             self._carry_out(self.core.acknowledged(self._classify(code), response.base_offset, detail))
             self._moved(code)
         self.offer()
@@ -469,14 +477,17 @@ class Cursor:
             self.offsets_filled += gap.end - gap.first
             self.probe.written()
             self._notify_source()
+        elif gap is not None and gap.first == log_end:
+            self._write_backoff.failed(f"WriteTxnMarkers for {self.core.name} is acknowledged, but appends nothing.")
         self._carry_out(self.core.filled(log_end))
         self.continue_sealing()
         self.offer()
         self._probe_if_it_can()
         self._check_drained()
 
-    def fill_failed(self, code: int) -> None:
-        """Process an error while a gap was being filled. The log end is unknown afterwards."""
+    def fill_failed(self, code: int, request: str) -> None:
+        """Process the error of a request while a gap was being filled. The log end is unknown afterwards."""
+        self._write_backoff.failed(f"{request} for {self.core.name} ends with {name_of(code)}.")
         log.info("%s-%d: a gap could not be filled: %s", self.topic, self.index, name_of(code))
         self._moved(code)
         self.lost()
@@ -589,7 +600,12 @@ class Cursor:
 
     def probed(self, result: ProbeResult) -> None:
         """Process the result of a probe."""
+        times_gone_back = self.core.times_gone_back
         step = self.core.probed(result)
+        if self.core.times_gone_back > times_gone_back:
+            self.troubled(
+                "keeping records", f"Records are missing in {self.core.name} after Produce has acknowledged them."
+            )
         if self.core.log_state is LogState.COPYING:
             self.probe.finish()
             self.continue_sealing()
@@ -600,10 +616,17 @@ class Cursor:
         """Process a probe during which the mirror's log end moved, although nothing was in flight."""
         self._carry_out(self.core.unsteady(first_end, last_end, producer, patience=self.probe.moved()))
 
-    def unreadable(self) -> None:
+    def troubled(self, activity: str, cause: str) -> None:
+        """Register a failure that does not end with the next successful write, and may recur within seconds."""
+        if activity not in self._troubles:
+            self._troubles[activity] = Trouble(_TROUBLE_SECONDS, topic=self.topic, activity=activity)
+        self._troubles[activity].failed(cause)
+
+    def unreadable(self, cause: str) -> None:
         """Retry the probe later, because the mirror's log could not be read."""
         # A former leader can respond after the probe of the new leader has finished. The queue must remain then.
         if self.core.log_state is LogState.PROBING:
+            self._write_backoff.failed(cause)
             self._request_probe(None)
 
     def log_start_seen(self, log_start: int) -> None:

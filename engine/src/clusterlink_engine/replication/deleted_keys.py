@@ -22,14 +22,15 @@ from typing import NamedTuple
 from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.log_reader import committed_batches
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.core.key_set import KeyRange, KeySet
 from clusterlink_engine.errors import ClusterUnavailableError, KafkaError
 from clusterlink_engine.model.numbers import whole_number
+from clusterlink_engine.printable import command_line
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.throttle import Throttle, pause
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.records import record
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError
@@ -143,7 +144,7 @@ class DeletedKeys:
             warn: Called with a message when deleted keys may remain on the mirror, and with an empty text
                 when none remain.
         """
-        backoff = Backoff(0.2, 30.0)
+        backoff = Backoff(0.2, 30.0, topic=cursor.topic, activity="the search for deleted keys")
         name, lost = cursor.core.name, cursor.core.lost_tombstones
         end = 0  # Offset up to which tombstones of the last search may have to be written.
         is_assumed = False
@@ -181,7 +182,7 @@ class DeletedKeys:
                 if left:
                     warn(
                         f"{name}: {left} keys that the source deleted remain on the mirror, because its log has no free "
-                        f"offset for their tombstones. Run `clusterlink mirror rebuild {cursor.topic}` to remove them."
+                        f"offset for their tombstones. Run `{command_line('mirror rebuild', [cursor.topic])}` to remove them."
                     )
                     return
             except (KafkaError, TornBatchError) as error:

@@ -50,8 +50,8 @@ class Destination:
         self._tasks = tasks
         self._on_metadata = on_metadata
         self._cursors: dict[tuple[str, int], Cursor] = {}
-        self._sinks: PerBroker[Sink] = PerBroker(tasks, f"sink at the {cluster.side} cluster")
-        self._probers: PerBroker[Prober] = PerBroker(tasks, f"prober at the {cluster.side} cluster")
+        self._sinks: PerBroker[Sink] = PerBroker(tasks, f"writing to {cluster.side} broker")
+        self._probers: PerBroker[Prober] = PerBroker(tasks, f"reading log ends from {cluster.side} broker")
         self._paused_seconds = 0.0  # Of sinks that have ended.
         # Metadata from which all cursors were assigned. None if some assignments may have to change.
         self._placed_by: Metadata | None = None
@@ -61,7 +61,7 @@ class Destination:
 
     def start(self) -> None:
         """Start to read metadata."""
-        self._tasks.start(f"metadata of the {self.cluster.side} cluster", self.watch.run())
+        self._tasks.start(f"reading metadata of the {self.cluster.side} cluster", self.watch.run())
 
     def add(self, cursor: Cursor) -> None:
         """Start to write for a cursor."""

@@ -11,13 +11,14 @@ from enum import StrEnum
 
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.transactions import TransactionalProducer, init_producer
-from clusterlink_engine.aio import Backoff, Tasks
+from clusterlink_engine.aio import Tasks
 from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.replication.broker_writer import ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter, TransactionWriter
 from clusterlink_engine.replication.per_broker import PerBroker
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.settings import Replication
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.types import TopicPartition
@@ -70,7 +71,7 @@ class GapStrategy:
         self._cluster = cluster
         self._settings = settings
         self._tasks = tasks
-        self._markers: PerBroker[MarkerWriter] = PerBroker(tasks, f"gap writer at the {cluster.side} cluster")
+        self._markers: PerBroker[MarkerWriter] = PerBroker(tasks, f"filling gaps at {cluster.side} broker")
 
     def writer(self, node: int) -> ReadyQueue | None:
         """Return the writer for the partitions that a broker leads. Return None while the method is unknown."""
@@ -236,7 +237,7 @@ class LocalGapStrategy(GapStrategy):
         log.info("gaps are filled by %s", "markers" if method is GapFillingMethod.MARKERS else "empty transactions")
         if method is GapFillingMethod.TRANSACTIONS and self._transactions is None:
             self._transactions = TransactionWriter(self._cluster, self._producers, self._claimed)
-            self._tasks.start("gap writer", self._transactions.run())
+            self._tasks.start("filling gaps", self._transactions.run())
         for cursor in self._cursors:
             self._tell(cursor)
         self.on_change()

@@ -14,12 +14,13 @@ from clusterlink_engine.admin.transactions import (
     end_transaction,
     init_producer,
 )
-from clusterlink_engine.aio import Backoff, run_all
+from clusterlink_engine.aio import run_all
 from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.replication.broker_writer import BrokerWriter, ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -196,7 +197,7 @@ class MarkerWriter(BrokerWriter):
             key = filling.cursor.key
             code = codes[key] or ends[key].error
             if code:
-                filling.cursor.fill_failed(code)
+                filling.cursor.fill_failed(code, "WriteTxnMarkers" if codes[key] else "ListOffsets")
                 if code == Code.CLUSTER_AUTHORIZATION_FAILED:
                     self._on_forbidden()
             else:
@@ -255,7 +256,7 @@ class _Transaction:
         if not filling.is_current:
             return
         if end.error:
-            filling.cursor.fill_failed(end.error)
+            filling.cursor.fill_failed(end.error, "ListOffsets")
         elif end.offset != filling.gap.first:
             self.replicated(filling.cursor.key, end.offset)
             filling.cursor.filled(end.offset)
@@ -312,6 +313,7 @@ class TransactionWriter(ReadyQueue):
                 await self._use(producer, backoff)
             except KafkaError as error:
                 log.warning("cannot fill gaps with transactions: %s", error)
+                backoff.failed(error)
             producer = await self._again(producer, backoff)
 
     async def _use(self, producer: TransactionalProducer, backoff: Backoff) -> None:
@@ -344,6 +346,7 @@ class TransactionWriter(ReadyQueue):
             try:
                 return await init_producer(self._cluster, name)
             except KafkaError as error:
+                backoff.failed(error)
                 waiting = [f"{topic}-{index}" for topic, index in self._last[name].pending]
                 log.warning(
                     "cannot claim a transactional id to fill gaps: %s; partitions that wait for it: %s",
@@ -397,7 +400,7 @@ class TransactionWriter(ReadyQueue):
             if own:
                 for filling in fillings:
                     if filling.cursor.key in own and filling.is_current:
-                        filling.cursor.fill_failed(own[filling.cursor.key])
+                        filling.cursor.fill_failed(own[filling.cursor.key], "AddPartitionsToTxn")
                 fillings = [filling for filling in fillings if filling.cursor.key not in own]
                 continue
             code = next(filter(None, codes.values()))

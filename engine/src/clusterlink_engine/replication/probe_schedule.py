@@ -1,7 +1,7 @@
 """Decide when the log end of a mirror is read next. All times are in seconds, and use the same clock."""
 
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.core.events import Probe
+from clusterlink_engine.retries import Backoff
 
 # Number of probes with a moving log end after which the partition fails because of another client. Late
 # requests of this link are finished by then.
@@ -16,13 +16,13 @@ class ProbeSchedule:
         settled_at: Time after which the probe counts as settled. None until the leader has responded.
     """
 
-    def __init__(self, first: Probe) -> None:
-        """Request the first probe."""
+    def __init__(self, first: Probe, backoff: Backoff) -> None:
+        """Request the first probe. `backoff` delays later ones until a write has succeeded."""
         self.wanted: Probe | None = first
         self.settled_at: float | None = None
         self._not_before = 0.0
         self._moved = 0
-        self._backoff = Backoff(0.05, 5.0)
+        self._backoff = backoff
 
     @property
     def due_at(self) -> float:

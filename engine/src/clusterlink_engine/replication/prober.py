@@ -10,11 +10,12 @@ from collections.abc import Callable, Collection
 
 from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.brokers import topic_settings
-from clusterlink_engine.aio import Backoff, wait_for
+from clusterlink_engine.aio import wait_for
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.topic_settings import allows
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import is_moved, name_of, settings_behind
 from clusterlink_engine.wire.protocol.types import TopicPartition
@@ -161,14 +162,11 @@ class Prober:
                 continue  # The cursor was stopped in the meantime.
             key = cursor.key
             state = producers[key]
-            errors = [
-                second[key].error,
-                watermarks[key].error,
-                starts[key].error,
-                state if isinstance(state, int) else 0,
-            ]
-            if any(errors):
-                self._retry_later(cursor, next(filter(None, errors)))
+            if error := second[key].error or watermarks[key].error or starts[key].error:
+                self._retry_later(cursor, error, "ListOffsets")
+                continue
+            if isinstance(state, int) and state:
+                self._retry_later(cursor, state, "DescribeProducers")
                 continue
             producer = None
             if isinstance(state, partitions.ProducerState):
@@ -197,7 +195,7 @@ class Prober:
             for cursor in held:
                 if self._readable(cursor, ends[cursor.key]):
                     self._on_replicated(cursor.key, ends[cursor.key].offset)
-                    cursor.unreadable()
+                    cursor.unreadable(f"A marker for {cursor.core.name} (WriteTxnMarkers or EndTxn) has not arrived.")
         return free
 
     async def _read(self, readings: Collection[tuple[Cursor, ProbeResult]]) -> None:
@@ -216,7 +214,7 @@ class Prober:
                 continue  # The cursor was stopped in the meantime.
             last_batch = batches.get(cursor.key)
             if isinstance(last_batch, int):
-                self._retry_later(cursor, last_batch)
+                self._retry_later(cursor, last_batch, "Fetch")
                 continue
             refused_for_good = cursor in for_good
             cursor.probed(result._replace(last_batch=last_batch, refused_for_good=refused_for_good))
@@ -252,6 +250,9 @@ class Prober:
         for cursor, activity in quiet:
             end = ends[cursor.key]
             if end.error:
+                cursor.troubled(
+                    "checking the mirror", f"ListOffsets for {cursor.core.name} ends with {name_of(end.error)}."
+                )
                 if is_moved(end.error):
                     self._on_moved()
             elif cursor.activity == activity:
@@ -272,14 +273,16 @@ class Prober:
                     continue
                 if start is not None:
                     log.warning("%s-%d: the broker did not move the log start: %s", *cursor.key, name_of(start.error))
+                    result = f"ends with {name_of(start.error)}" if start.error else "has no effect"
+                    cursor.troubled("deleting old records", f"DeleteRecords for {cursor.core.name} {result}.")
                 loop.call_later(_TRIM_AGAIN_SECONDS, cursor.trimmed, None)
 
     def _readable(self, cursor: Cursor, end: partitions.LogEnd) -> bool:
         if end.error:
-            self._retry_later(cursor, end.error)
+            self._retry_later(cursor, end.error, "ListOffsets")
         return not end.error
 
-    def _retry_later(self, cursor: Cursor, code: int) -> None:
+    def _retry_later(self, cursor: Cursor, code: int, request: str) -> None:
         """Retry a partition later, because the broker returned an error for it."""
         moved = is_moved(code)
         # This is normal for a new topic or while the leader changes, so it is logged only for debugging.
@@ -287,4 +290,4 @@ class Prober:
         log.log(level, "%s-%d: the log end cannot be read: %s", *cursor.key, name_of(code))
         if moved:
             self._on_moved()
-        cursor.unreadable()
+        cursor.unreadable(f"{request} for {cursor.core.name} ends with {name_of(code)}.")

@@ -20,6 +20,7 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.metadata import FormerLeaders, MetadataWatch
 from clusterlink_engine.replication.per_broker import PerBroker
 from clusterlink_engine.replication.roles import Watcher
+from clusterlink_engine.replication.second_opinion import SecondOpinion
 from clusterlink_engine.replication.source import Source
 from clusterlink_engine.replication.throttle import Throttle
 from clusterlink_engine.wire.cluster import Cluster
@@ -107,7 +108,7 @@ class Replicator:
         self._retiring: dict[Cursor, asyncio.Task[None]] = {}
         # Metadata from which all cursors were assigned, except those without a fetch loop.
         self._placed_by: Metadata | None = None
-        self._sources: PerBroker[Source] = PerBroker(tasks, f"source of link {link.name} at the {cluster.side} cluster")
+        self._sources: PerBroker[Source] = PerBroker(tasks, f"fetching from {cluster.side} broker")
         self._former = FormerLeaders(self.watch)
 
     @property
@@ -117,7 +118,8 @@ class Replicator:
 
     def start(self) -> None:
         """Start to read metadata."""
-        self._tasks.start(f"metadata of link {self._link.name} at the {self.cluster.side} cluster", self.watch.run())
+        self._tasks.start(f"reading metadata of the {self.cluster.side} cluster", self.watch.run())
+        self._tasks.start("checking idle partitions", SecondOpinion(self.watch, self._all).run())
 
     def cursors(self, topic: str) -> list[Cursor]:
         """Return this process's cursors of a mirror topic, including those that are being retired."""

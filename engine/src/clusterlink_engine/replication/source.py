@@ -12,13 +12,14 @@ from time import monotonic, time_ns
 from typing import NamedTuple
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.aio import Backoff, wait_for
+from clusterlink_engine.aio import wait_for
 from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, ProtocolViolationError
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits, FetchSizes
 from clusterlink_engine.replication.lag import Contact
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.throttle import Throttle
+from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import Code, is_moved, name_of
@@ -107,7 +108,7 @@ class Source:
         self._version = fetch.HIGHEST
         # A broker without new records delays its response. If a broker does not do this, the loop backs
         # off, so that it does not send requests at full speed.
-        self._haste = Backoff(0.005, 1.0)
+        self._haste = Delays(0.005, 1.0)
         self._faults = 0
         # Log starts of the source partitions that the broker has reported twice.
         self._starts: dict[tuple[str, int], int] = {}
@@ -145,6 +146,7 @@ class Source:
                 await self._use_connection(backoff)
             except KafkaError as error:
                 log.warning("cannot fetch from broker %d of the %s cluster: %s", self.node, self._cluster.side, error)
+                backoff.failed(error)
                 self._on_moved()
                 if isinstance(error, ClusterTimeoutError):
                     self._sizes.timed_out()

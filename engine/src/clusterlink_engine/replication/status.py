@@ -156,12 +156,18 @@ class CopyStatus(NamedTuple):
         known_partitions: Number of partitions whose lag is known.
         records_written: Number of records that the process has written to the partitions that it has.
         heard: Last responses of the source, or None if it is asked for none of the partitions.
+        position: Sum of the log ends of the mirror. It changes with each record and gap.
+        held: Number of partitions that wait only for an open transaction at the source.
+        unwritable: Number of partitions whose mirror has no leader that responds.
     """
 
     lag: TopicLag
     known_partitions: int
     records_written: int
     heard: Heard | None
+    position: int = 0
+    held: int = 0
+    unwritable: int = 0
 
 
 def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
@@ -169,13 +175,15 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
 
     `now` is in milliseconds since 1970.
     """
-    records = partitions = known = unknown = oldest = written = 0
+    records = partitions = known = unknown = oldest = written = position = held = unwritable = 0
     since = now
     first_heard, last_heard = now + 1, -1
     for cursor in cursors:
         core, lag = cursor.core, cursor.lag
         written += cursor.records_written
         log_end, source_end, heard_at = core.log_end, core.source_high_watermark, lag.heard_at
+        position += log_end
+        unwritable += not _has_sink(cursor)
         if now - heard_at <= SILENT_MS:
             heard_at = now
         if cursor.asks_source:
@@ -190,10 +198,11 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         if missing > 0:
             records += missing
             partitions += 1
+            held += core.is_held
         since = min(since, lag.since(log_end) or heard_at)
     total_lag = TopicLag(records, partitions, unknown, oldest, now - since if known else -1)
     heard = Heard(first_heard, last_heard) if last_heard >= 0 else None
-    return CopyStatus(total_lag, known, written, heard)
+    return CopyStatus(total_lag, known, written, heard, position, held, unwritable)
 
 
 def copy_status_over(statuses: Collection[PartitionStatus], now: int) -> CopyStatus:
@@ -202,7 +211,9 @@ def copy_status_over(statuses: Collection[PartitionStatus], now: int) -> CopySta
     written = sum(status.records_written for status in statuses)
     times = [max(status.silent_since or now, 0) for status in statuses if status.asks_source]
     heard = Heard(min(times), max(times)) if times else None
-    return CopyStatus(lag, len(statuses) - lag.unknown_partitions, written, heard)
+    position, held = sum(status.log_end for status in statuses), sum(status.is_held for status in statuses)
+    unwritable = sum(not status.has_sink for status in statuses)
+    return CopyStatus(lag, len(statuses) - lag.unknown_partitions, written, heard, position, held, unwritable)
 
 
 class Glance(NamedTuple):

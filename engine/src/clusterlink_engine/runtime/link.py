@@ -119,7 +119,7 @@ class LinkRuntime:
         self._local = local
         self._view = view
         self._listeners = listeners
-        self._tasks = Tasks(lambda _: on_failure(self))
+        self._tasks = Tasks(lambda _: on_failure(self), link.name)
         self._leads = False
         self.throttle = Throttle(local.limit)
         cluster = open_remote(link.remote, link.config)

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from weakref import WeakValueDictionary
 
-from clusterlink_engine.aio import Backoff
+from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.security import msk_iam, oauth_client
 from clusterlink_engine.security.mechanisms import AWS_MSK_IAM
 from clusterlink_engine.security.oauth_client import TokenError
@@ -81,11 +81,11 @@ class TokenSource:
         self._lock = threading.Lock()
         self._token: Token | None = None
         self._fetching: Future[Token] | None = None
-        self._backoff = Backoff(1.0, 30.0)
+        self._backoff = Backoff(1.0, 30.0, activity="fetching a token")
         self._failed: TokenError | None = None
         self._not_before = 0.0  # On the monotonic clock, like `_forget_at`.
         self._forget_at: float | None = None  # Set while brokers reject the token.
-        self._refusals = Backoff(1.0, 60.0)
+        self._refusals = Delays(1.0, 60.0)
 
     async def token(self) -> Token:
         """Return a token that remains valid for a while.
@@ -172,6 +172,7 @@ class TokenSource:
                 self._not_before = 0.0
             else:
                 self._failed = failed
+                self._backoff.failed(failed or "")
                 self._not_before = time.monotonic() + self._backoff.next()
                 if self._token is not None and self._token.age < 1:
                     log.warning("cannot renew the token: %s; the previous one is still valid", failed)

@@ -16,12 +16,13 @@ from typing import Any, Self
 
 from grpc import aio
 
-from clusterlink_engine.aio import Backoff, Tasks
+from clusterlink_engine.aio import Tasks
 from clusterlink_engine.api.calls import Calls
 from clusterlink_engine.api.peers.service import send_events
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.observability.exposition import merge
+from clusterlink_engine.retries import Delays
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.supervisor.child import LINE_BYTES, STOP_SECONDS
 from clusterlink_engine.web.server import WebServer, listen_when_free
@@ -188,7 +189,7 @@ class _Supervisor:
 
     async def _keep(self, number: int) -> None:
         """Start a worker, and restart it whenever it ends."""
-        backoff, clock = Backoff(1.0, 30.0), asyncio.get_running_loop().time
+        backoff, clock = Delays(1.0, 30.0), asyncio.get_running_loop().time
         while not self._ended.done():
             worker = self._workers[number] = await _Worker.start(number, self._command)
             began = clock()

@@ -18,8 +18,11 @@ from clusterlink_engine.admin.acls import chunks, create_acls, delete_acls, desc
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.acls import Acl, AclFilter, denial
 from clusterlink_engine.model.resources import Link
+from clusterlink_engine.printable import counted
+from clusterlink_engine.sync.contested import Contested
 from clusterlink_engine.sync.task import (
     LEFT_ALONE,
+    NO_EFFECT,
     NOTHING_SELECTED,
     SECURITY_DISABLED_ERROR,
     TOO_MANY,
@@ -145,6 +148,8 @@ class AclSync(SyncTask):
         # Refused ACLs, with the time of the next attempt and the error.
         self._refused: dict[Acl, tuple[float, TaskError]] = {}
         self._vanished: Collection[Acl] = ()  # ACLs to delete if the source does not have them in the next run either.
+        self._contested = Contested()
+        self._changed: dict[str, Acl] = {}  # ACLs by the text of the change that this process has made.
 
     @property
     def is_enabled(self) -> bool:
@@ -194,6 +199,7 @@ class AclSync(SyncTask):
             errors.extend(new)
             self._refused |= {acl: (now + _REFUSED_SECONDS, error) for acl, error in zip(refusals, new, strict=True)}
             created -= refusals.keys()
+            self._count("CreateAcls", set(some) - refusals.keys(), now)
         deleted: set[Acl] = set()
         for planned in chunks(confirmed):
             if not await self._may_write():
@@ -204,9 +210,35 @@ class AclSync(SyncTask):
             refusals = {acl: result for acl, result in zip(some, results, strict=True) if result[0]}
             errors.extend(self._errors_of("Deleting", refusals))
             deleted |= set(some) - refusals.keys()
+        if deleted and (remaining := deleted.intersection(await describe_acls(self._local))):
+            deleted -= remaining  # The link remembers an ACL until it is gone, so that the deletion is repeated.
+            self._count("DeleteAcls", remaining, now)
         if created - deleted != set(self._created()):
             await self._store(created - deleted)
-        return errors
+        return [*errors, *self._undone(set(source), created - deleted, now)]
+
+    def _count(self, request: str, acls: Collection[Acl], now: float) -> None:
+        for acl in acls:
+            self._changed[f"{request} of {acl}"] = acl
+            self._contested.changed(f"{request} of {acl}", now)
+
+    def _undone(self, source: Collection[Acl], created: Collection[Acl], now: float) -> list[TaskError]:
+        """Return an error if the same change was necessary again and again, although the source has not changed."""
+        self._changed = {
+            change: acl
+            for change, acl in self._changed.items()
+            if acl in created and (acl in source) == change.startswith("Create")
+        }
+        self._contested.keep(self._changed)
+        # A broker can miss a change for a moment.
+        undone = [change for change, times in self._contested.now(now).items() if times > 2]
+        if not undone:
+            return []
+        text = (
+            f"{counted(len(undone), 'change')} of ACLs had to be made again and again, for example {undone[0]}. The cluster "
+            "ignores them, or another client undoes them, such as Strimzi's User Operator. Make it ignore these principals."
+        )
+        return [TaskError(NO_EFFECT, text)]
 
     def _notes(self, todo: Plan) -> list[TaskError]:
         notes = []

@@ -85,6 +85,10 @@ class ConsumerOffsetSync(MirrorSyncTask):
         true_at = self.ages.true_at(group, self._mirrors.following() if topics is None else topics)
         return None if true_at is None else asyncio.get_running_loop().time() - true_at
 
+    @property
+    def _patience_seconds(self) -> float:
+        return super()._patience_seconds + value_of(self._link().config, OFFSET_WAIT_MS) / 1000
+
     def _success_time(self) -> float:
         return time.time() - (self.age(topics={mirror.name for mirror in self._mirrors.all()}) or 0.0)
 

@@ -1,5 +1,6 @@
-"""Detects settings of a mirror topic that another client keeps changing, for example a GitOps tool."""
+"""Detect what the engine has to correct again and again: a setting or ACL that another client keeps changing."""
 
+from collections.abc import Container
 from typing import NamedTuple
 
 # Another change is expected within twice the longest interval between two changes so far, but at
@@ -16,7 +17,7 @@ class _Contest(NamedTuple):
 
 
 class Contested:
-    """Changes by other clients to the settings of one topic. Times are seconds on any one clock."""
+    """Changes by other clients, by the name of what was changed. Times are seconds on any one clock."""
 
     def __init__(self) -> None:
         self._contests: dict[str, _Contest] = {}
@@ -25,6 +26,10 @@ class Contested:
         """Record that another client has changed a setting."""
         before = self._contests.get(setting, _Contest(0, now, 0.0))
         self._contests[setting] = _Contest(before.times + 1, now, max(before.longest_pause, now - before.last))
+
+    def keep(self, settings: Container[str]) -> None:
+        """Forget all others."""
+        self._contests = {setting: contest for setting, contest in self._contests.items() if setting in settings}
 
     def now(self, now: float) -> dict[str, int]:
         """Return the settings that another client will probably change again, with the number of changes so far."""

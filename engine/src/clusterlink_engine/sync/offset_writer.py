@@ -37,6 +37,7 @@ from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.source_offsets import Snapshot, read_share_groups, reading_errors, without_share_groups
 from clusterlink_engine.sync.task import (
     CONSUMER_GROUP_IN_USE_ERROR,
+    NO_EFFECT,
     OFFSET_METADATA_TOO_LARGE,
     TaskError,
     task_error,
@@ -140,6 +141,7 @@ class OffsetWriter:
         # Time of the last commit of this process, by group and partition, on the clock of the event
         # loop.
         self._committed_at: dict[str, dict[TopicPartition, float]] = {}
+        self._replaced: dict[str, Mapping[TopicPartition, Committed | None]] = {}  # By the last commit of each group.
         self._settled: set[str] = set()  # Groups whose last commit got a response, so no commit is pending in a broker.
         # Length of the shortest metadata that the destination has rejected, and when longer metadata is tried again,
         # because an operator may have raised the limit.
@@ -225,6 +227,7 @@ class OffsetWriter:
         for name in unused:
             group = name.partition("/")[2]
             self._committed_at.pop(group, None)
+            self._replaced.pop(group, None)
             self._settled.discard(group)
 
     async def settle(self) -> None:
@@ -276,6 +279,8 @@ class OffsetWriter:
             else:
                 errors.extend(self._kept(group, group.plan))
             group.lacking = {topic for topic, _ in group.plan.changes}
+            if not group.lacking:
+                self._replaced.pop(name, None)
             self._prepare(group, there)
             found.append(group)
         return found
@@ -389,6 +394,13 @@ class OffsetWriter:
         group.lacking = {key[0] for key in group.plan.changes if codes.get(key) != 0}
         at = asyncio.get_running_loop().time()
         self._committed_at.setdefault(group.name, {}).update((key, at) for key, code in codes.items() if not code)
+        replaced = {key: present.get(key) for key in now.changes if codes.get(key) == 0}
+        if replaced and self._replaced.get(group.name) == replaced:
+            request = "AlterShareGroupOffsets" if group.is_shared else "OffsetCommit"
+            text = f'{request} of the group "{group.name}" has no effect, or another client resets its offsets.'
+            errors.append(TaskError(NO_EFFECT, text))
+            group.lacking = {topic for topic, _ in replaced}
+        self._replaced[group.name] = replaced
         return [*errors, *self._refused(group.name, offsets, codes)]
 
     # Reports.

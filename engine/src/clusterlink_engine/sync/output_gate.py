@@ -12,9 +12,10 @@ from functools import partial
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.joint_requests import JointRequests
-from clusterlink_engine.aio import Backoff, Turns
+from clusterlink_engine.aio import Turns
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.retries import Delays
 from clusterlink_engine.sync.group_offsets import LogRange
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.types import TopicPartition
@@ -70,7 +71,7 @@ class OutputGate:
             OutputLostError: See there.
         """
         until = asyncio.get_running_loop().time() + seconds
-        backoff, turns = Backoff(_FIRST_SECONDS, _LONGEST_SECONDS), Turns()
+        backoff, turns = Delays(_FIRST_SECONDS, _LONGEST_SECONDS), Turns()
         ends: Ends = {}
         behind = unknown = list(mirrors)
         while True:

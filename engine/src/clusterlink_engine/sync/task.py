@@ -11,12 +11,15 @@ from clusterlink_engine.admin.joint_requests import JointRequests
 from clusterlink_engine.aio import Tasks, wait_for
 from clusterlink_engine.errors import ClusterlinkError, KafkaError, StateUnavailableError, is_retriable
 from clusterlink_engine.model.resources import Link, MirrorTopic
-from clusterlink_engine.printable import printable
+from clusterlink_engine.printable import duration, printable
 
 log = logging.getLogger(__name__)
 
 # Further errors of a run are only counted.
 _MAX_ERRORS = 20
+
+# Longer than the time limit of a request, whose error says more.
+_LONGEST_RUN_SECONDS = 45.0
 
 AUTHORIZATION_ERROR = "AUTHORIZATION_ERROR"
 """A permission is missing. `clusterlink link check` prints the command that gives it."""
@@ -30,6 +33,10 @@ INTERNAL = "INTERNAL"
 """The round ended with an unexpected error. The engine's log has the details."""
 LEFT_ALONE = "LEFT_ALONE"
 """The task works, but intentionally leaves some differences."""
+NO_EFFECT = "NO_EFFECT"
+"""The task has to make the same change again and again: the cluster ignores it, or another client undoes it."""
+NO_PROGRESS = "NO_PROGRESS"
+"""A run has not ended in its usual time."""
 NOTHING_SELECTED = "NOTHING_SELECTED"
 """The task works, but its filters select nothing."""
 OFFSET_METADATA_TOO_LARGE = "OFFSET_METADATA_TOO_LARGE"
@@ -87,6 +94,7 @@ class SyncTask(ABC):
         seconds: Duration of the last run. Set by `run`.
         succeeded_at: Time at which a run last ended without errors, in seconds since 1970. 0 if none did in this
             process. Set by `run`.
+        failing_since: Time since which all runs have had errors, in the same unit. 0 if the last one had none.
     """
 
     name: str
@@ -98,9 +106,10 @@ class SyncTask(ABC):
         self.errors: tuple[TaskError, ...] = ()
         self.rounds = 0
         self.seconds = 0.0
-        self.succeeded_at = 0.0
+        self.succeeded_at = self.failing_since = 0.0
         self._link = link
         self._wake = asyncio.Event()
+        self._running_since: dict[object, float] = {}
 
     @property
     @abstractmethod
@@ -120,13 +129,26 @@ class SyncTask(ABC):
             ClusterlinkError: This error ended the run.
         """
 
+    @property
+    def errors_now(self) -> tuple[TaskError, ...]:
+        """Errors of the last run, and one for a run that does not end."""
+        seconds = time.time() - min(self._running_since.values(), default=time.time())
+        if seconds <= self._patience_seconds:
+            return self.errors
+        return (*self.errors, TaskError(NO_PROGRESS, f"A run of the task has not ended after {duration(seconds)}."))
+
+    @property
+    def _patience_seconds(self) -> float:
+        """Time after which a run counts as stuck. With very many objects, every run takes long."""
+        return max(_LONGEST_RUN_SECONDS, 2 * self.seconds)
+
     def run_now(self) -> None:
         """Start the next run now, because something has changed."""
         self._wake.set()
 
     async def run(self) -> None:
         """Run the task periodically. An error is logged once, until it changes, and the next run tries again."""
-        runs = Tasks(lambda _: None)  # A run reports its errors itself.
+        runs = Tasks(lambda _: None, self._link().name)  # A run reports its errors itself.
         try:
             while True:
                 await wait_for(self._wake, self.interval_ms / 1000)
@@ -134,7 +156,7 @@ class SyncTask(ABC):
                 if self._is_active:
                     await asyncio.wait({runs.start(f"{self.name} run", self._round())}, timeout=self.overlap_seconds)
                 else:
-                    self.errors = ()
+                    self.errors, self.failing_since = (), 0.0
         finally:
             await runs.cancel()
 
@@ -144,7 +166,8 @@ class SyncTask(ABC):
 
     async def _round(self) -> None:
         clock = asyncio.get_running_loop().time
-        began = clock()
+        began, run = clock(), object()
+        self._running_since[run] = time.time()
         try:
             errors = await self.work()
         except (KafkaError, StateUnavailableError) as error:
@@ -158,11 +181,15 @@ class SyncTask(ABC):
                 "retries automatically."
             )
             errors = [TaskError(INTERNAL, text)]
+        finally:
+            del self._running_since[run]
         if errors is not None:
             self.rounds += 1
             self.seconds = clock() - began
             if all(error.is_note for error in errors):
-                self.succeeded_at = self._success_time()
+                self.succeeded_at, self.failing_since = self._success_time(), 0.0
+            else:
+                self.failing_since = self.failing_since or time.time()
             self._report(errors)
 
     def _success_time(self) -> float:

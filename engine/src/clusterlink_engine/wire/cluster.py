@@ -93,6 +93,7 @@ class Cluster:
         self.timeout = timeout
         self._brokers: dict[int, tuple[str, int]] = {}
         self._last_metadata: LastResult[Metadata] = LastResult()
+        self._last_other: LastResult[Metadata] = LastResult()
         self._last_names: LastResult[list[str]] = LastResult()
         self._dialer = Dialer()
         self._share = Share()
@@ -151,6 +152,26 @@ class Cluster:
             raise
         self._brokers = found.brokers
         return found.topics
+
+    async def metadata_at(self, node: int, topics: Collection[str]) -> Metadata:
+        """Return what one broker knows of topics, without changing the stored metadata.
+
+        Raises:
+            KafkaError: The broker does not respond, or belongs to another cluster.
+        """
+        connection = await self.controlled(node)
+        version, body = await self._ask_metadata(connection, topics)
+        return await self._last_other.of(body, partial(self._read_metadata, connection, topics, version, body))
+
+    async def prefer(self, node: int) -> None:
+        """Send later metadata requests to this broker.
+
+        Raises:
+            KafkaError: The broker is unknown or unreachable.
+        """
+        connection = await self.open(node)
+        self.ask_another()
+        self._bootstrapped = connection
 
     async def unchanged(self, topic_ids: Mapping[str, str]) -> set[str]:
         """Return the topics that still have these ids.

@@ -34,6 +34,7 @@ from clusterlink_engine.wire.dialing import Dialer
 from clusterlink_engine.wire.frames import FrameBuffer, FramePool
 from clusterlink_engine.wire.framing import SIZE, Framing
 from clusterlink_engine.wire.output import Buffer, Output
+from clusterlink_engine.wire.protocol.api_names import api_name
 from clusterlink_engine.wire.tls import explained
 
 CLIENT_ID = "clusterlink"
@@ -77,14 +78,16 @@ class _Pending:
     output after the request.
     """
 
-    __slots__ = ("correlation", "deadline", "end", "future", "most")
+    __slots__ = ("api_key", "correlation", "deadline", "end", "future", "most", "timeout")
 
     def __init__(
-        self, correlation: int, deadline: float, most: int, end: int, future: asyncio.Future[memoryview]
+        self, api_key: int, correlation: int, timeout: float, most: int, end: int, future: asyncio.Future[memoryview]
     ) -> None:
+        self.api_key = api_key
+        self.timeout = timeout
         self.end = end
         self.correlation = correlation
-        self.deadline = deadline
+        self.deadline = monotonic() + timeout
         self.most = most
         self.future = future
 
@@ -213,7 +216,7 @@ class Connection:
                 )
         except TimeoutError as error:
             raise ClusterTimeoutError(
-                f"{address} did not accept a connection within {timeout:g} s.", side=side
+                f"{address} did not accept a connection within {timeout:g} s.", side=side, waited=timeout
             ) from error
         except ssl.SSLError as error:  # Some SSL errors are also ValueErrors.
             raise explained(error, address, side) from error
@@ -293,11 +296,11 @@ class Connection:
         size = len(header) + sum(map(len, body))
         loop = asyncio.get_running_loop()
         future: asyncio.Future[memoryview] = loop.create_future()
-        deadline = monotonic() + (timeout or self._timeout)
         most = _MAX_FIRST_BYTES if api_key in _FIRST_CALLS else most
         end = self._output.position + SIZE.size + size
-        self._pending.append(_Pending(self._correlation, deadline, most, end, future))
-        if self._timer is None or deadline < self._timer.when():
+        pending = _Pending(api_key, self._correlation, timeout or self._timeout, most, end, future)
+        self._pending.append(pending)
+        if self._timer is None or pending.deadline < self._timer.when():
             self._watch_deadlines()
         self._output.write([SIZE.pack(size) + header, *body])
         return future
@@ -446,7 +449,10 @@ class Connection:
         loop = asyncio.get_running_loop()
         deadline = min(pending.deadline for pending in self._pending)
         if monotonic() >= deadline:
-            self._fail(ClusterTimeoutError(f"{self.address} did not respond in time.", side=self.side))
+            oldest = self._pending[0]  # A broker responds in order, so the others wait for this one.
+            waited = monotonic() - oldest.deadline + oldest.timeout
+            text = f"{self.address} did not respond in time to {api_name(oldest.api_key)}."
+            self._fail(ClusterTimeoutError(text, side=self.side, waited=waited))
         else:
             self._timer = loop.call_at(deadline, self._watch_deadlines)
 
@@ -483,9 +489,11 @@ def choose_version(connection: Connection, api_key: int, lowest: int, highest: i
     """
     least, most = connection.versions.get(api_key, (0, -1))
     if most < lowest or least > highest:
+        name = api_name(api_key)
+        found = f"supports versions {least} to {most} of {name}, but {lowest} to {highest} are required"
         raise ProtocolViolationError(
-            f"{connection.address} supports versions {least} to {most} of API {api_key}, but {lowest} to {highest} are "
-            f"required. This engine does not support the Kafka version of the {connection.side} cluster.",
+            f"{connection.address} {found if most >= 0 else f'does not offer {name}'}. This engine does not support the "
+            f"Kafka version of the {connection.side} cluster.",
             side=connection.side,
         )
     return min(most, highest)

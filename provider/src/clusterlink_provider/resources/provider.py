@@ -22,9 +22,11 @@ from clusterlink_provider.resources.actions.reverse import ReverseAction
 from clusterlink_provider.resources.actions.truncate_and_restore import TruncateAndRestoreAction
 from clusterlink_provider.resources.actions.unblock_producers import UnblockProducersAction
 from clusterlink_provider.resources.actions.verify import VerifyAction
+from clusterlink_provider.resources.addresses import quoted
 from clusterlink_provider.resources.data_sources.consumer_groups import ConsumerGroupsDataSource
 from clusterlink_provider.resources.data_sources.engine import EngineDataSource
 from clusterlink_provider.resources.data_sources.link import LinkDataSource, LinksDataSource
+from clusterlink_provider.resources.data_sources.link_readiness import LinkReadinessDataSource
 from clusterlink_provider.resources.data_sources.mirror_topic import MirrorTopicDataSource
 from clusterlink_provider.resources.data_sources.mirror_topics import MirrorTopicsDataSource
 from clusterlink_provider.resources.link.list_resource import LinkSearch
@@ -42,9 +44,10 @@ _ENDPOINT = re.compile(r"^(unix:.+|[^\s/:]+:\d{1,5}|\[[0-9a-fA-F:]+\]:\d{1,5})$"
 
 
 def _valid_endpoint(value: Value, path: Path, diagnostics: Diagnostics) -> None:
-    if not _ENDPOINT.match(value):
+    if not _ENDPOINT.match(value) or ("@" in value and not value.startswith("unix:")):
+        shown = quoted(value).replace("An address", "another address")
         diagnostics.error(
-            "Invalid endpoint", f'Expected host:port, for example "{DEFAULT_ENDPOINT}", got "{value}".', path
+            "Invalid endpoint", f'Expected host:port, for example "{DEFAULT_ENDPOINT}", got {shown}.', path
         )
 
 
@@ -97,6 +100,7 @@ class ClusterlinkProvider:
         resources: tuple[Resource[Session], ...] = (LinkResource(), MirrorTopicResource())
         sources: tuple[DataSource[Session], ...] = (
             ConsumerGroupsDataSource(),
+            LinkReadinessDataSource(),
             EngineDataSource(),
             LinkDataSource(),
             LinksDataSource(),

@@ -22,6 +22,7 @@ from clusterlink_engine.model import events
 from clusterlink_engine.model.events import Event
 from clusterlink_engine.model.resources import PartitionProgress
 from clusterlink_engine.replication.status import PartitionStatus
+from clusterlink_engine.retries import stalls
 from clusterlink_engine.state.records import VERSION as STATE_VERSION
 from clusterlink_engine.state.records import decode, encode, key_of
 
@@ -220,6 +221,7 @@ class Following:
             undrained=self._local_worker.undrained,
             leaving=self._is_leaving(),
             outranked_by=self._local_worker.outranked_by,
+            stalls=tuple(stalls()),
         )
 
     async def store(self, records: Sequence[PartitionProgress]) -> None:

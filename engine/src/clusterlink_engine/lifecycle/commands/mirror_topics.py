@@ -194,11 +194,11 @@ class MirrorTopics:
         async with self._state.locked("mirror", name, validate_only=validate_only):
             return await apply_one(self._state, name, link, transitions.resume, validate_only=validate_only)
 
-    async def rebuild(self, name: str, link: str) -> Outcome:
+    async def rebuild(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:
         """Delete the topic of a FAILED or DEGRADED mirror, and mirror the source topic again from the start.
 
         This has no effect on a healthy mirror topic. If a rebuild is already in progress, wait for
-        it. So a caller that got no response can repeat the request.
+        it. So a caller that got no response can repeat the request. With `validate_only`, only check it.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -208,13 +208,17 @@ class MirrorTopics:
             KafkaError: A cluster did not respond. If the rebuild was already stored, the engine
                 continues it.
         """
-        async with self._state.locked("mirror", name):
+        async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
             is_wrong = self._state.failures(mirror) or self._state.warnings(mirror)
             found = transitions.outcome(mirror, Command.REBUILD)
             note = (
                 found.note if isinstance(found, Unchanged) else "" if is_wrong else "it is neither FAILED nor DEGRADED"
             )
+            if validate_only:
+                if not note:
+                    await self._check_rebuild(mirror)
+                return Outcome(name, mirror, note=note)
             if not note:
                 source = await self._check_rebuild(mirror)
                 await self._state.transact(partial(self._rebuild_changes, name, source.topic_id))

@@ -3,21 +3,24 @@
 import asyncio
 import time
 from collections import defaultdict, deque
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from math import nan
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from math import inf, nan
 
 from clusterlink_engine.aio import Turns
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.lifecycle.status.evidence import Evidence
+from clusterlink_engine.lifecycle.status.former_sources import FormerSource, FormerSources
 from clusterlink_engine.lifecycle.status.history import STEP_SECONDS, History, Point
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.lag import Heard, TopicLag, all_heard, combined, total
 from clusterlink_engine.model.resources import Link, MirrorTopic, Stored
-from clusterlink_engine.model.states import Entered, LinkState, MirrorTopicState
+from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
 from clusterlink_engine.replication.status import CopyStatus
+from clusterlink_engine.retries import Stall
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import TaskError
 
@@ -25,9 +28,9 @@ from clusterlink_engine.sync.task import TaskError
 # ends it.
 _FRESH_SECONDS = 1.0
 
-# They always share it for this multiple of the time that it took, which is some milliseconds for a thousand mirror
+# The next one waits for this multiple of the time that it took, which is some milliseconds for a thousand mirror
 # topics, but not longer than the second value.
-_FRESH_FACTOR, _LONGEST_FRESH_SECONDS = 20, 5.0
+_FRESH_FACTOR, _LONGEST_FRESH_SECONDS = 20, 2.0
 
 # Time over which the current throughput is measured, if the engine looked often enough.
 _RATE_MS = 5_000
@@ -56,6 +59,11 @@ class TopicNow:
         lag: Sum of its partitions.
         has_warnings: Whether it may differ from its source.
         heard: Last responses of the source, or None if it is not asked for records.
+        errors: Errors of its failed partitions.
+        worked_at: Time at which it was last seen to work, in milliseconds since 1970. See `evidence`.
+        stalls: What has been failing for too long, the oldest first.
+        lost: Number of offsets that the source deleted recently before they were mirrored.
+        former_source: Records that only its former source has.
     """
 
     mirror: MirrorTopic
@@ -63,6 +71,15 @@ class TopicNow:
     lag: TopicLag
     has_warnings: bool
     heard: Heard | None
+    errors: Collection[MirrorError] = ()
+    worked_at: int = 0
+    stalls: Sequence[Stall] = ()
+    lost: int = 0
+    former_source: FormerSource | None = None
+
+    def age_ms(self, now: int) -> float:
+        """Return for how long it has had its state. `now` is in milliseconds since 1970."""
+        return now - self.entered.since.timestamp() * 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +94,8 @@ class LinkNow:
         topics: Mirror topics of the link.
         lag: Sum of all mirror topics that are not stopped, or None if there are none.
         records_per_second: Records that are copied at the moment.
+        stalls: What has been failing for too long, apart from the work for single mirror topics.
+        tasks_failing_since: Time in seconds since 1970 since which a task has had errors, by its name.
     """
 
     link: Link
@@ -86,14 +105,17 @@ class LinkNow:
     topics: Sequence[TopicNow]
     lag: TopicLag | None
     records_per_second: float
+    stalls: Sequence[Stall] = ()
+    tasks_failing_since: Mapping[str, float] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """Overview at one time, in milliseconds since 1970. The links are sorted by name."""
+    """Overview at one time, in milliseconds since 1970. The links are sorted by name. `stalls` are those of no link."""
 
     at: int
     links: Sequence[LinkNow]
+    stalls: Sequence[Stall] = ()
 
 
 class Overview:
@@ -104,7 +126,13 @@ class Overview:
     """
 
     def __init__(
-        self, view: View, local_worker: LocalWorker, coordinator: Coordinator, lags: Lags, states: StateTracker
+        self,
+        view: View,
+        local_worker: LocalWorker,
+        coordinator: Coordinator,
+        lags: Lags,
+        states: StateTracker,
+        former_sources: FormerSources,
     ) -> None:
         self.history = History()
         self._view = view
@@ -112,29 +140,61 @@ class Overview:
         self._coordinator = coordinator
         self._lags = lags
         self._states = states
+        self._former_sources = former_sources
+        self._evidence = Evidence()
+        self._topics: dict[str, TopicNow] = {}
+        self._changed_names: set[str] = set()
         self._looking = asyncio.Lock()
         self._latest: Snapshot | None = None
         self._next_look = self._fresh_until = 0.0
-        self._has_changed = False
+        self._changed_at = inf  # Time of the first change since the last look.
         view.listeners.append(self._changed)
         self._copied = _Copied()
         # Times and totals of copied records by link, for the current throughput.
         self._totals: deque[tuple[int, dict[str, int]]] = deque()
 
     async def look(self) -> Snapshot:
-        """Return an overview that is about a second old at most. With very many mirror topics it can be 5 s old."""
+        """Return an overview that has all changes of links and mirror topics. Its other values can be a second old."""
         clock = asyncio.get_running_loop().time
+        called_at = clock()
         async with self._looking:
-            began = clock()
-            if self._latest is None or began >= (self._next_look if self._has_changed else self._fresh_until):
-                self._has_changed = False
+            if self._latest is None or self._changed_at < called_at or clock() >= self._fresh_until:
+                await asyncio.sleep(self._next_look - clock())
+                began = clock()
+                self._changed_at = inf
                 self._latest = await self._look()
                 self._next_look = began + min(_FRESH_FACTOR * (clock() - began), _LONGEST_FRESH_SECONDS)
                 self._fresh_until = max(self._next_look, began + _FRESH_SECONDS)
             return self._latest
 
     def _changed(self, changes: Mapping[str, Stored | None]) -> None:
-        self._has_changed |= any(key.startswith(("link/", "mirror/")) for key in changes)
+        if keys := [key for key in changes if key.startswith(("link/", "mirror/"))]:
+            self._changed_names.update(key.partition("/")[2] for key in keys)
+            self.outdate()
+
+    def outdate(self) -> None:
+        """Make the next caller get a new overview."""
+        self._changed_at = min(self._changed_at, asyncio.get_running_loop().time())
+
+    def topic(self, mirror: MirrorTopic, entered: Entered[MirrorTopicState]) -> TopicNow:
+        """Return a mirror topic with its current record and state, and with the measurements of the last overview."""
+        last = self._topics.get(mirror.name)
+        if last is None or last.entered != entered:
+            last = TopicNow(mirror, entered, total((), 0), False, None)
+        return replace(
+            last,
+            mirror=mirror,
+            has_warnings=self._has_warnings(mirror, entered),
+            errors=self._errors(mirror, entered),
+            former_source=self._former_sources.of(mirror),
+        )
+
+    def _has_warnings(self, mirror: MirrorTopic, entered: Entered[MirrorTopicState]) -> bool:
+        return entered.state is not MirrorTopicState.ACTIVE and bool(self._view.warnings(mirror))
+
+    def _errors(self, mirror: MirrorTopic, entered: Entered[MirrorTopicState]) -> Collection[MirrorError]:
+        has_failed = entered.state is MirrorTopicState.FAILED
+        return {failure.error for failure in self._view.failures(mirror).values()} if has_failed else ()
 
     async def run(self) -> None:
         """Take a measurement for the history every ten seconds."""
@@ -159,26 +219,46 @@ class Overview:
         turns = Turns()
         now = _now()
         topics: dict[str, list[TopicNow]] = defaultdict(list)
-        mirrors = self._view.mirrors
+        mirrors, losses = self._view.mirrors, self._states.losses()
+        changed, self._changed_names = self._changed_names, set()
+        stalls: dict[tuple[str, str], list[Stall]] = defaultdict(list)
+        for stall in self._coordinator.stalls():
+            stalls["" if stall.topic else stall.link, stall.topic].append(stall)
         for name in sorted(mirrors):
             await turns.share()
             mirror = mirrors.get(name)
-            entered = self._states.latest(mirror) if mirror is not None else None
+            is_changed = mirror is not None and (name in changed or mirror.link in changed)
+            entered = (self._states.mirror if is_changed else self._states.latest)(mirror) if mirror else None
             if mirror is None or entered is None:
                 continue  # It was deleted in the meantime, or its link is starting.
-            has_warnings = entered.state is not MirrorTopicState.ACTIVE and bool(self._view.warnings(mirror))
-            lag, heard = self._lag(mirror, now)
-            topics[mirror.link].append(TopicNow(mirror, entered, lag, has_warnings, heard))
+            copies = self._coordinator.copy_statuses(mirror, now)
+            lag, heard = self._lag(mirror, copies, now)
+            topics[mirror.link].append(
+                TopicNow(
+                    mirror,
+                    entered,
+                    lag,
+                    self._has_warnings(mirror, entered),
+                    heard,
+                    self._errors(mirror, entered),
+                    self._evidence.look(mirror, entered.state, lag, copies.values(), now),
+                    stalls.get(("", name), ()),
+                    losses[mirror.link, name],
+                    self._former_sources.of(mirror),
+                )
+            )
+        self._topics = {topic.mirror.name: topic for some in topics.values() for topic in some}
         self._copied.forget(mirrors)
+        self._evidence.keep(mirrors.keys())
         rates = self._rates(now)
         links = [
-            self._link(link, topics[name], rates.get(name, 0.0)) for name, link in sorted(self._view.links.items())
+            self._link(link, topics[name], rates.get(name, 0.0), stalls[name, ""])
+            for name, link in sorted(self._view.links.items())
         ]
-        return Snapshot(now, [link for link in links if link is not None])
+        return Snapshot(now, [link for link in links if link is not None], stalls["", ""])
 
-    def _lag(self, mirror: MirrorTopic, now: int) -> tuple[TopicLag, Heard | None]:
+    def _lag(self, mirror: MirrorTopic, found: Mapping[str, CopyStatus], now: int) -> tuple[TopicLag, Heard | None]:
         """Return the lag of a mirror topic and the last responses of its source, and count the records that it has got."""
-        found = self._coordinator.copy_statuses(mirror, now)
         self._copied.update(mirror, found)
         heard = all_heard(status.heard for status in found.values())
         if self._lags.is_read(mirror):
@@ -188,12 +268,12 @@ class Overview:
         known_partitions = sum(status.known_partitions for status in found.values())
         return lag._replace(unknown_partitions=max(mirror.partition_count - known_partitions, 0)), heard
 
-    def _link(self, link: Link, topics: Sequence[TopicNow], rate: float) -> LinkNow | None:
+    def _link(self, link: Link, topics: Sequence[TopicNow], rate: float, stalls: Sequence[Stall]) -> LinkNow | None:
         runtime, entered = self._local_worker.find(link.name), self._states.link(link)
         if runtime is None or entered is None:
             return None
         errors = {
-            name: [error for task in tasks for error in task.errors if not error.is_note]
+            name: [error for task in tasks for error in task.errors_now if not error.is_note]
             for name, tasks in runtime.syncs.items()
             if any(task.is_enabled for task in tasks)
         }
@@ -206,6 +286,12 @@ class Overview:
             topics,
             combined(copied) if copied else None,
             rate,
+            stalls,
+            {
+                name: min(times)
+                for name, tasks in runtime.syncs.items()
+                if (times := [task.failing_since for task in tasks if task.failing_since])
+            },
         )
 
     def _rates(self, now: int) -> dict[str, float]:

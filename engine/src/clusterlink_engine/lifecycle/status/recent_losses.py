@@ -28,6 +28,10 @@ class RecentLosses:
         self._forget_old()
         return sum(self._by_minute.values(), Counter())
 
+    def forget(self, link: str, topic: str) -> bool:
+        """Forget the losses of a mirror topic, because a user knows of them. Return whether it had any."""
+        return bool([lost for counts in self._by_minute.values() if (lost := counts.pop((link, topic), 0))])
+
     def _forget_old(self) -> int:
         """Forget what is too old, and return the current minute."""
         now = int(self._clock() // 60)

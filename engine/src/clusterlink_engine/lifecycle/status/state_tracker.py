@@ -78,6 +78,10 @@ class StateTracker:
         """Return the offsets that were lost recently, by link and mirror topic."""
         return self._chronicle.losses.totals()
 
+    def forget_losses(self, mirror: MirrorTopic) -> bool:
+        """Forget the recent losses of a mirror topic, and return whether it had any."""
+        return self._chronicle.losses.forget(mirror.link, mirror.name)
+
     def link(self, link: Link) -> Entered[LinkState] | None:
         """Return the current state of a link, or None if the link is not running."""
         runtime = self._local_worker.find(link.name)

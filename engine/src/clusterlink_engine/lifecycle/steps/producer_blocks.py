@@ -8,12 +8,12 @@ import logging
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import NotLeadingError
 from clusterlink_engine.lifecycle.steps.storing import store_steps
 from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.model.topic_settings import BLOCK
+from clusterlink_engine.retries import Delays
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.store import StateStore
 
@@ -100,7 +100,7 @@ async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool) -> bool:
     found = await end.topics.find(topic)
     if found is None:
         raise NotLeadingError(f'The topic "{topic}" does not exist any more.')
-    loop, backoff = asyncio.get_running_loop(), Backoff(0.01, _APPLY_SECONDS)
+    loop, backoff = asyncio.get_running_loop(), Delays(0.01, _APPLY_SECONDS)
     until = loop.time() + _APPLY_SECONDS
     while set((await end.topics.refuses_size(found, int(BLOCK["max.message.bytes"]) + 1)).values()) != {blocked}:
         if loop.time() > until:

@@ -31,7 +31,6 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.brokers import TOPIC, described
 from clusterlink_engine.admin.log_dirs import log_sizes
 from clusterlink_engine.admin.topic_admin import TopicAdmin
-from clusterlink_engine.aio import Backoff
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT
 from clusterlink_engine.errors import ClusterlinkError, ClusterTimeoutError, KafkaError
@@ -40,6 +39,7 @@ from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, differing
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.replication.write_queue import FILLER_KEY
+from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
@@ -166,7 +166,7 @@ class Seeding:
         await self._wait_until(self._has_heads)
         loop = asyncio.get_running_loop()
         written_at, is_slow = loop.time(), False
-        backoff = Backoff(0.5, 4.0)
+        backoff = Delays(0.5, 4.0)
         while not await self._are_heads_gone(loop.time() - written_at):
             if not is_slow and loop.time() - written_at > _CLEANER_SECONDS:
                 is_slow = True
@@ -318,7 +318,7 @@ class Seeding:
         Raises:
             ClusterTimeoutError: A broker does not use them. Another client may have changed them.
         """
-        backoff = Backoff(_POLL_SECONDS, 1.0)
+        backoff = Delays(_POLL_SECONDS, 1.0)
         try:
             async with asyncio.timeout(_KNOWN_SECONDS):
                 while not await self._is_known(settings):
@@ -348,7 +348,7 @@ class Seeding:
 
     async def _retry(self, change: Callable[[], Awaitable[object]]) -> None:
         """Change the topic or its record, and retry until that succeeds."""
-        backoff = Backoff(0.2, 5.0)
+        backoff = Backoff(0.2, 5.0, topic=self._name, activity="seeding")
         while True:
             try:
                 await change()

@@ -163,8 +163,8 @@ def _refuse_differences(found: v1.Verification) -> None:
         ]
         raise DiagnosticError.of(
             f"{counted(found.difference_count, 'difference')} found",
-            f"Mirror topics of the link {found.link} are not equal to their sources.{rest} To copy a topic again, use "
-            "`clusterlink mirror rebuild`.\n\n" + "\n".join(lines),
+            f"Mirror topics of the link {found.link} are not equal to their sources.{rest} Find out which side is right "
+            "before you delete anything.\n\n" + "\n".join(lines),
         )
     if found.state != v1.VERIFICATION_STATE_EQUAL:
         raise DiagnosticError.of(

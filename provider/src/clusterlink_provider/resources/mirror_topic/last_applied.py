@@ -9,9 +9,11 @@ from typing import Any, Final
 
 from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.resources.mirror_topic.failure import REBUILD, REBUILD_ONLY_COPY
 
 _KEY: Final = "wanted_status"
 _UNFINISHED: Final = "stop_is_unfinished"
+_REBUILDS: Final = (REBUILD, REBUILD_ONLY_COPY)
 _MIRRORS: Final = ("ACTIVE", "PAUSED")
 
 
@@ -39,9 +41,9 @@ def is_unfinished(private: dict[str, Any]) -> bool:
 
 
 def will_rebuild(prior: Object, planned: Object) -> bool:
-    """Return whether the plan deletes a failed mirror topic and mirrors it again."""
+    """Return whether the configuration asks to delete a failed mirror topic and mirror it again."""
     is_mirror = planned["status"] in _MIRRORS
-    return bool(prior.get("status") == "FAILED" and is_mirror and planned.get("on_failed") == "REBUILD")
+    return bool(prior.get("status") == "FAILED" and is_mirror and planned.get("on_failed") in _REBUILDS)
 
 
 def may_rebuild(prior: Object, planned: Object) -> bool:
@@ -49,5 +51,5 @@ def may_rebuild(prior: Object, planned: Object) -> bool:
     status, on_failed = planned["status"], planned.get("on_failed")
     is_possible = isinstance(status, Unknown) or status in _MIRRORS
     return (
-        prior.get("status") == "FAILED" and is_possible and (isinstance(on_failed, Unknown) or on_failed == "REBUILD")
+        prior.get("status") == "FAILED" and is_possible and (isinstance(on_failed, Unknown) or on_failed in _REBUILDS)
     )

@@ -17,6 +17,7 @@ from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources.mirror_topic import (
     convert,
     destroy_plan,
+    failure,
     last_applied,
     source_wait,
     stop_history,
@@ -34,10 +35,6 @@ _CHECK_SECONDS: Final = 3.0
 
 # The engine's error codes if a topic exists with another number of replicas than wanted.
 _REPLICA_REASONS: Final = frozenset({"REASSIGNMENT_NEEDED", "TOO_FEW_BROKERS"})
-
-REBUILD_ADVICE: Final = (
-    'To delete the topic with its data and mirror it again from the start, set on_failed = "REBUILD".'
-)
 
 
 def plan(context: PlanContext[Session]) -> None:
@@ -181,9 +178,8 @@ def _plan_accepted_failure(context: PlanContext[Session], planned: Object, prior
     if found == FAILED:
         context.diagnostics.warning(
             "Mirror topic has failed",
-            f"{prior['id']} cannot continue: {sentence(str(prior.get('error')))} The configuration accepts this. To make it a "
-            'normal topic with the records that it has, set status = "FAILED_OVER". To delete the topic with its data and '
-            'mirror it again from the start, remove `status` and set on_failed = "REBUILD".',
+            f"{prior['id']} cannot continue: {sentence(str(prior.get('error')))} The configuration accepts this, as long as "
+            f'it has status = "FAILED". {failure.advice(failure.problem_of(context.session, prior), planned)}',
             ("status",),
         )
         return
@@ -199,19 +195,20 @@ def _plan_accepted_failure(context: PlanContext[Session], planned: Object, prior
 
 
 def _plan_failed(context: PlanContext[Session], prior: Object, planned: Object) -> None:
-    if not last_applied.will_rebuild(prior, planned):
+    problem = failure.problem_of(context.session, prior)
+    reason = sentence(problem.reason or str(prior.get("error")))
+    if not last_applied.will_rebuild(prior, planned) or failure.is_protected(problem, planned):
         context.diagnostics.warning(
             "Mirror topic has failed",
-            f"{prior['id']} cannot continue: {sentence(str(prior.get('error')))} Apply will refuse to change it. "
-            f"{REBUILD_ADVICE}",
+            f"{prior['id']} cannot continue: {reason} Apply will refuse to change it. {failure.advice(problem, planned)}",
             ("status",),
         )
         return
     where = f"{prior['source_topic']} on the remote cluster" if prior.get("direction") == REVERSED else prior["name"]
     context.diagnostics.warning(
         "Mirror topic will be rebuilt",
-        f"{prior['id']} has failed: {sentence(str(prior.get('error')))} Apply deletes the topic {where} with its data and "
-        'mirrors it again from the start (on_failed = "REBUILD").',
+        f"{prior['id']} has failed: {reason} Apply deletes the topic {where} with its data and "
+        f'mirrors it again from the start (on_failed = "{planned["on_failed"]}").',
         ("status",),
     )
 
@@ -226,8 +223,8 @@ def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) ->
             context,
             wanted,
             "Failed mirror topic cannot be promoted",
-            f"{prior['id']} will never have all records of its source: {sentence(str(prior.get('error')))} To make it a normal "
-            f'topic with the records that it has, set status = "FAILED_OVER". {REBUILD_ADVICE}',
+            f"{prior['id']} will never have all records of its source: {sentence(str(prior.get('error')))} "
+            f"{failure.advice(failure.problem_of(context.session, prior), planned)}",
         )
         return
     stop_plan.check_new_stop(context, prior, planned)

@@ -10,9 +10,16 @@ from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
 from clusterlink_provider.resources import cutover_texts, identities
 from clusterlink_provider.resources.durations import timeout
-from clusterlink_provider.resources.mirror_topic import convert, last_applied, plan, source_wait, stop_history, stopping
+from clusterlink_provider.resources.mirror_topic import (
+    convert,
+    failure,
+    last_applied,
+    plan,
+    source_wait,
+    stop_history,
+    stopping,
+)
 from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL
-from clusterlink_provider.resources.mirror_topic.plan import REBUILD_ADVICE
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
 from clusterlink_provider.resources.session import Session, require
 
@@ -120,7 +127,7 @@ class MirrorTopicResource:
         if not (is_stopped or planned["status"] in FINAL):
             stop_history.clear(context.private)
             last_applied.store_unfinished(context.private, False)
-            if last_applied.will_rebuild(prior, planned):
+            if last_applied.will_rebuild(prior, planned) and not failure.is_protected(topic.problem, planned):
                 topic = self._change(context, lambda: session.client.rebuild_mirror_topic(name, link, seconds=seconds))
             else:
                 _refuse_failed(topic, planned)
@@ -201,7 +208,7 @@ def _refuse_failed(topic: v1.MirrorTopic, planned: Object) -> None:
         return
     raise DiagnosticError.of(
         "Mirror topic has failed",
-        f"{topic.link}/{topic.name} stopped with {topic.error}: {topic.error_message}\n\nApply changed nothing "
-        f'(on_failed = "REFUSE"), and the mirrored records are kept. {REBUILD_ADVICE}',
+        f"{topic.link}/{topic.name} stopped with {topic.problem.reason or f'{topic.error}: {topic.error_message}'}\n\n"
+        f"Apply changed nothing, and the mirrored records are kept. {failure.advice(topic.problem, planned)}",
         ("status",),
     )

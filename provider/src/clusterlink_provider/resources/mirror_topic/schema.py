@@ -110,12 +110,13 @@ SCHEMA = Schema(
         "on_failed": Attribute(
             description="Behavior of apply if the mirror topic has failed. `REFUSE`: apply fails with the reason and changes "
             "nothing. `REBUILD`: apply deletes the topic with its data and mirrors it again from the start; the plan warns of "
-            "that. Default `REFUSE`. A change only updates Terraform's state.",
+            "that. It refuses if the source has lost records, because the topic may be their only copy. "
+            "`REBUILD_EVEN_IF_ONLY_COPY` rebuilds it then, too. Default `REFUSE`. A change only updates Terraform's state.",
             type=cty.STRING,
             optional=True,
             computed=True,
             default="REFUSE",
-            validators=(validators.one_of("REFUSE", "REBUILD"),),
+            validators=(validators.one_of("REFUSE", "REBUILD", "REBUILD_EVEN_IF_ONLY_COPY"),),
         ),
         "timeouts": timeouts_attribute({"update": f", and for a promote `{PROMOTE_TIMEOUT}` plus `promote.quiet_for`"}),
         "partitions": Attribute(

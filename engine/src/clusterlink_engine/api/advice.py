@@ -1,0 +1,187 @@
+"""What each kind of problem means, and what helps. Pure.
+
+This is the only home of these rules. The command line, the console and the provider display them.
+"""
+
+from collections.abc import Container, Mapping
+from typing import NamedTuple
+
+from clusterlink_engine.api.actions import Action, advice
+from clusterlink_engine.model.states import EXTRA_PARTITIONS, LOST_AT_SOURCE, MirrorError
+from clusterlink_engine.retries import RETRYING
+from clusterlink_proto import v1
+
+
+class Kind(NamedTuple):
+    """Kind of problem.
+
+    Attributes:
+        title: Headline, with `{}` for the name of the object.
+        help: What happens by itself, and how to choose among the actions.
+        actions: What helps, the safest first. Those that are not possible at the moment are left out.
+        plural_title: Headline for several mirror topics, after their number.
+    """
+
+    title: str
+    help: str
+    actions: tuple[Action, ...] = ()
+    plural_title: str = ""
+
+
+_BY_ITSELF = "The engine keeps trying, and continues as soon as the cause is gone."
+_FAILED = "Mirror topic {} has failed"
+_MANY_FAILED = "mirror topics have failed"
+
+KINDS: Mapping[str, Kind] = {
+    # The engine.
+    "ENGINE_WARNING": Kind("The engine does not work normally", ""),
+    "PROCESS_GONE": Kind("An engine process is gone", ""),
+    "ENGINE_RETRYING": Kind("The engine cannot do some of its work", _BY_ITSELF),
+    # Links.
+    "SOURCE_DOWN": Kind(
+        "The source of {} does not respond",
+        "If the source will be back soon, wait: copying continues by itself. If your applications must go on now, fail over.",
+        (Action.CHECK_LINK, Action.FAILOVER_ALL),
+    ),
+    "FORMER_SOURCE_DOWN": Kind(
+        "The former source of {} does not respond",
+        "Nothing is mirrored from there any more. Keep producers away from it when it is back.",
+        (Action.PAUSE_LINK,),
+    ),
+    "REMOTE_DOWN": Kind(
+        "The remote cluster of {} does not respond",
+        "The link has no mirror topics. It continues by itself as soon as the cluster responds.",
+        (Action.CHECK_LINK,),
+    ),
+    "SOURCE_PARTLY_DOWN": Kind(
+        "Some partitions of the source of {} cannot be read",
+        "All others are copied. These continue by themselves as soon as they have a leader that responds.",
+        (Action.LIST_MIRROR_TOPICS, Action.CHECK_LINK),
+    ),
+    "MIRROR_CLUSTER_DOWN": Kind(
+        "The cluster with the mirrors of {} does not respond",
+        "The sources are on the local cluster and keep all records. Copying continues as soon as the other one responds.",
+        (Action.CHECK_LINK,),
+    ),
+    "LINK_FAILED": Kind(
+        "The link {} has failed",
+        "Copying continues as soon as the link has the right bootstrap servers, and a valid password or certificate.",
+        (Action.CHECK_LINK,),
+    ),
+    "PERMISSION_MISSING": Kind("{} lacks a permission", "", (Action.CHECK_LINK,)),
+    "LOGIN_REFUSED": Kind(
+        "New connections of {} are refused",
+        "Copying continues with existing connections. Give the link a valid password or certificate.",
+        (Action.CHECK_LINK,),
+    ),
+    "LINK_RETRYING": Kind("The link {} cannot do some of its work", _BY_ITSELF, (Action.CHECK_LINK,)),
+    "TASK_FAILING": Kind("{} has errors", "The next run tries again.", (Action.LIST_TASKS, Action.CHECK_LINK)),
+    # Mirror topics.
+    "MAY_BE_ONLY_COPY": Kind(
+        _FAILED,
+        "Do not rebuild it unless you are sure that you do not need these records.",
+        (Action.DESCRIBE, Action.FAILOVER),
+        _MANY_FAILED,
+    ),
+    "FOREIGN_WRITE": Kind(
+        _FAILED,
+        "Stop the other client first, or the mirror topic fails again. A rebuild deletes what that client has written.",
+        (Action.REBUILD, Action.FAILOVER),
+        _MANY_FAILED,
+    ),
+    "MIRROR_CHANGED": Kind(
+        _FAILED,
+        "Find out who has changed the topic. If it was re-created, delete it before the rebuild.",
+        (Action.REBUILD,),
+        _MANY_FAILED,
+    ),
+    "RECORDS_NOT_COPYABLE": Kind(
+        _FAILED,
+        "A rebuild stops at the same records, unless the source has deleted them or the cause is gone.",
+        (Action.DESCRIBE, Action.FAILOVER, Action.REBUILD),
+        _MANY_FAILED,
+    ),
+    "SOURCE_UNREADABLE": Kind(
+        "Mirror topic {} cannot read its source",
+        "Copying continues by itself as soon as the source responds.",
+        (Action.DESCRIBE, Action.CHECK_LINK, Action.FAILOVER),
+        "mirror topics cannot read their sources",
+    ),
+    "WAITING": Kind(
+        "Mirror topic {} waits",
+        "The operation continues by itself as soon as it can.",
+        (Action.DESCRIBE, Action.CANCEL, Action.FAILOVER),
+        "mirror topics wait",
+    ),
+    RETRYING: Kind(
+        "Mirror topic {} does not continue",
+        _BY_ITSELF,
+        (Action.DESCRIBE, Action.CHECK_LINK),
+        "mirror topics do not continue",
+    ),
+    "STALLED": Kind(
+        "Mirror topic {} does not continue",
+        _BY_ITSELF,
+        (Action.DESCRIBE, Action.CHECK_LINK),
+        "mirror topics do not continue",
+    ),
+    "LATE": Kind("Mirror topic {} is late", "", (Action.DESCRIBE,), "mirror topics are late"),
+    "MAY_DIFFER": Kind(
+        "Mirror topic {} may differ from its source",
+        "Clear the warnings when you have dealt with them.",
+        (Action.VERIFY, Action.CLEAR_WARNINGS),
+        "mirror topics may differ from their sources",
+    ),
+    EXTRA_PARTITIONS: Kind(
+        "Mirror topic {} has more partitions than its source",
+        "After a cutover, producers would send keys to other partitions than before. Add the partitions to the source, too. "
+        "Or delete the mirror topic with its topic, and create it again.",
+        (Action.DESCRIBE,),
+        "mirror topics have more partitions than their sources",
+    ),
+    "RECORDS_LOST": Kind(
+        "Mirror topic {} has lost records",
+        "They cannot be copied any more. Give the source a longer retention, or keep the lag shorter.",
+        (Action.DESCRIBE, Action.CLEAR_WARNINGS),
+        "mirror topics have lost records",
+    ),
+    "UNSEALED": Kind(
+        "The stop of {} is not complete", _BY_ITSELF, (Action.DESCRIBE,), "mirror topics are not stopped completely"
+    ),
+    "FORMER_SOURCE_WRITTEN": Kind(
+        "The former source of {} has records that are not here",
+        "Stop the producers there. Then save or accept these records.",
+        (Action.DESCRIBE, Action.RESTORE, Action.ACKNOWLEDGE),
+        "former sources have records that are not here",
+    ),
+}
+"""All kinds of problems, by their codes."""
+
+_OF_ERRORS: Mapping[MirrorError, str] = {
+    **dict.fromkeys(LOST_AT_SOURCE, "MAY_BE_ONLY_COPY"),
+    MirrorError.FOREIGN_WRITE: "FOREIGN_WRITE",
+    MirrorError.MIRROR_TOPIC_CHANGED: "MIRROR_CHANGED",
+    MirrorError.UNSUPPORTED_MESSAGE_FORMAT: "RECORDS_NOT_COPYABLE",
+    MirrorError.RECORDS_REFUSED: "RECORDS_NOT_COPYABLE",
+}
+
+# These are possible in every state.
+_ALWAYS = frozenset({Action.DESCRIBE, Action.CHECK_LINK})
+
+
+def code_of_failure(errors: Container[MirrorError]) -> str:
+    """Return the kind of problem of a FAILED mirror topic. If its partitions have several errors, the most cautious one."""
+    return next(code for error, code in _OF_ERRORS.items() if error in errors)
+
+
+def add_advice(problem: v1.Problem, allowed: Container[str] | None = None) -> None:
+    """Add the texts and actions of its code to a problem. `allowed` has the possible actions of its mirror topic."""
+    kind = KINDS[problem.code]
+    name = f"{problem.name} of the link {problem.link}" if problem.kind == "task" else problem.name
+    problem.title, problem.plural_title, problem.help = kind.title.format(name), kind.plural_title, kind.help
+    problem.actions.extend(
+        advice(action, problem.link, problem.name)
+        for action in kind.actions
+        if allowed is None or action in allowed or action in _ALWAYS
+    )
+    problem.command = problem.actions[0].command if problem.actions else ""

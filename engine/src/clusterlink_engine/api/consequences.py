@@ -1,0 +1,156 @@
+"""What a command would cause, for its preview. Pure.
+
+This is the only home of these sentences. The command line, the console and the provider display them.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.resources import Link, LinkMode, TopicDisposal
+from clusterlink_engine.model.states import ONLY_COPY
+from clusterlink_engine.printable import command_line, some_of
+from clusterlink_proto import v1
+
+Mirrors = Sequence[v1.MirrorTopic]
+Links = Mapping[str, Link]
+
+# Consumers cannot see the topic in these states yet, so it is deleted together with the mirror topic.
+_UNFINISHED = (v1.MIRROR_TOPIC_STATE_CREATING, v1.MIRROR_TOPIC_STATE_SEEDING)
+
+
+def of_change(change: Change, mirrors: Mirrors, links: Links) -> list[v1.Consequence]:
+    """Return what an action would cause for mirror topics that allow it, the most severe first."""
+    found: list[v1.Consequence] = []
+    if not mirrors:
+        return found
+    if change.action in (Action.PROMOTE, Action.FAILOVER):
+        found += _of_stop(change, mirrors, links)
+    elif change.action in (Action.REVERSE_AND_START, Action.REVERSE_AND_PAUSE):
+        text = (
+            "Producers of the source are blocked. One that still writes gets a final error, and loses that record unless "
+            "its application keeps it. Stop them first."
+        )
+        found.append(_severe("PRODUCERS_REJECTED", text))
+    elif change.action is Action.DELETE:
+        deletes_all = change.disposal is not TopicDisposal.KEEP_TOPIC
+        found += _of_deletion([one for one in mirrors if deletes_all or one.state in _UNFINISHED], links)
+        found += of_detach([one for one in mirrors if not deletes_all and one.state not in _UNFINISHED])
+        found += _of_blocks(mirrors)
+    return sorted(found, key=lambda consequence: not consequence.severe)
+
+
+def of_rebuild(mirror: v1.MirrorTopic) -> list[v1.Consequence]:
+    """Return what the rebuild of a FAILED or DEGRADED mirror topic would cause."""
+    only_copy = list(_only_copies([mirror]))
+    then = ", and get only what its source has now" if only_copy else " and copied again from the start"
+    text = f"{_topic_of(mirror)} will be deleted with its data{then}. Consumer groups lose their offsets on it."
+    return [_severe("TOPIC_DELETED", text), *only_copy]
+
+
+def of_detach(mirrors: Mirrors) -> list[v1.Consequence]:
+    """Return what remains on the topics of mirror topics that are deleted without them."""
+    kept = [mirror for mirror in mirrors if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED]
+    if not kept:
+        return []
+    what = f"{_topic_of(kept[0])} keeps its data" if len(kept) == 1 else f"{len(kept):,} topics keep their data"
+    normal = "it as a normal topic" if len(kept) == 1 else "them as normal topics"
+    text = (
+        f"{what}, and the settings that mirroring needs, such as retention.ms=-1, so Kafka deletes no old records. Set "
+        f"retention.ms and retention.bytes before you use {normal}."
+    )
+    return [v1.Consequence(code="UNLIMITED_RETENTION", text=text)]
+
+
+def of_link_deletion(mirrors: Mirrors) -> list[v1.Consequence]:
+    """Return what the deletion of a link leaves of its mirror topics."""
+    return [*of_detach(mirrors), *_of_blocks(mirrors)]
+
+
+def _severe(code: str, text: str) -> v1.Consequence:
+    return v1.Consequence(code=code, text=text, severe=True)
+
+
+def _topic_of(mirror: v1.MirrorTopic) -> str:
+    return f"The topic of {mirror.name} on the {'remote' if _is_remote(mirror) else 'local'} cluster"
+
+
+def _is_remote(mirror: v1.MirrorTopic) -> bool:
+    return mirror.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+
+
+def _only_copies(mirrors: Mirrors) -> Iterator[v1.Consequence]:
+    if names := [mirror.name for mirror in mirrors if mirror.problem.code == "MAY_BE_ONLY_COPY"]:
+        yield _severe("MAY_BE_ONLY_COPY", ONLY_COPY if len(mirrors) == 1 else f"{some_of(names)}: {ONLY_COPY}")
+
+
+def _of_stop(change: Change, mirrors: Mirrors, links: Links) -> Iterator[v1.Consequence]:
+    if change.action is Action.FAILOVER:
+        text = "This cannot be undone: the topics get no more records from their source, also if it comes back."
+        yield _severe("IRREVERSIBLE", text)
+    inbound = sorted({mirror.link for mirror in mirrors if not _is_remote(mirror)})
+    if unsynced := [name for name in inbound if not links[name].consumer_offset_sync.enable]:
+        who = f"link {unsynced[0]} does" if len(unsynced) == 1 else f"links {some_of(unsynced)} do"
+        text = (
+            f"The {who} not copy the offsets of consumer groups, so consumers will not continue where they stopped at the "
+            "source."
+        )
+        if all(mirror.state == v1.MIRROR_TOPIC_STATE_ACTIVE for mirror in mirrors):
+            update = command_line("link update", unsynced[:1], include_groups="*")
+            text += (
+                f" To copy them first, run `{update}`, and look at `{command_line('link group list', unsynced[:1])}`."
+            )
+        yield v1.Consequence(code="GROUPS_NOT_COPIED", text=text)
+    link = next((links[name] for name in inbound if links[name].mode is LinkMode.DESTINATION), None)
+    if link is not None and link.topic_prefix:
+        text = f"There is no failback on the link {link.name}, because it has a topic prefix."
+        yield v1.Consequence(code="NO_FAILBACK", text=text)
+    elif link is not None:
+        update = command_line("link update", [link.name], mode="BIDIRECTIONAL")
+        text = f"A failback needs `{update}`, which you can also run afterwards."
+        yield v1.Consequence(code="FAILBACK_NEEDS_MODE", text=text)
+
+
+def _of_deletion(mirrors: Mirrors, links: Links) -> Iterator[v1.Consequence]:
+    """Yield what the deletion of topics with their data causes."""
+    if not mirrors:
+        return
+    if len(mirrors) == 1:
+        text = f"{_topic_of(mirrors[0])} will be deleted with its data."
+    else:
+        text = f"The topics of {len(mirrors):,} mirror topics will be deleted with their data."
+    if unfinished := [mirror for mirror in mirrors if mirror.state in _UNFINISHED]:
+        names = {v1.MirrorTopicState.Name(mirror.state).removeprefix("MIRROR_TOPIC_STATE_") for mirror in unfinished}
+        states, some = " or ".join(sorted(names)), some_of([mirror.name for mirror in unfinished])
+        if len(unfinished) == 1:
+            text += f" {some} is {states}, so it is not a complete copy of its source."
+        else:
+            text += f" {some} are {states}, so they are not complete copies of their sources."
+    yield _severe("TOPIC_DELETED", text)
+    yield from _only_copies(mirrors)
+    if again := [mirror for mirror in mirrors if _is_selected(links[mirror.link], mirror)]:
+        link = again[0].link  # A command names one link, or mirror topics that rarely belong to several.
+        topics = "topic" if len(again) == 1 else "topics"
+        command = command_line("link update", [link], config="auto.create.mirror.topics.enable=false")
+        text = (
+            f"The filters of the link {link} select {some_of([mirror.source_topic for mirror in again])}, so it creates "
+            f"the mirror {topics} again after a few seconds. To prevent this, first exclude the {topics} in "
+            f"auto.create.mirror.topics.filters, or run `{command}`."
+        )
+        yield v1.Consequence(code="CREATED_AGAIN", text=text)
+
+
+def _of_blocks(mirrors: Mirrors) -> Iterator[v1.Consequence]:
+    stopped = [mirror for mirror in mirrors if mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED]
+    if blocked := [mirror.source_topic for mirror in stopped if mirror.producers_blocked]:
+        text = (
+            f"Producers of {some_of(blocked)} stay blocked at the former source. To end that, set max.message.bytes there; "
+            "the engine's log has the earlier value."
+        )
+        yield v1.Consequence(code="PRODUCERS_STAY_BLOCKED", text=text)
+
+
+def _is_selected(link: Link, mirror: v1.MirrorTopic) -> bool:
+    """Return whether the link creates a mirror topic of this source topic automatically."""
+    automatic = link.auto_create_mirror_topics
+    return automatic.enable and not _is_remote(mirror) and bool(select(automatic.filters, [mirror.source_topic]))

@@ -1,0 +1,30 @@
+"""What the engine advises for a mirror topic that has failed, in the terms of Terraform."""
+
+from typing import Final
+
+from clusterlink_proto import v1
+from clusterlink_provider.engine_client import try_read
+from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.resources.session import Session
+
+REBUILD: Final = "REBUILD"
+REBUILD_ONLY_COPY: Final = "REBUILD_EVEN_IF_ONLY_COPY"
+
+
+def problem_of(session: Session | None, prior: Object) -> v1.Problem:
+    """Return the problem of a mirror topic. It is empty if the engine cannot be asked, or is too old to tell."""
+    found = None if session is None else try_read(lambda: session.read_mirror_topic(prior["name"], prior["link"]))
+    return found.problem if found is not None else v1.Problem()
+
+
+def is_protected(problem: v1.Problem, planned: Object) -> bool:
+    """Return whether a rebuild could delete the only copy of records, and the configuration does not allow that."""
+    return problem.code == "MAY_BE_ONLY_COPY" and planned.get("on_failed") != REBUILD_ONLY_COPY
+
+
+def advice(problem: v1.Problem, planned: Object) -> str:
+    """Return the sentences of the engine on what to do."""
+    sentences = [problem.help, *(f"{one.terraform} {one.effect}." for one in problem.actions if one.terraform)]
+    if planned.get("on_failed") == REBUILD and is_protected(problem, planned):
+        sentences.append(f'on_failed = "{REBUILD}" does not delete such a topic; "{REBUILD_ONLY_COPY}" would.')
+    return " ".join(filter(None, sentences)) or "`clusterlink status` shows what helps."

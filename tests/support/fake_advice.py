@@ -1,0 +1,42 @@
+"""The real engine's advice for the engine in memory, so that tests of clients see the real sentences."""
+
+# mypy: ignore-errors
+
+from datetime import UTC, datetime
+from types import SimpleNamespace
+
+from clusterlink_engine.api import consequences, convert_mirrors
+from clusterlink_engine.api.topic_problems import diagnose, problem_of
+from clusterlink_engine.lifecycle.status.overview import TopicNow
+from clusterlink_engine.model.filters import Filter
+from clusterlink_engine.model.resources import LinkMode, Phase
+from clusterlink_engine.model.states import Entered, MirrorError, MirrorTopicState
+from clusterlink_proto import v1
+
+
+def add_failure(topic):
+    """Give a FAILED mirror topic its problem."""
+    entered = Entered(MirrorTopicState.FAILED, datetime(2027, 1, 15, 8, tzinfo=UTC))
+    now = TopicNow(SimpleNamespace(phase=Phase.ACTIVE), entered, None, False, None, {MirrorError(topic.error)})
+    topic.allowed_actions[:] = ["PAUSE", "FAILOVER", "REBUILD", "DELETE"]
+    topic.problem.CopyFrom(problem_of(diagnose(now, 0, is_source_down=False), topic))
+
+
+def consequences_of(request, results, links):
+    ready = [result.mirror_topic for result in results if not result.reason]
+    stored = {mirror.link: _stored(links.get(mirror.link, v1.Link(name=mirror.link))) for mirror in ready}
+    return consequences.of_change(convert_mirrors.change(request), ready, stored)
+
+
+def _stored(link):
+    automatic = link.auto_create_mirror_topics
+    filters = [
+        Filter(name=one.name, pattern_type=one.pattern_type, filter_type=one.filter_type) for one in automatic.filters
+    ]
+    return SimpleNamespace(
+        name=link.name,
+        topic_prefix=link.topic_prefix,
+        mode=LinkMode.DESTINATION if link.mode == v1.LINK_MODE_DESTINATION else LinkMode.BIDIRECTIONAL,
+        consumer_offset_sync=link.consumer_offset_sync,
+        auto_create_mirror_topics=SimpleNamespace(enable=automatic.enable, filters=filters),
+    )
