@@ -24,6 +24,7 @@ from clusterlink_engine.model import topic_settings
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_engine.observability import metrics
 from clusterlink_engine.observability.former_sources import former_source_metrics
+from clusterlink_engine.observability.problems import problem_metric
 from clusterlink_engine.preflight.permissions import RIGHTS
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
@@ -271,7 +272,11 @@ async def _families() -> list[Any]:
         method.return_value = {}
     local = Mock(destination=Mock(paused_seconds=0.0), budget=Budget(0))
     states = Mock(losses=Mock(return_value={}))
-    return [*await metrics.describe(worker, local, states, {}, CallerTurns()), *former_source_metrics([])]
+    return [
+        *await metrics.describe(worker, local, states, {}, CallerTurns()),
+        *former_source_metrics([]),
+        problem_metric([]),
+    ]
 
 
 def _terraform() -> tuple[str, list[str]]:

@@ -14,7 +14,7 @@ from clusterlink_engine.model.states import Entered, MirrorError, MirrorTopicSta
 from clusterlink_proto import v1
 
 
-def add_failure(topic):
+def add_failure(topic) -> None:
     """Give a FAILED mirror topic its problem."""
     entered = Entered(MirrorTopicState.FAILED, datetime(2027, 1, 15, 8, tzinfo=UTC))
     now = TopicNow(SimpleNamespace(phase=Phase.ACTIVE), entered, None, False, None, {MirrorError(topic.error)})
@@ -22,7 +22,7 @@ def add_failure(topic):
     topic.problem.CopyFrom(problem_of(diagnose(now, 0, is_source_down=False), topic))
 
 
-def consequences_of(request, results, links):
+def consequences_of(request, results, links) -> list[v1.Consequence]:
     ready = [result.mirror_topic for result in results if not result.reason]
     stored = {mirror.link: _stored(links.get(mirror.link, v1.Link(name=mirror.link))) for mirror in ready}
     return consequences.of_change(convert_mirrors.change(request), ready, stored)

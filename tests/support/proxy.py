@@ -158,7 +158,7 @@ class Proxy:
     ) -> None:
         with suppress(OSError, asyncio.IncompleteReadError):
             while True:
-                frame = await _frame(reader)
+                frame = await read_frame(reader)
                 (key,) = struct.unpack_from(">h", frame, 4)
                 self.held += key in self._stalled
                 while key in self._stalled:  # noqa: ASYNC110 - another thread ends it
@@ -176,7 +176,7 @@ class Proxy:
     ) -> None:
         with suppress(OSError, asyncio.IncompleteReadError):
             while True:
-                frame = await _frame(reader)
+                frame = await read_frame(reader)
                 key, request = await asked.get()
                 if key not in (PRODUCE, FETCH):
                     for theirs, ours in self._replaced.items():
@@ -215,6 +215,6 @@ class Proxy:
         return happens
 
 
-async def _frame(reader: asyncio.StreamReader) -> bytes:
+async def read_frame(reader: asyncio.StreamReader) -> bytes:
     head = await reader.readexactly(_SIZE.size)
     return head + await reader.readexactly(_SIZE.unpack(head)[0])

@@ -101,6 +101,15 @@ ALERTS = [
         "former-source-has-records",
     ),
     Alert(
+        "ClusterlinkWorkIsStuck",
+        "critical",
+        "2m",
+        'max by (job, link) (clusterlink_problems{code=~".*RETRYING|STALLED"}) > 0',
+        "Some work keeps failing, or does not continue.",
+        "`clusterlink status` shows what it is, since when, and why.",
+        "lag-grows",
+    ),
+    Alert(
         "ClusterlinkLagGrows",
         "warning",
         "5m",

@@ -21,6 +21,7 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.api.audit import current_caller
+from clusterlink_engine.api.overview import findings
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.server import Server
@@ -48,6 +49,7 @@ from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.observability.exposition import render
 from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.metrics import describe
+from clusterlink_engine.observability.problems import problem_metric
 from clusterlink_engine.preflight.patience import StartPatience
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
@@ -351,8 +353,10 @@ class Process:
         tracker = self.leader.state_tracker if self.leader is not None else None
         paused = self.leader.lags.paused() if self.leader is not None else {}
         families = [*await describe(self._local_worker, self._local, tracker, paused, self._turns), *_USAGE.collect()]
-        if self.leader is not None:
-            families += former_source_metrics(self.leader.former_sources.all())
+        if (leader := self.leader) is not None:
+            families += former_source_metrics(leader.former_sources.all())
+            found = await findings(leader, await leader.overview.look())
+            families.append(problem_metric((finding.link, finding.code) for finding in found))
         return await asyncio.to_thread(render, families, worker)
 
     async def _is_ready(self) -> bool:

@@ -39,6 +39,7 @@ _HEALTHY = {
     f"clusterlink_mirror_lag_offsets{{{_PARTITION}}}" % "a": "0x180",
     f"clusterlink_mirror_log_end_offset{{{_PARTITION}}}" % "a": "100+10x180",
     f"clusterlink_mirror_offsets_lost_total{{{_PARTITION}}}" % "a": "7x180",
+    f'clusterlink_problems{{{_LINK},code="RETRYING"}}' % "a": "_x180",
     f'clusterlink_former_source_unacknowledged_offsets{{{_LINK},topic="orders"}}' % "a": "0x180",
     f'clusterlink_mirror_offsets_lost_recently{{{_LINK},topic="orders"}}' % "a": "_x180",
 }
@@ -70,6 +71,14 @@ _OF_ENGINE = {"job": "clusterlink"}
 _OF_PROCESS = {"job": "clusterlink", "instance": "a"}
 
 _CASES = [
+    _Case(
+        {"clusterlink_problems a": "_x3 1x177"},
+        "ClusterlinkWorkIsStuck",
+        "2m30s",
+        "3m",
+        "Some work keeps failing, or does not continue.",
+        {"job": "clusterlink", "link": "shop"},
+    ),
     _Case(
         {"clusterlink_former_source_unacknowledged_offsets a": "0x3 7073x177", "clusterlink_link_paused a": "1x180"},
         "ClusterlinkFormerSourceHasRecords",

@@ -52,6 +52,15 @@ groups:
       summary: The former source of topic {{ $labels.topic }} of link {{ $labels.link }} has {{ $value | printf "%.0f" }} offsets that are not here.
       description: They were not copied before a failover, or a producer still writes to the old cluster. `clusterlink mirror describe {{ $labels.topic }}` shows whether more arrive.
       runbook_url: docs/operations/runbooks/former-source-has-records.md
+  - alert: ClusterlinkWorkIsStuck
+    expr: max by (job, link) (clusterlink_problems{code=~".*RETRYING|STALLED"}) > 0
+    for: 2m
+    labels:
+      severity: critical
+    annotations:
+      summary: Some work keeps failing, or does not continue.
+      description: '`clusterlink status` shows what it is, since when, and why.'
+      runbook_url: docs/operations/runbooks/lag-grows.md
   - alert: ClusterlinkLagGrows
     expr: |
       max by (job, link) (

@@ -8,7 +8,7 @@ from clusterlink_engine.aio import CallerTurns, Turns
 from clusterlink_engine.api import convert
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
 from clusterlink_engine.api.next_steps import after_failover
-from clusterlink_engine.api.problems import MAX_PROBLEMS, find, of_link, worst_first
+from clusterlink_engine.api.problems import MAX_PROBLEMS, Finding, find, of_link, worst_first
 from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.lifecycle.status.history import Point
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
@@ -44,7 +44,7 @@ class OverviewMethods:
             leader.limits,
             leader.instance_id,
             leader.coordinator.processes(),
-            filter(None, (leader.state.problem, leader.coordinator.problem, leader.events.problem)),
+            _warnings(leader),
         )
         engine.local_cluster_name = leader.local_cluster.name
         engine.local_bootstrap_servers.extend(
@@ -63,14 +63,8 @@ class OverviewMethods:
 
     async def _make_status(self, snapshot: Snapshot) -> v1.Status:
         engine = self._engine()
-        leader = self._leader
-        lost = leader.coordinator.lost_processes()
         turns = Turns()
-        found = []
-        for finding in find(engine.warnings, lost, snapshot, leader.permissions.missing, self._describe):
-            await turns.share()
-            if finding is not None:
-                found.append(finding)
+        found = await findings(self._leader, snapshot, self._describe)
         problems = []
         for finding in worst_first(found)[:MAX_PROBLEMS]:
             await turns.share()
@@ -131,6 +125,23 @@ class OverviewMethods:
                     lag = max(end - committed, 0) if end >= 0 else -1
                     group.offsets.add(mirror_topic=topic, partition=index, committed_offset=committed, lag=lag)
         return response
+
+
+async def findings(
+    leader: Leader, snapshot: Snapshot, describe: Describe = lambda _: v1.MirrorTopic()
+) -> list[Finding]:
+    """Return all problems in an overview. `describe` is only needed for their texts."""
+    turns, found = Turns(), []
+    lost = leader.coordinator.lost_processes()
+    for finding in find(_warnings(leader), lost, snapshot, leader.permissions.missing, describe):
+        await turns.share()
+        if finding is not None:
+            found.append(finding)
+    return found
+
+
+def _warnings(leader: Leader) -> list[str]:
+    return [text for text in (leader.state.problem, leader.coordinator.problem, leader.events.problem) if text]
 
 
 async def _groups_on(

@@ -45,6 +45,7 @@ class Finding(NamedTuple):
         link: Name of the link; empty for the engine.
         kind: "engine", "link", "mirror topic" or "task".
         name: Name of the object; empty for the engine.
+        code: Kind of problem.
         describe: Returns the whole problem.
     """
 
@@ -53,6 +54,7 @@ class Finding(NamedTuple):
     link: str
     kind: str
     name: str
+    code: str
     describe: Callable[[], v1.Problem]
 
 
@@ -117,14 +119,16 @@ def _finding(problem: v1.Problem, link: LinkNow | None = None, task: str = "") -
     problem.link = link.link.name if link is not None else ""
     problem.kind, problem.name = "task" if task else "link" if link is not None else "engine", task or problem.link
     add_advice(problem)
-    return Finding(problem.severity, _rank(link), problem.link, problem.kind, problem.name, lambda: problem)
+    return Finding(
+        problem.severity, _rank(link), problem.link, problem.kind, problem.name, problem.code, lambda: problem
+    )
 
 
 def _of_topic(found: Diagnosis, topic: TopicNow, link: LinkNow, describe: Describe) -> Finding:
     def problem() -> v1.Problem:
         return problem_of(found, describe(topic.mirror))
 
-    return Finding(found.severity, _rank(link), link.link.name, "mirror topic", topic.mirror.name, problem)
+    return Finding(found.severity, _rank(link), link.link.name, "mirror topic", topic.mirror.name, found.code, problem)
 
 
 def _rank(link: LinkNow | None) -> int:
