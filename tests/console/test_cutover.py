@@ -84,7 +84,7 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     browser.evaluate("window.scrollTo(0, 9999)")
     browser.click("Fail over all …")
     browser.wait_for(f"{group} may process up to 15 records again. Its offsets are")
-    browser.wait_for('A failback needs "Allow failback"')
+    browser.wait_for("A failback needs clusterlink link update dr --mode BIDIRECTIONAL")
     # The engine reports these only while an output or a coordinator is stuck, so they are put into its responses.
     browser.evaluate(
         "const send = window.fetch; window.fetch = async (...call) => { const found = await send(...call); "
@@ -136,6 +136,8 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     browser.click("More options")
     _tick(browser, "Go on if the engine cannot see open transactions")
     browser.wait_for("last write to the source")
+    browser.wait_for("One that still writes gets a final error, and loses that record")
+    assert "nothing is lost" not in browser.text
     browser.click("Reverse 2 mirror topics")
     browser.wait_for("2 mirror topics are being reversed.")
     wait_until(
@@ -159,7 +161,9 @@ def test_an_operator_restores_but_cannot_download(
     browser.wait_for("Sign in")
     browser.driver.find_element(By.ID, "token").send_keys("operator-token\n")
     browser.click("Fail over …")
-    browser.wait_for("A failback is possible on this link.")
+    browser.wait_for("checks passed")
+    browser.driver.find_element(By.XPATH, "//dialog//summary[contains(., 'checks passed')]").click()
+    browser.wait_for("The link is BIDIRECTIONAL, and no permission is known to be missing.")
     browser.click("Fail over 1 mirror topic")
     browser.click("Truncate and restore …")
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(3))

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from selenium.webdriver.common.by import By
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
@@ -20,7 +21,7 @@ StartEngine = Callable[..., EngineProcess]
 
 _PICTURES = Path(__file__).resolve().parents[2] / "docs/operations/console"
 _TOPICS = ["shop.customers", "shop.inventory", "shop.orders", "shop.payments", "shop.returns"]
-
+_ADDRESS = "kafka.standby.example:9092"
 
 _WRITES_PICTURES = "CLUSTERLINK_TEST_WRITE_PICTURES" in os.environ
 _MEASUREMENTS = 8  # in the charts of the pictures
@@ -43,11 +44,13 @@ def _fill_charts(source: KafkaCluster, engine: EngineProcess) -> None:
         writer.stop()
 
 
-def _picture(browser: Browser, name: str) -> None:
+def _picture(browser: Browser, name: str, *, has_phone: bool = True) -> None:
     if not _WRITES_PICTURES:
         return
     _PICTURES.mkdir(exist_ok=True)
     browser.save(_PICTURES / f"{name}.webp")
+    if not has_phone:
+        return
     browser.resize(PHONE, dark=True)
     browser.save(_PICTURES / f"{name}-phone.webp")
     browser.resize(DESKTOP)
@@ -56,7 +59,8 @@ def _picture(browser: Browser, name: str) -> None:
 @pytest.mark.slow
 def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, browser: Browser) -> None:
     source, destination = start_cluster(), start_cluster()
-    engine = start_engine(destination.bootstrap_servers)
+    local = {"name": "standby", "client_servers": [_ADDRESS]}
+    engine = start_engine(destination.bootstrap_servers, settings={"local_cluster": local})
     sync = v1.ConsumerOffsetSync(enable=True, interval_ms=1000, group_filters=[v1.Filter(name="*")])
     engine.create_link("from-primary", source.bootstrap_servers, consumer_offset_sync=sync)
     for name in _TOPICS:
@@ -74,6 +78,9 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     _picture(browser, "healthy")
     browser.click("from-primary")
     browser.wait_for("billing")
+    browser.wait_for("Concerns\n5 mirror topics, 1 group")
+    browser.wait_for("A failback needs the mode BIDIRECTIONAL")
+    _picture(browser, "link", has_phone=False)
 
     # Another client writes to a mirror topic.
     browser.open(engine.http_address)
@@ -83,8 +90,8 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.wait_for("FOREIGN_WRITE")
     _picture(browser, "mirror-failed")
     browser.click("Rebuild …")
-    browser.wait_for("will be deleted and copied again")
-    browser.click("Delete the topic and copy it again")
+    browser.wait_for("will be deleted with its data and copied again from the start")
+    browser.click("Delete the topic and rebuild it")
     browser.wait_for("No problems")
     engine.wait_until_caught_up("shop.returns", source)
 
@@ -100,9 +107,32 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.click("Fail over all …")
     browser.wait_for("About 1,234 records will be lost")
     assert "1,234 records of 2 partitions are missing as of" in browser.text
+    dialog = browser.driver.find_element(By.ID, "dialog").text
+    for text in ("standby", "This cannot be undone", "shop.orders lacks 1,234", "billing may process up to", *_TOPICS):
+        assert text in dialog
+    _picture(browser, "failover", has_phone=False)
     assert {engine.state(name) for name in _TOPICS}.isdisjoint({"PENDING_STOPPED", "STOPPED"})
     browser.click("Fail over 5 mirror topics")
     wait_until(lambda: {engine.state(name) for name in _TOPICS} == {"STOPPED"}, 60, "the failover of all mirror topics")
     browser.wait_for("5 STOPPED")
+    browser.wait_for("what to do next")
+    for text in (_ADDRESS, 'status = "FAILED_OVER"', "Known to be missing: 1,234 records."):
+        assert text in browser.text
+    assert not browser.offers("Fail over all …")
+    browser.wait_until_gone("are being failed over.")
+    _picture(browser, "next-steps", has_phone=False)
     browser.click("Events")
     browser.wait_for("1,234 records lost.")
+
+    # The source returns with the records that were not copied.
+    source.nodes[0].resume()
+    browser.click("Overview")
+    browser.click("The former source of shop.orders has records that are not here")
+    browser.wait_for("Former source\n1,234 records that this topic lacks")
+    browser.click("Acknowledge …")
+    browser.wait_for("shop.orders 1,234 records")
+    browser.click("Acknowledge 1 mirror topic")
+    browser.wait_for(", acknowledged")
+    assert not browser.offers("Acknowledge …")
+    browser.click("Overview")
+    browser.wait_for("No problems")

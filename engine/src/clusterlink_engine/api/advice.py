@@ -79,7 +79,7 @@ KINDS: Mapping[str, Kind] = {
     # Mirror topics.
     "MAY_BE_ONLY_COPY": Kind(
         _FAILED,
-        "Do not rebuild it unless you are sure that you do not need these records.",
+        "Do not rebuild it unless you can do without the records of which it may have the only copy.",
         (Action.DESCRIBE, Action.FAILOVER),
         _MANY_FAILED,
     ),

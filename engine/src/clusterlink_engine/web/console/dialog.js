@@ -4,6 +4,7 @@
  * The preview is repeated while the dialog is open, so its numbers are true at the moment of the decision.
  */
 
+import { clusterBadge } from "./cluster.js";
 import { h, render } from "./dom.js";
 import { Feed } from "./feed.js";
 import { field } from "./fields.js";
@@ -148,7 +149,7 @@ class CommandDialog {
       h(
         "form",
         { onsubmit: (event) => this._submit(event), "aria-busy": String(this._isBusy) },
-        h("h2", { id: "dialog-title" }, title),
+        h("div", { class: "heading" }, h("h2", { id: "dialog-title" }, title), clusterBadge()),
         this._result ?? [
           shown.filter((entry) => !entry.isRare).map(describe),
           rare.length > 0 && h("details", { class: "field" }, h("summary", null, "More options"), rare.map(describe)),

@@ -4,7 +4,7 @@ import { now } from "./api.js";
 import { h } from "./dom.js";
 
 // A source that responds regularly has been heard within this time.
-const SILENT_MS = 5_000;
+export const SILENT_MS = 5_000;
 
 const numbers = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 const decimals = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });
@@ -62,12 +62,22 @@ export function since(time) {
   return h("time", { datetime: time }, `since ${timeOfDay(time)} (${duration(now() - Date.parse(time))})`);
 }
 
+/** Return whether a lag is from some time ago, because the source does not respond. */
+export function isOld(lag) {
+  return Boolean(lag?.as_of) && lag.age_ms > SILENT_MS;
+}
+
+/** Return the time since the source reported a lag. It keeps growing while the engine does not respond. */
+function ageOf(lag) {
+  return duration(Math.max(lag.age_ms, now() - Date.parse(lag.as_of)));
+}
+
 /** Return a lag for a column of a table, for example "0 records, 62 s ago". */
 export function shortLag(lag) {
   if (!lag) return "";
   if (!lag.as_of) return "unknown";
   const parts = [counted(lag.records, "record")];
-  if (lag.age_ms > SILENT_MS) parts.push(`${duration(lag.age_ms)} ago`);
+  if (isOld(lag)) parts.push(`${ageOf(lag)} ago`);
   if (lag.unknown_partitions) parts.push(`${counted(lag.unknown_partitions, "partition")} unknown`);
   return parts.join(", ");
 }
@@ -77,9 +87,17 @@ export function behind(lagMs) {
   return lagMs < 0 ? "unknown" : duration(lagMs);
 }
 
-/** Return the age of the copied offsets of a consumer group. */
-export function offsetsAge({ offsets_age_ms: age }) {
-  return age < 0 ? "of unknown age" : `${duration(age)} old`;
+/** Return the age of the copied offsets of a consumer group, which the engine reported at the time `at`. */
+export function offsetsAge({ offsets_age_ms: age }, at = now()) {
+  return age < 0 ? "of unknown age" : `${duration(age + now() - at)} old`;
+}
+
+/** Return how many records a mirror topic lacked at its failover. The age of such a lag is that at the failover. */
+export function missingAtFailover(lag) {
+  if (!lag.as_of) return "unknown, because the source had not responded";
+  const before = isOld(lag) ? `, ${duration(lag.age_ms)} before the failover` : "";
+  const more = lag.unknown_partitions ? " or more" : "";
+  return `${counted(lag.records, "record")}${more} as of ${timeOfDay(lag.as_of)}${before}`;
 }
 
 /** Return sentences that say how many records are missing, and what is not known about this. */
@@ -90,7 +108,7 @@ export function missingRecords(lag) {
     const verb = lag.records === 1 ? "is" : "are";
     found = `${counted(lag.records, "record")} of ${counted(lag.partitions, "partition")} ${verb} missing`;
   }
-  const age = lag.age_ms > SILENT_MS ? `, ${duration(lag.age_ms)} ago` : "";
+  const age = isOld(lag) ? `, ${ageOf(lag)} ago` : "";
   const unknown = lag.unknown_partitions
     ? ` The number is unknown for ${counted(lag.unknown_partitions, "further partition")}.`
     : "";

@@ -1,6 +1,7 @@
 /** The console: finds the page for the address, keeps its data up to date, and draws it. */
 
 import { call, hasToken, signIn, signOut } from "./api.js";
+import { clusterBadge, givenName, hue, setEngine } from "./cluster.js";
 import { h, render } from "./dom.js";
 import { Feed } from "./feed.js";
 import { timeOfDay } from "./format.js";
@@ -12,6 +13,8 @@ import { overview } from "./views/overview.js";
 import { topic } from "./views/topic.js";
 
 const STATUS_MS = 2_000;
+// Ages such as "3 min ago" must stay true while no response arrives.
+const REDRAW_MS = 1_000;
 
 let status = null;
 let view = null;
@@ -88,7 +91,10 @@ function draw() {
   }
   const { path, query } = place();
   const count = status.value?.problem_count;
-  document.title = `${count ? `(${count}) ` : ""}${view?.title(path) ?? "Not found"} · clusterlink`;
+  setEngine(status.value?.engine);
+  // The cluster is first, because a narrow tab shows only the start.
+  const names = [givenName(), view?.title(path) ?? "Not found", "clusterlink"].filter(Boolean);
+  document.title = `${count ? `(${count}) ` : ""}${names.join(" · ")}`;
   const role = status.value?.role; // Until it is known, only what a viewer may do is offered.
   const context = { path, query, role, status, feeds, changed, refresh };
   render(
@@ -110,14 +116,29 @@ function header([first]) {
   const entry = (path, text, isHere) => h("a", { href: address(path), "aria-current": isHere ? "page" : null }, text);
   return h(
     "header",
-    { key: "header" },
+    { key: "header", class: hue() },
     h(
-      "nav",
-      { "aria-label": "Pages" },
-      entry([], "Overview", first === undefined),
-      entry(["events"], "Events", first === "events"),
+      "div",
+      null,
+      h("p", { class: "product" }, logo(), "clusterlink"),
+      clusterBadge(),
+      h(
+        "nav",
+        { "aria-label": "Pages" },
+        entry([], "Overview", first === undefined),
+        entry(["events"], "Events", first === "events"),
+      ),
+      hasToken() && h("button", { type: "button", class: "small", onclick: leave }, "Sign out"),
     ),
-    hasToken() && h("button", { type: "button", class: "small", onclick: leave }, "Sign out"),
+  );
+}
+
+function logo() {
+  return h(
+    "svg",
+    { viewBox: "0 0 32 32", "aria-hidden": "true" },
+    h("rect", { width: 32, height: 32, rx: 7 }),
+    h("path", { d: "M7 12h13m-4-4 4 4-4 4M25 20H12" }),
   );
 }
 
@@ -202,4 +223,5 @@ function start() {
 }
 
 addEventListener("hashchange", show);
+setInterval(() => document.hidden || changed(), REDRAW_MS);
 start();

@@ -16,7 +16,7 @@ const ICONS = {
 };
 
 const TONES = {
-  good: ["ACTIVE", "COPYING", "PRESENT"],
+  good: ["ACTIVE", "COPYING", "PRESENT", "READY"],
   bad: [
     "FAILED",
     "LINK_FAILED",
@@ -27,6 +27,7 @@ const TONES = {
     "MISSING",
     "DATA_LOSS",
     "LINK_UNAVAILABLE",
+    "NOT_READY",
   ],
   warning: ["DEGRADED", "WARNING", "IN_ERROR", "PAUSED", "LINK_PAUSED", "FAILURE"],
   busy: [
@@ -53,6 +54,11 @@ export function icon(tone) {
 /** Describe a state: an icon and its name. */
 export function state(name) {
   return name ? h("span", { class: "state" }, icon(toneOf(name)), name.replaceAll("_", " ")) : "";
+}
+
+/** Describe sentences of the engine, in which commands are between backticks. */
+export function prose(text) {
+  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", null, part) : part));
 }
 
 /** Describe a link to a page. */
@@ -87,14 +93,9 @@ export function missing(feed) {
   return h("p", { class: "quiet" }, "Loading …");
 }
 
-/** Describe an error message, and what to do. */
-export function problem(message, help = "") {
-  return h(
-    "div",
-    { class: "message bad", role: "alert" },
-    icon("bad"),
-    h("div", null, h("p", null, message), help && h("p", { class: "advice" }, help)),
-  );
+/** Describe an error message. */
+export function problem(message) {
+  return h("p", { class: "message bad", role: "alert" }, icon("bad"), h("span", null, message));
 }
 
 /** Describe a warning. */

@@ -1,4 +1,4 @@
-/** Options of a promote or reverse, and what previews say about producers, consumer groups and failback. */
+/** Options of a promote or reverse, and what previews say about producers and consumer groups. */
 
 import { ApiError, now } from "../api.js";
 import { h } from "../dom.js";
@@ -92,7 +92,8 @@ export function groupsWithMembers(response, { ignore_groups: isIgnored }) {
 
 /** Describe what each group processes again after a failover. */
 export function repeatingGroups(response) {
-  return groups("Consumer groups continue at their copied offsets:", response, (group) => [
+  if (!response.groups.length && !response.groups_error) return h("p", null, "No offsets of groups were copied.");
+  return groups("They continue at their copied offsets:", response, (group) => [
     `may process up to ${records(group)} again. Its offsets are ${offsetsAge(group)}.`,
     group.may_skip_records && caution("Its offsets are ahead of its output, so it may skip records."),
   ]);
@@ -110,11 +111,4 @@ function groups(title, { groups: found, groups_error: error }, describe) {
 
 function records(group) {
   return group.records < 0 ? "an unknown number of records" : counted(group.records, "record");
-}
-
-/** Describe whether a link allows a failback. */
-export function failback(link) {
-  if (link.mode === "BIDIRECTIONAL") return h("p", null, "A failback is possible on this link.");
-  if (link.topic_prefix) return caution("There is no failback on this link, because it has a topic prefix.");
-  return h("p", null, 'A failback needs "Allow failback" on the page of the link, which also works afterwards.');
 }

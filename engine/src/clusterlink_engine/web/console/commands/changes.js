@@ -1,5 +1,5 @@
 /**
- * Commands for one or many mirror topics: pause, resume, promote, fail over, reverse, unblock producers and delete.
+ * Commands for one or many mirror topics: pause, resume, promote, fail over, reverse, unblock, acknowledge, delete.
  *
  * All use the same call of the engine, which first only reports the effect on each mirror topic.
  */
@@ -7,11 +7,11 @@
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
-import { counted, missingRecords, shortLag, totalLag } from "../format.js";
-import { caution, icon, problem, someOf } from "../parts.js";
+import { consequences, readinessFindings } from "../findings.js";
+import { counted, missingRecords, number, shortLag, totalLag } from "../format.js";
+import { problem, someOf } from "../parts.js";
 import {
   OPTIONS,
-  failback,
   groupsWithMembers,
   lastWrite,
   repeatingGroups,
@@ -22,106 +22,74 @@ import {
 // Names in one call. By default the engine accepts 512 KiB, and a name has up to 249 characters.
 const AT_ONCE = 2_000;
 
-const STOPPED = ["STOPPED", "PENDING_STOPPED"];
-const COPIED = ["ACTIVE", "DEGRADED", "PAUSED", "LINK_PAUSED", "SOURCE_UNAVAILABLE"];
-const FAILED_OVER = [
-  ...COPIED,
-  "FAILED",
-  "LINK_FAILED",
-  "SEEDING",
-  "PENDING_RESTORE",
-  "PENDING_MIRROR",
-  "PENDING_STOPPED",
-];
-const WAITING = ["PENDING_STOPPED", "PENDING_SYNCHRONIZE", "PENDING_MIRROR"];
+// Mirror topics that a preview names without a click.
+const NAMED = 12;
 
 const REVERSE = {
   done: "being reversed",
-  lag: (lag) => `Still to be copied: ${shortLag(lag)}.`,
-  applies: (topic, link) => link?.mode === "BIDIRECTIONAL" && COPIED.includes(topic.state),
   fields: [OPTIONS.together, OPTIONS.quiet_for, OPTIONS.ignore_groups, OPTIONS.ignore_transactions],
   request: stopRequest,
-  applications: ({ topics, response, values }) => [lastWrite(topics), groupsWithMembers(response, values)],
-  direction: directionAfter,
+  details: ({ topics, response, values }) => [toCopy(topics), lastWrite(topics), groupsWithMembers(response, values)],
+  direction: ({ direction }) => (direction === "REMOTE_TO_LOCAL" ? "LOCAL_TO_REMOTE" : "REMOTE_TO_LOCAL"),
 };
 
 /**
  * Commands by the name of their action in the API.
  *
- * `effect` says what happens to the topics, `lag` what their lag means for the user, `movesConsumers` whether their
- * consumers will move too, and `applies` whether the command makes sense for a mirror topic in its present state. The
- * engine decides in the end. `request` converts the values of the `fields`, `applications` describes the effect on
- * producers and consumers, and `direction` returns the direction that a mirror topic gets.
+ * `purpose` says what the command is for. What it costs comes from the engine, as consequences. `request` converts the
+ * values of the `fields`, `lead` and `details` describe the numbers of a preview before and after the consequences, and
+ * `direction` returns the direction that a mirror topic gets.
  */
 export const CHANGES = {
-  PAUSE: {
-    label: "Pause",
-    done: "paused",
-    effect: "Copying stops until you resume it. The source continues to get records, so the lag grows.",
-    applies: (topic) => !topic.paused && !STOPPED.includes(topic.state),
-  },
-  RESUME: {
-    label: "Resume",
-    done: "resumed",
-    effect: "Copying continues where it stopped.",
-    applies: (topic) => topic.paused,
-  },
+  PAUSE: { label: "Pause", done: "paused", purpose: "Copying stops until you resume it." },
+  RESUME: { label: "Resume", done: "resumed", purpose: "Copying continues where it stopped." },
   PROMOTE: {
     label: "Promote",
     done: "being promoted",
-    effect:
-      "Copying ends as soon as everything has arrived, and the topics become normal topics. Nothing is lost if " +
-      "producers have stopped writing to the source. The source must respond.",
-    lag: (lag) => `Still to be copied: ${shortLag(lag)}.`,
-    movesConsumers: true,
-    // A promote that waits can be repeated with further options.
-    applies: (topic) => COPIED.includes(topic.state) || (topic.state === "PENDING_STOPPED" && topic.stop === "PROMOTE"),
+    purpose: "The topics become normal topics as soon as everything has arrived. The source must respond.",
     fields: [OPTIONS.together, OPTIONS.block_producers, OPTIONS.quiet_for, OPTIONS.ignore_groups],
     request: stopRequest,
-    applications: ({ topics, response, values, link }) => [
+    details: ({ topics, response, values }) => [
+      toCopy(topics),
       lastWrite(topics),
       runningProducers(topics, values),
       groupsWithMembers(response, values),
-      failback(link),
     ],
   },
   FAILOVER: {
     label: "Fail over",
     done: "being failed over",
-    effect: "The topics become normal topics at once and receive no more records from their source.",
-    lag: missingRecords,
-    movesConsumers: true,
-    isDangerous: true,
-    applies: (topic) => FAILED_OVER.includes(topic.state) && topic.stop !== "FAILOVER",
-    applications: ({ response, link }) => [repeatingGroups(response), failback(link)],
+    lead: loss,
+    details: ({ topics, response }) => [
+      h("h3", null, "Topics that become normal topics"),
+      named(topics, ({ lag }) => lag?.records > 0 && `lacks ${number(lag.records)}`),
+      h("h3", null, "Consumer groups"),
+      repeatingGroups(response),
+      response.readiness.length > 0 && [h("h3", null, "Readiness"), readinessFindings(response.readiness)],
+    ],
   },
-  REVERSE_AND_START: {
-    ...REVERSE,
-    label: "Reverse",
-    effect:
-      "The source becomes a mirror of the local topic. The engine blocks producers of the source and waits until " +
-      "both are equal, so nothing is lost.",
-  },
+  REVERSE_AND_START: { ...REVERSE, label: "Reverse", purpose: "The source and the mirror swap their roles." },
   REVERSE_AND_PAUSE: {
     ...REVERSE,
     label: "Reverse and pause",
-    effect:
-      "The source becomes a mirror of the local topic and starts paused. The engine blocks producers of the source " +
-      "and waits until both are equal, so nothing is lost.",
+    purpose: "The source and the mirror swap their roles, and the new mirror starts paused.",
   },
   UNBLOCK_PRODUCERS: {
     label: "Unblock producers",
     confirm: "Unblock the producers of",
     done: "unblocked",
-    effect: "Producers can write to the former source again. The link does not copy these records.",
-    applies: (topic) => topic.state === "STOPPED" && topic.producers_blocked,
+    purpose: "Producers can write to the former source again. The link does not copy these records.",
+  },
+  ACKNOWLEDGE: {
+    label: "Acknowledge",
+    done: "acknowledged",
+    purpose: "You accept that these records stay at the former source. No topic changes.",
+    details: ({ topics }) => named(topics, (topic) => counted(topic.former_source?.records ?? 0, "record")),
   },
   DELETE: {
     label: "Delete",
     done: "deleted",
-    effect: "The engine does not copy these topics any more and forgets them.",
-    isDangerous: true,
-    applies: () => true,
+    purpose: "The engine does not copy these topics any more and forgets them.",
     fields: [
       {
         name: "topic_disposal",
@@ -137,6 +105,14 @@ export const CHANGES = {
     values: { topic_disposal: "KEEP_TOPIC" },
   },
 };
+
+/** Return whether the engine allows an action for a mirror topic now, and it has something to do. */
+export function allows({ allowed_actions: allowed, former_source: former }, action) {
+  // The engine accepts new settings whenever it accepts a pause or a resume.
+  if (action === "CONFIGURE") return allowed.includes("PAUSE") || allowed.includes("RESUME");
+  if (action === "ACKNOWLEDGE" && !former?.unacknowledged_records) return false;
+  return allowed.includes(action.startsWith("REVERSE_") ? "REVERSE" : action);
+}
 
 /**
  * Ask for a change of mirror topics, after showing its effect.
@@ -159,9 +135,8 @@ export function change(action, { link, names = [], all = false }, done) {
     values: command.values,
     preview: async (values, signal) => {
       const response = await ask(values, { names, all, validate_only: true }, signal);
-      const found = command.movesConsumers && (await call("LinkService/GetLink", { name: link }, signal));
       previewed = outcomes(response.results).changed;
-      return preview(command, response, values, found);
+      return preview(command, response, values);
     },
     run: async (values) => {
       const results = [];
@@ -179,18 +154,12 @@ export function change(action, { link, names = [], all = false }, done) {
   });
 }
 
-/** Return the direction that a reverse gives a mirror topic. One that is in progress may have changed it already. */
-function directionAfter({ direction, state }) {
-  return (direction === "REMOTE_TO_LOCAL") === (state === "PENDING_MIRROR") ? "REMOTE_TO_LOCAL" : "LOCAL_TO_REMOTE";
-}
-
 /** Sort results into those that a command changes, those for which it has nothing to do, and those that it refuses. */
 export function outcomes(results) {
   const outcome = ({ message, reason, mirror_topic: topic }) => {
     // An action that takes long continues without its caller.
     if (message && reason !== "UNFINISHED") return "refused";
-    // A repeated promote or reverse adds its options to the one that waits.
-    return topic?.note && !WAITING.includes(topic.state) ? "unchanged" : "changed";
+    return topic?.note ? "unchanged" : "changed";
   };
   return { changed: [], unchanged: [], refused: [], ...Object.groupBy(results, outcome) };
 }
@@ -218,60 +187,49 @@ export function leftOut(results) {
   ];
 }
 
-function preview(command, response, values, link) {
+function preview(command, response, values) {
   const possible = outcomes(response.results).changed;
   const topics = possible.map((result) => result.mirror_topic).filter(Boolean);
-  const lags = topics.map((topic) => topic.lag).filter(Boolean);
-  const begun = topics.filter((topic) => topic.note).map((topic) => topic.name);
-  const isDeletingData = values.topic_disposal && values.topic_disposal !== "KEEP_TOPIC";
-  const lag = totalLag(lags);
-  const isLosing = command.isDangerous && command.lag && (lag.records > 0 || lag.unknown_partitions > 0);
   return {
     body: [
       possible.length > 0 && [
-        command.lag && lags.length > 0 && loss(lag, command, isLosing),
-        h("p", null, command.effect),
-        begun.length > 0 && h("p", null, `This is in progress already for ${of(begun)}.`),
-        command.applications?.({ topics, response, values, link }),
-        command.movesConsumers &&
-          !link.consumer_offset_sync?.enable &&
-          caution("The link copies no offsets of consumer groups, so consumers will not continue where they stopped."),
-        isDeletingData &&
-          h("p", { class: "message bad" }, icon("bad"), "The data of the topics will be deleted for good."),
-        possible.length > 1 && command.lag && largest(possible),
+        command.purpose && h("p", null, command.purpose),
+        command.lead?.(topics),
+        consequences(response.consequences),
+        command.details?.({ topics, response, values }),
       ],
       leftOut(response.results),
     ],
     confirm: possible.length ? `${command.confirm ?? command.label} ${counted(possible.length, "mirror topic")}` : "",
-    isDangerous: Boolean(isLosing || isDeletingData),
+    isDangerous: response.consequences.some(({ severe }) => severe),
   };
 }
 
-function loss(lag, command, isLosing) {
-  if (!isLosing) return h("p", null, command.lag(lag));
-  return h(
-    "div",
-    { class: "loss" },
-    h(
-      "p",
-      { class: "figure" },
-      `${lag.as_of ? `About ${counted(lag.records, "record")}` : "An unknown number of records"} will be lost`,
-    ),
-    h("p", { class: "help" }, command.lag(lag)),
-  );
+function toCopy(topics) {
+  return h("p", null, `Still to be copied: ${shortLag(totalLag(topics.map(({ lag }) => lag)))}.`);
 }
 
-/** Describe the mirror topics that lack most. */
-function largest(results) {
-  const behind = results.filter((result) => result.mirror_topic?.lag?.records > 0);
-  behind.sort((a, b) => b.mirror_topic.lag.records - a.mirror_topic.lag.records);
-  if (!behind.length) return null;
-  return h(
-    "details",
-    null,
-    h("summary", null, `${counted(behind.length, "mirror topic")} with missing records`),
-    someOf(behind, ({ name, mirror_topic: topic }) => `${name}: ${shortLag(topic.lag)}`),
-  );
+/** Describe the records that a failover leaves behind. */
+function loss(topics) {
+  const lag = totalLag(topics.map((topic) => topic.lag));
+  const amount = lag.records ? `About ${counted(lag.records, "record")}` : "An unknown number of records";
+  const isLosing = lag.records > 0 || lag.unknown_partitions > 0;
+  return [
+    isLosing && h("p", { class: "figure" }, `${amount} will be lost`),
+    h("p", { class: isLosing ? "help" : null }, missingRecords(lag)),
+  ];
+}
+
+/** Describe the names of mirror topics, each with a note. Those that lack most are first. */
+function named(topics, note) {
+  const sorted = topics.toSorted((a, b) => (b.lag?.records ?? 0) - (a.lag?.records ?? 0));
+  const entry = (topic) => h("li", { key: topic.name }, topic.name, note(topic) && [" ", h("b", null, note(topic))]);
+  const list = (some) => h("ul", { class: "names" }, some.map(entry));
+  const others = sorted.slice(NAMED);
+  return [
+    list(sorted.slice(0, NAMED)),
+    others.length > 0 && h("details", null, h("summary", null, `${number(others.length)} more`), list(others)),
+  ];
 }
 
 function of(names) {

@@ -3,8 +3,9 @@
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
+import { consequences } from "../findings.js";
 import { counted } from "../format.js";
-import { caution, commandLine, state } from "../parts.js";
+import { commandLine, state } from "../parts.js";
 
 const SERVICE = "LinkService";
 
@@ -53,17 +54,21 @@ export function deleteLink({ name }, done) {
     title: `Delete the link ${name}`,
     preview: async (_, signal) => {
       const { mirror_topics: topics } = await call("MirrorTopicService/ListMirrorTopics", { link: name }, signal);
-      const live = topics.filter((topic) => topic.state !== "STOPPED");
+      const live = topics.filter((topic) => topic.lag); // A stopped mirror topic has no lag.
       const manual = live.filter((topic) => !topic.automatic);
       if (manual.length) {
         const count = counted(manual.length, "live mirror topic");
         return { body: h("p", null, `The link has ${count} that it did not create. Stop or delete them first.`) };
       }
       detaches = live.length > 0;
+      const detach = { action: "DELETE", link: name, all: true, topic_disposal: "KEEP_TOPIC", validate_only: true };
+      const planned = await call("MirrorTopicService/ChangeMirrorTopics", detach, signal);
       return {
         body: [
           h("p", null, "The link, its credentials and its history of stopped mirror topics are deleted."),
-          detaches ? detaching(live) : h("p", null, "Topics keep their data."),
+          h("p", null, detaches ? "Its automatic mirror topics are detached first." : "Topics keep their data."),
+          // Without its link, no mirror topic is created again.
+          consequences(planned.consequences.filter(({ code }) => code !== "CREATED_AGAIN")),
         ],
         confirm: detaches ? `Detach ${counted(live.length, "mirror topic")} and delete the link` : "Delete the link",
         isDangerous: true,
@@ -75,18 +80,6 @@ export function deleteLink({ name }, done) {
       return `The link ${name} is deleted.`;
     },
   });
-}
-
-function detaching(topics) {
-  const { length } = topics.filter((topic) => ["CREATING", "SEEDING"].includes(topic.state));
-  return [
-    h("p", null, "Its automatic mirror topics are detached first. Their topics keep their data."),
-    length > 0 && caution(`Topics that are not complete copies yet are deleted: ${counted(length, "topic")}.`),
-    caution(
-      "The topics keep the settings that mirroring needs, such as retention.ms=-1, so Kafka deletes no old records. " +
-        "Set retention.ms and retention.bytes before you use them as normal topics.",
-    ),
-  ];
 }
 
 function simple(link, done, { title, effect, confirm, method, request = { name: link.name }, message }) {

@@ -3,6 +3,7 @@
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
+import { consequences } from "../findings.js";
 import { counted } from "../format.js";
 import { icon } from "../parts.js";
 import { fromLines, toLines } from "./properties.js";
@@ -106,26 +107,19 @@ export function rebuildTopic(topic, done) {
   openDialog({
     title: `Rebuild ${topic.name}`,
     preview: async (_, signal) => {
+      const planned = await call(`${SERVICE}/RebuildMirrorTopic`, { ...target, validate_only: true }, signal);
+      if (planned.note) return { body: h("p", null, noteOf(planned)) };
       const found = await call(`${SERVICE}/GetMirrorTopic`, target, signal);
       const offsets = found.partitions.reduce(
         (sum, { log_end_offset: end, log_start_offset: start }) => sum + (end > start && start >= 0 ? end - start : 0),
         0,
       );
-      const cluster = found.direction === "LOCAL_TO_REMOTE" ? "remote" : "local";
-      const isPossible = ["FAILED", "DEGRADED"].includes(found.state) || found.warnings.length > 0;
-      if (!isPossible)
-        return { body: h("p", null, "It is neither FAILED nor DEGRADED, so there is nothing to rebuild.") };
       return {
         body: [
-          h("p", { class: "figure" }, `About ${counted(offsets, "record")} will be deleted and copied again`),
-          h(
-            "p",
-            null,
-            `The engine deletes the topic on the ${cluster} cluster, and mirrors the source topic from its start.`,
-          ),
-          h("p", null, "Consumers of the topic have to wait until their records are there again."),
+          offsets > 0 && h("p", { class: "figure" }, `About ${counted(offsets, "record")} will be deleted`),
+          consequences(planned.consequences),
         ],
-        confirm: "Delete the topic and copy it again",
+        confirm: "Delete the topic and rebuild it",
         isDangerous: true,
       };
     },

@@ -44,7 +44,12 @@ export function consumerGroups(feed, query, link) {
           numeric: true,
           cell: (row) => (left(row) < 0 ? "unknown" : counted(left(row), "record")),
         },
-        { title: "Age of offsets", value: (row) => row.offsets_age_ms, first: "high", cell: age },
+        {
+          title: "Age of offsets",
+          value: (row) => row.offsets_age_ms,
+          first: "high",
+          cell: (row) => age(row, feed.at),
+        },
         { title: "Synced offsets", cell: (row) => offsets(row.partitions) },
       ],
     }),
@@ -57,9 +62,9 @@ function left({ partitions }) {
   return partitions.reduce((sum, entry) => sum + entry.lag, 0);
 }
 
-function age(row) {
+function age(row, at) {
   const risk = h("span", { class: "state" }, icon("warning"), "may skip records");
-  return [offsetsAge(row), row.may_skip_records && [" ", risk]];
+  return [offsetsAge(row, at), row.may_skip_records && [" ", risk]];
 }
 
 function offsets(partitions) {

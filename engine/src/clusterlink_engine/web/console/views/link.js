@@ -1,20 +1,22 @@
-/** Page of a link: its mirror topics, its tasks and its consumer groups. */
+/** Page of a link: its problems, its readiness, its mirror topics, its tasks and its consumer groups. */
 
-import { advice } from "../advice.js";
 import { call } from "../api.js";
-import { CHANGES, change } from "../commands/changes.js";
+import { CHANGES, allows, change } from "../commands/changes.js";
 import { allowFailback, checkLink, deleteLink, pauseLink, resumeLink } from "../commands/link.js";
 import { changeLink } from "../commands/link_form.js";
 import { restore } from "../commands/restore.js";
 import { may, missingRole } from "../commands/roles.js";
 import { createTopic } from "../commands/topic.js";
 import { h } from "../dom.js";
-import { behind, number, shortLag, since, totalLag } from "../format.js";
+import { readinessFindings } from "../findings.js";
+import { ago, behind, counted, number, shortLag, since } from "../format.js";
 import { facts, missing, problem, section, state, toTopic, toneOf } from "../parts.js";
 import { open, select } from "../router.js";
 import { Selection, table } from "../table.js";
+import { nextSteps } from "./failover.js";
 import { consumerGroups, groupsFeed } from "./groups.js";
 import { charts, historyFeed } from "./history.js";
+import { problemCards } from "./problems.js";
 
 const ORDER = ["bad", "warning", "busy", "neutral", "good"];
 const GUARDS = { ACL: "denied by an ACL, except for super users", DETECTION_ONLY: "detected, not prevented" };
@@ -25,15 +27,23 @@ export const link = {
   feeds: ([, name], changed) => ({
     link: { every: 3_000, read: (signal) => call("LinkService/GetLink", { name }, signal) },
     topics: { every: 5_000, read: (signal) => call("MirrorTopicService/ListMirrorTopics", { link: name }, signal) },
+    readiness: { every: 30_000, read: (signal) => call("LinkService/GetLinkReadiness", { link: name }, signal) },
+    seen: {},
     history: historyFeed({ link: name }),
     groups: groupsFeed({ link: name }),
     selection: new Selection(changed),
   }),
   draw: (context) => {
-    const { feeds, changed, query } = context;
+    const { feeds, changed, query, status } = context;
     if (!feeds.link.value) return missing(feeds.link);
+    const { name } = feeds.link.value;
+    const summary = status.value?.links.find((entry) => entry.name === name);
+    const problems = status.value?.problems.filter((entry) => entry.link === name) ?? [];
     return [
-      about(context),
+      about(summary, problems, context),
+      nextSteps(summary),
+      problemCards(problems, context),
+      readiness(summary, context),
       topicTable(context),
       charts(feeds.history, changed),
       tasks(feeds.link.value),
@@ -42,20 +52,20 @@ export const link = {
   },
 };
 
-function about({ feeds, role, refresh, status }) {
+function about(summary, problems, { feeds, role, refresh }) {
   const found = feeds.link.value;
   const topics = feeds.topics.value?.mirror_topics ?? [];
   const button = (label, run) => h("button", { type: "button", onclick: run }, label);
-  const known = status.value?.problems.find((entry) => entry.kind === "link" && entry.name === found.name);
+  const isAllowed = (action) => topics.some((topic) => allows(topic, action));
+  const own = problems.find(({ kind, state: shown }) => kind === "link" && shown === summary?.shown_state);
   const left = () => {
     refresh();
     open([]);
   };
   return [
-    found.error && problem(`${found.error}: ${found.error_message}`, known && advice([known]).help),
     facts([
-      ["State", h("span", null, state(found.state), " ", since(found.state_since))],
-      ["Lag", feeds.topics.value && shortLag(totalLag(topics.map((topic) => topic.lag).filter(Boolean)))],
+      ["State", summary && [state(summary.shown_state), " ", since(own ? own.since : found.state_since)]],
+      ["Lag", shortLag(summary?.lag)],
       ["Remote cluster", found.remote_cluster.bootstrap_servers.join(", ")],
       ["Mode", found.mode],
       ["Topic prefix", found.topic_prefix],
@@ -68,13 +78,11 @@ function about({ feeds, role, refresh, status }) {
         found.paused
           ? button("Resume\u00a0…", () => resumeLink(found, refresh))
           : button("Pause\u00a0…", () => pauseLink(found, refresh)),
-        topics.length > 0 &&
+        isAllowed("FAILOVER") &&
           button("Fail over all\u00a0…", () => change("FAILOVER", { link: found.name, all: true }, refresh)),
-        topics.length > 0 &&
+        isAllowed("PROMOTE") &&
           button("Promote all\u00a0…", () => change("PROMOTE", { link: found.name, all: true }, refresh)),
-        found.mode === "BIDIRECTIONAL" &&
-          topics.some((topic) => topic.state === "STOPPED") &&
-          button("Restore all\u00a0…", () => restore({ link: found.name }, role, refresh)),
+        isAllowed("RESTORE") && button("Restore all\u00a0…", () => restore({ link: found.name }, role, refresh)),
       ],
       button("Check", () => checkLink(found.name)),
       may(role, "admin") && [
@@ -87,6 +95,31 @@ function about({ feeds, role, refresh, status }) {
     ),
     missingRole(role) && h("p", { class: "quiet" }, missingRole(role)),
   ];
+}
+
+/** Describe whether the link could be failed over now. */
+function readiness(summary, { feeds: { readiness: feed, link: own, seen } }) {
+  // The check is rare because it asks both clusters, but it must not contradict the states on the same page.
+  const states = summary && JSON.stringify([summary.shown_state, Object.entries(summary.mirror_topics).sort()]);
+  if (seen.states && seen.states !== states) feed.refresh();
+  seen.states = states;
+  if (!own.value.mirror_topic_count) return null;
+  if (!feed.value) return section("Could I fail over now?", missing(feed));
+  const { status, findings, at_risk: lag, mirror_topic_count: topics, group_count: groups } = feed.value;
+  return section(
+    "Could I fail over now?",
+    h(
+      "div",
+      { class: "readiness" },
+      facts([
+        ["Readiness", h("strong", null, state(status))],
+        ["At risk", shortLag(lag)],
+        ["Concerns", `${counted(topics, "mirror topic")}, ${counted(groups, "group")}`],
+        ["Checked", ago(new Date(feed.at).toISOString())],
+      ]),
+      readinessFindings(findings),
+    ),
+  );
 }
 
 function topicTable({ feeds, query, role, refresh }) {
@@ -159,7 +192,7 @@ function topicTable({ feeds, query, role, refresh }) {
 function reason(topic, { error }) {
   if (error && topic.error === error) return "";
   const block = topic.producers_blocked ? "producers of the source are blocked" : "";
-  return topic.error_message || topic.state_detail || block;
+  return topic.error_message || topic.state_detail || topic.problem?.reason || block;
 }
 
 function worstFirst(a, b) {
@@ -178,7 +211,7 @@ function commands(topics, { link: { value }, selection }, refresh) {
     { class: "actions selected", role: "group", "aria-label": "Selected mirror topics" },
     h("span", { role: "status" }, `${number(topics.length)} selected`),
     Object.entries(CHANGES)
-      .filter(([, command]) => topics.some((topic) => command.applies(topic, value)))
+      .filter(([action]) => topics.some((topic) => allows(topic, action)))
       .map(([action, command]) =>
         h(
           "button",

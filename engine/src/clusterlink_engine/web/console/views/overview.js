@@ -1,17 +1,21 @@
 /** First page: what is wrong, how much data is at risk, and what to do. */
 
+import { now } from "../api.js";
 import { may, missingRole } from "../commands/roles.js";
 import { createLink } from "../commands/link_form.js";
 import { h } from "../dom.js";
-import { counted, number, rate, shortLag, totalLag } from "../format.js";
-import { icon, missing, section, state, to } from "../parts.js";
+import { counted, number, totalLag } from "../format.js";
+import { icon, missing, section, to } from "../parts.js";
 import { open } from "../router.js";
-import { table } from "../table.js";
 import { eventsFeed, recentEvents } from "./events.js";
+import { nextSteps } from "./failover.js";
 import { charts, historyFeed } from "./history.js";
 import { problemList } from "./problems.js";
+import { byState, topology } from "./topology.js";
 
 const EVENTS = 8;
+// After this time, only the page of the link has the steps after a failover.
+const NEXT_STEPS_MS = 24 * 3_600_000;
 
 /** The overview. */
 export const overview = {
@@ -22,9 +26,16 @@ export const overview = {
     const { status, feeds, changed, role } = context;
     if (!status.value) return status.error ? null : missing(status);
     const { links, problems } = status.value;
+    const failedOver = links.filter(({ failover }) => failover && now() - Date.parse(failover.time) < NEXT_STEPS_MS);
+    const verdict = problems.length ? problemList(context) : healthy(status.value);
+    const steps = failedOver.map(nextSteps);
+    // A link that still waits for a decision is more urgent than one that was failed over.
+    const isSettled = problems.every(({ link }) => failedOver.some(({ name, lag }) => name === link && !lag));
     return [
-      problems.length ? problemList(context) : healthy(status.value),
-      links.length ? linkTable(context) : firstLink(context),
+      isSettled && steps,
+      verdict,
+      !isSettled && steps,
+      linkSection(context),
       charts(feeds.history, changed),
       section("Latest events", recentEvents(feeds.events, EVENTS), h("p", null, to(["events"], "All events"))),
       missingRole(role) && h("p", { class: "quiet" }, missingRole(role)),
@@ -54,59 +65,13 @@ function healthy({ links }) {
   );
 }
 
-/** Return the state of a link. A link whose source is silent is still ACTIVE, which would look healthy. */
-function stateOf(link, problems) {
-  return problems.find(({ kind, name }) => kind === "link" && name === link.name)?.state ?? link.state;
-}
-
-function countOf(link) {
-  return Object.values(link.mirror_topics).reduce((sum, count) => sum + count, 0);
-}
-
-function linkTable({ status, query, role, refresh }) {
+function linkSection({ status, role, refresh }) {
   return section(
     "Links",
-    table({
-      id: "links",
-      label: "links",
-      rows: status.value.links,
-      query,
-      key: (link) => link.name,
-      columns: [
-        { title: "Link", value: (link) => link.name, cell: (link) => to(["links", link.name], link.name) },
-        { title: "State", value: (link) => link.state, cell: (link) => state(stateOf(link, status.value.problems)) },
-        { title: "Mirror topics", value: countOf, first: "high", cell: (link) => byState(link.mirror_topics) },
-        {
-          title: "Lag",
-          value: (link) => link.lag?.records ?? -1,
-          first: "high",
-          numeric: true,
-          cell: (link) => shortLag(link.lag),
-        },
-        {
-          title: "Copied",
-          value: (link) => link.records_per_second,
-          first: "high",
-          numeric: true,
-          cell: (link) => rate(link.records_per_second),
-        },
-      ],
-    }),
-    may(role, "admin") && h("p", null, newLink(refresh)),
-  );
-}
-
-function byState(counts) {
-  const entries = Object.entries(counts).filter(([, count]) => count > 0);
-  if (!entries.length) return "none";
-  return entries.map(([name, count]) => `${number(count)} ${name.replaceAll("_", " ")}`).join(", ");
-}
-
-function firstLink({ role, refresh }) {
-  return section(
-    "Links",
-    h("p", null, "There is no link yet. A link connects this cluster to the one whose topics you want to copy."),
-    may(role, "admin") && h("p", null, newLink(refresh)),
+    status.value.links.length
+      ? topology(status.value)
+      : h("p", null, "There is no link yet. A link connects this cluster to the one whose topics you want to copy."),
+    may(role, "admin") && h("div", { class: "actions" }, newLink(refresh)),
   );
 }
 

@@ -1,0 +1,38 @@
+/** Display what the engine has found out about a command: its consequences, and the readiness for a failover. */
+
+import { h } from "./dom.js";
+import { counted } from "./format.js";
+import { commandLine, icon, prose, state, toneOf } from "./parts.js";
+
+/** Describe the consequences of a command. Severe ones stand out. */
+export function consequences(found) {
+  return found.map(({ text, severe }) =>
+    h(
+      "p",
+      { class: `message ${severe ? "bad" : "warning"}` },
+      icon(severe ? "bad" : "warning"),
+      h("span", null, prose(text)),
+    ),
+  );
+}
+
+/** Describe the findings of a readiness check. Those that have passed are folded away. */
+export function readinessFindings(findings) {
+  const { passed = [], open = [] } = Object.groupBy(findings, ({ status }) =>
+    toneOf(status) === "good" ? "passed" : "open",
+  );
+  return [
+    h("ul", { class: "findings" }, open.map(finding)),
+    passed.length > 0 &&
+      h(
+        "details",
+        null,
+        h("summary", null, `${counted(passed.length, "check")} passed`),
+        h("ul", { class: "findings" }, passed.map(finding)),
+      ),
+  ];
+}
+
+function finding({ code, status, text, command }) {
+  return h("li", { key: code }, state(status), h("div", null, h("p", null, prose(text)), commandLine(command)));
+}
