@@ -159,8 +159,7 @@ class CommandDialog {
             h("p", { class: "quiet", role: "status" }, "Finding out what this does …"),
           preview && h("div", { class: "preview" }, preview.body),
         ],
-        error && problem(error.message),
-        h("div", { class: "buttons" }, this._buttons(preview)),
+        h("div", { class: "buttons" }, error && problem(error.message), this._buttons(preview)),
       ),
     );
   }

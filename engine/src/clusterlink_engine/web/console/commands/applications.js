@@ -93,7 +93,7 @@ export function groupsWithMembers(response, { ignore_groups: isIgnored }) {
 /** Describe what each group processes again after a failover. */
 export function repeatingGroups(response) {
   if (!response.groups.length && !response.groups_error) return h("p", null, "No offsets of groups were copied.");
-  return groups("They continue at their copied offsets:", response, (group) => [
+  return groups("", response, (group) => [
     `may process up to ${records(group)} again. Its offsets are ${offsetsAge(group)}.`,
     group.may_skip_records && caution("Its offsets are ahead of its output, so it may skip records."),
   ]);
@@ -102,7 +102,7 @@ export function repeatingGroups(response) {
 function groups(title, { groups: found, groups_error: error }, describe) {
   return [
     found.length > 0 && [
-      h("p", null, title),
+      title && h("p", null, title),
       someOf(found, (group) => [h("strong", null, group.name), " ", describe(group)]),
     ],
     error && caution(`Not all consumer groups are known: ${error}`),

@@ -65,7 +65,7 @@ export const CHANGES = {
       named(topics, ({ lag }) => lag?.records > 0 && `lacks ${number(lag.records)}`),
       h("h3", null, "Consumer groups"),
       repeatingGroups(response),
-      response.readiness.length > 0 && [h("h3", null, "Readiness"), readinessFindings(response.readiness)],
+      readiness(response),
     ],
   },
   REVERSE_AND_START: { ...REVERSE, label: "Reverse", purpose: "The source and the mirror swap their roles." },
@@ -218,6 +218,13 @@ function loss(topics) {
     isLosing && h("p", { class: "figure" }, `${amount} will be lost`),
     h("p", { class: isLosing ? "help" : null }, missingRecords(lag)),
   ];
+}
+
+/** Describe the readiness in a preview, without repeating what a consequence says about a failback. */
+function readiness({ readiness: findings, consequences: said }) {
+  const isSaid = said.some(({ code }) => code.includes("FAILBACK"));
+  const shown = findings.filter(({ code }) => !isSaid || code !== "FAILBACK");
+  return shown.length > 0 && [h("h3", null, "Readiness"), readinessFindings(shown)];
 }
 
 /** Describe the names of mirror topics, each with a note. Those that lack most are first. */

@@ -61,13 +61,13 @@ function row(link, isMissing) {
         "p",
         null,
         h("span", null, h("strong", null, to(["links", link.name], link.name)), " ", state(link.shown_state)),
-        h("span", { class: isMissing ? "lacking" : null }, lag(link, isMissing)),
+        h("span", { class: isMissing ? "alarming" : null }, lag(link, isMissing)),
       ),
       h("div", { class: arrow.join(" "), role: "img", "aria-label": `Copies ${ways.join(" and ") || "no topics"}` }),
       h(
         "p",
         { class: "help" },
-        h("span", null, topics(link.mirror_topics)),
+        topics(link.mirror_topics),
         h("span", null, ways.length > 0 && rate(link.records_per_second)),
       ),
     ),
@@ -80,14 +80,16 @@ function lag({ lag: found, failover }, isMissing) {
   return `${counted(found.records, "record")} missing${isOld(found) ? ` as of ${timeOfDay(found.as_of)}` : ""}`;
 }
 
-/** Return the number of mirror topics, and the states that are worth a look. */
+/** Describe the number of mirror topics, and the states that are worth a look. */
 function topics(counts) {
   const total = counted(
     Object.values(counts).reduce((sum, count) => sum + count, 0),
     "mirror topic",
   );
   const others = Object.entries(counts).filter(([name]) => toneOf(name) !== "good");
-  return others.length ? `${total}, ${byState(Object.fromEntries(others))}` : total;
+  const isBroken = others.some(([name]) => toneOf(name) === "bad");
+  const states = h("span", { class: isBroken ? "alarming" : null }, byState(Object.fromEntries(others)));
+  return h("span", null, total, others.length > 0 && [", ", states]);
 }
 
 function servers(all) {
