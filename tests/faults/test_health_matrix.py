@@ -21,13 +21,16 @@ from clusterlink_engine.wire.protocol.api_names import API_NAMES
 from clusterlink_proto import v1
 from tests.support import compare, cutover, groups, rights, topics
 from tests.support.engine import EngineProcess
-from tests.support.request_faults import ERROR_NAME, FaultyProxy, faults_of
+from tests.support.request_faults import ERROR_NAME, NO_EFFECT, FaultyProxy, faults_of
 from tests.support.waiting import wait_until
 
 log = logging.getLogger(__name__)
 
 _BOUND_SECONDS = 60
 _AT_ONCE = 10
+
+# What the engine sees of some requests that are acknowledged without effect.
+_EFFECTS = {"Produce": "lost records", "AddPartitionsToTxn": "Cannot write the state"}
 
 _CELLS = [
     pytest.param((side, name, fault), id=f"{side}-{name}-{fault}")
@@ -57,6 +60,7 @@ class _Scene:
         stack.callback(self._remove_topics)
         stack.callback(self.engine.close)
         self.refusals = {}
+        self.may_lose_records = False
         self._is_over = threading.Event()
         stack.callback(self._is_over.set)
 
@@ -96,7 +100,7 @@ class _Scene:
         producer.commit_transaction(60)
         cutover.add_records(self.source, self.busy, 10)
         topics.delete_records(self.here, self.busy, {0: 5})
-        topics.alter(self.here, self.busy, {"segment.ms": "77777777"})
+        topics.alter(self.here, self.busy, {"delete.retention.ms": "77777777"})
         topics.grow(self.here, self.busy, 2)
         groups.commit(self.here, self.name, self.busy, {0: 50})
         topics.create(self.here, self.new)
@@ -126,13 +130,23 @@ class _Scene:
             "records": lambda: topics.log_ends(there, self.busy) == topics.log_ends(here, self.busy),
             "new topic": lambda: topics.exists(there, self.new) and topics.log_ends(there, self.new) == {0: 10},
             "log start": lambda: topics.log_starts(there, self.busy)[0] == 5,
-            "setting": lambda: topics.settings(there, self.busy)["segment.ms"] == "77777777",
+            "setting": lambda: topics.settings(there, self.busy)["delete.retention.ms"] == "77777777",
             "ACLs": lambda: rights.present(there, self.busy) & {self.old_acl, self.new_acl} == {self.new_acl},
             "offsets": lambda: groups.committed(there, self.name, self.busy, 1) == {0: 50},
             "deletion": lambda: not topics.exists(there, self.deleted),
             "promote": lambda: self.engine.state(self.promoted) == "STOPPED",
         }
         return next((name for name, holds in checks.items() if not holds()), "")
+
+    def has_recovered(self):
+        """Return whether all is well again, after the steps that need an operator or a supervisor."""
+        self.engine.start_again_if_dropped()
+        for problem in self.engine.status().problems:
+            if (problem.code, problem.name) == ("MAY_DIFFER", self.promoted):  # It was promoted during the fault.
+                self.engine.run("mirror", "clear-warnings", self.promoted)
+            elif problem.code == "MIRROR_CHANGED" and self.may_lose_records:
+                self.engine.rebuild(problem.name)
+        return not (self.problems() or self.undone())
 
     def problems(self):
         try:
@@ -146,6 +160,7 @@ def _run(clusters, directory, cell):
     side, name, fault = cell or ("local", "", "")
     with ExitStack() as stack:
         scene = _Scene(clusters, directory, stack)
+        scene.may_lose_records = (name, fault) == ("Produce", NO_EFFECT)
         scene.start()
         for at, proxy in scene.proxies.items():
             if at == side or not cell:
@@ -156,7 +171,7 @@ def _run(clusters, directory, cell):
         said = _watch(scene, name, began)
         scene.proxies[side].heal()
         with suppress(AssertionError):
-            wait_until(lambda: not (scene.problems() or scene.undone()), 150, "the recovery", 2)
+            wait_until(scene.has_recovered, 150, "the recovery", 2)
         assert (scene.problems(), scene.undone()) == ([], ""), f"after {said}; see {scene.engine.log_file}"
         compare.assert_mirrors(scene.here, scene.there, scene.busy, raw=False)
         return said if cell else {at: set(proxy.seen) for at, proxy in scene.proxies.items()}
@@ -166,7 +181,11 @@ def _watch(scene, name, began):
     while True:
         is_late = time.monotonic() - began > _BOUND_SECONDS
         problems = scene.problems()
-        if named := [one for one in problems if name and re.search(rf"\b({name}|{ERROR_NAME})\b", one)]:
+        cause = rf"\b({name}|{ERROR_NAME}|{_EFFECTS.get(name, name)})\b"
+        # A command that is refused has changed nothing, and tells its caller why.
+        if named := [
+            one for one in (*problems, scene.refusals.get(scene.deleted, "")) if name and re.search(cause, one)
+        ]:
             return f"{time.monotonic() - began:.0f} s: {named[0]}"
         with suppress(grpc.RpcError):
             if not (undone := scene.undone()):

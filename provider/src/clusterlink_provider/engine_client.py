@@ -333,9 +333,11 @@ class EngineClient:
         request = v1.CancelVerificationRequest(id=verification_id)
         self._call(self._topics.CancelVerification, request, READ_SECONDS, "cancel a verification", retry=False)
 
-    def rebuild_mirror_topic(self, name: str, link: str, *, seconds: float) -> v1.MirrorTopic:
+    def rebuild_mirror_topic(
+        self, name: str, link: str, *, seconds: float, validate_only: bool = False
+    ) -> v1.MirrorTopic:
         """Delete a failed mirror topic and mirror it again. It is safe to repeat the call."""
-        request = v1.RebuildMirrorTopicRequest(name=name, link=link)
+        request = v1.RebuildMirrorTopicRequest(name=name, link=link, validate_only=validate_only)
         return self._call_for_topic(
             self._topics.RebuildMirrorTopic, request, seconds, f"rebuild the mirror topic {name}"
         )

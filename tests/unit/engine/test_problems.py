@@ -182,7 +182,7 @@ def test_one_partition_whose_source_has_lost_records_decides() -> None:
 
 def test_a_finished_failover_is_not_advised_again() -> None:
     (found,) = seen(link(topic("t", "STOPPED", phase=Phase.STOPPED), state="UNAVAILABLE", error=DOWN))
-    assert (found.code, found.command) == ("FORMER_SOURCE_DOWN", "clusterlink link pause a")
+    assert (found.code, found.actions[-1].command) == ("FORMER_SOURCE_DOWN", "clusterlink link pause a")
     assert not without_source(found)
 
 
@@ -203,11 +203,17 @@ def test_what_keeps_failing_is_a_problem_with_its_cause_and_age() -> None:
 
 @pytest.mark.parametrize(
     ("state", "seconds", "codes"),
-    [("ACTIVE", 29, []), ("ACTIVE", 31, ["STALLED"]), ("SEEDING", 31, []), ("SEEDING", 121, ["STALLED"])],
+    [("ACTIVE", 29, []), ("ACTIVE", 31, ["STALLED"]), ("SEEDING", 31, []), ("SEEDING", 121, ["WAITING"])],
 )
 def test_a_mirror_topic_without_errors_needs_evidence(state: str, seconds: int, codes: list[str]) -> None:
     still = replace(topic("t", state), worked_at=NOW_MS - seconds * 1000)
     assert [problem.code for problem in seen(link(still))] == codes
+
+
+def test_a_lasting_doubt_does_not_hide_that_nothing_is_copied() -> None:
+    extra = Stall(NOW_MS - 900_000, "EXTRA_PARTITIONS", "", "t", "following", "It has 3 partitions.")
+    assert [one.code for one in seen(link(replace(topic("t"), stalls=[extra])))] == ["EXTRA_PARTITIONS"]
+    assert [one.code for one in seen(link(replace(topic("t"), stalls=[extra], worked_at=1)))] == ["STALLED"]
 
 
 def test_records_that_retention_has_deleted_are_a_problem() -> None:

@@ -16,7 +16,7 @@ from clusterlink_engine.admin.topic_admin import Changes, TopicAdmin, apply_allo
 from clusterlink_engine.errors import (
     AlreadyExistsError,
     BrokerRefusedError,
-    ClusterUnavailableError,
+    ClusterTimeoutError,
     KafkaError,
     is_retriable,
 )
@@ -342,25 +342,26 @@ class Topics:
         """Wait until a topic has at least this number of partitions, all with leaders, and return it.
 
         Raises:
-            ClusterUnavailableError: The time limit was exceeded.
+            ClusterTimeoutError: The time limit was exceeded.
             KafkaError: The request failed.
         """
-        backoff = Delays(0.05, 0.5)
+        backoff, reason = Delays(0.05, 0.5), "cannot be described"
         try:
             async with asyncio.timeout(_VISIBLE_SECONDS):
                 while True:
                     topic = self._existing(name, await self.described(name))
-                    partitions = topic.partitions if topic is not None else {}
-                    led = all(partition.leader >= 0 for partition in partitions.values())
-                    if topic is not None and led and len(partitions) >= partition_count:
+                    if topic is None:
+                        reason = "does not exist, as if CreateTopics had no effect,"
+                    elif len(topic.partitions) < partition_count:
+                        reason = "lacks partitions, as if CreatePartitions had no effect,"
+                    elif any(partition.leader < 0 for partition in topic.partitions.values()):
+                        reason = "has partitions without a leader"
+                    else:
                         return topic
                     await backoff.wait()
         except TimeoutError as error:
-            raise ClusterUnavailableError(
-                f'The topic "{name}" still has partitions without a leader after {_VISIBLE_SECONDS:g} s; check the '
-                "brokers.",
-                side=self.cluster.side,
-            ) from error
+            text = f'The topic "{name}" still {reason} after {_VISIBLE_SECONDS:g} s; check the brokers.'
+            raise ClusterTimeoutError(text, side=self.cluster.side, waited=_VISIBLE_SECONDS) from error
 
 
 def _new(mirror: MirrorTopic, settings: Mapping[str, str]) -> NewTopic:

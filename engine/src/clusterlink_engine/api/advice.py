@@ -46,7 +46,7 @@ KINDS: Mapping[str, Kind] = {
     "FORMER_SOURCE_DOWN": Kind(
         "The former source of {} does not respond",
         "Nothing is mirrored from there any more. Keep producers away from it when it is back.",
-        (Action.PAUSE_LINK,),
+        (Action.CHECK_LINK, Action.PAUSE_LINK),
     ),
     "REMOTE_DOWN": Kind(
         "The remote cluster of {} does not respond",

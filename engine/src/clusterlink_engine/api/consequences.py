@@ -40,9 +40,9 @@ def of_change(change: Change, mirrors: Mirrors, links: Links) -> list[v1.Consequ
     return sorted(found, key=lambda consequence: not consequence.severe)
 
 
-def of_rebuild(mirror: v1.MirrorTopic) -> list[v1.Consequence]:
+def of_rebuild(mirror: v1.MirrorTopic, *, is_source_replaced: bool = False) -> list[v1.Consequence]:
     """Return what the rebuild of a FAILED or DEGRADED mirror topic would cause."""
-    only_copy = list(_only_copies([mirror]))
+    only_copy = [_severe("MAY_BE_ONLY_COPY", ONLY_COPY)] if is_source_replaced else list(_only_copies([mirror]))
     then = ", and get only what its source has now" if only_copy else " and copied again from the start"
     text = f"{_topic_of(mirror)} will be deleted with its data{then}. Consumer groups lose their offsets on it."
     return [_severe("TOPIC_DELETED", text), *only_copy]

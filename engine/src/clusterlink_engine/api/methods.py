@@ -161,7 +161,10 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
     async def rebuild(request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
         message = done(await topics.rebuild(request.name, request.link, validate_only=request.validate_only))
         if request.validate_only and not message.note:
-            message.consequences.extend(consequences.of_rebuild(message))
+            # The source may have been re-created after the mirror topic had failed for another reason.
+            flow = leader.local_worker.flow(leader.state.mirror(message.name))
+            is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
+            message.consequences.extend(consequences.of_rebuild(message, is_source_replaced=not is_same))
         return message
 
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:

@@ -130,18 +130,17 @@ def _of_work(topic: TopicNow, now: int) -> Diagnosis | None:
     state, stalls = topic.entered.state, topic.stalls
     if state is MirrorTopicState.STOPPED and topic.mirror.stopping.unsealed:
         return _found(topic, "UNSEALED", v1.SEVERITY_DOUBTFUL, lambda one: one.state_detail)
-    if stalls and stalls[0].code != RETRYING:
-        return _found(topic, stalls[0].code, v1.SEVERITY_DOUBTFUL, lambda _: stalls[0].cause, stalls[0].since)
-    if stalls:
-        return _found(topic, RETRYING, v1.SEVERITY_STOPPED, lambda _: stall_text(stalls, now), stalls[0].since)
+    if retries := [stall for stall in stalls if stall.code == RETRYING]:
+        return _found(topic, RETRYING, v1.SEVERITY_STOPPED, lambda _: stall_text(retries, now), retries[0].since)
     still_ms = now - topic.worked_at if topic.worked_at else 0
     if still_ms > (_SEEDING_MS if state in _SEEDING else _UNPROVEN_MS):
         unknown = topic.lag.unknown_partitions
         what = f"The lag of {counted(unknown, 'partition')} has been unknown" if unknown else "Nothing has been copied"
         text = f"{what} for {duration(still_ms / 1000)}"
-        return _found(
-            topic, "STALLED", v1.SEVERITY_STOPPED, lambda one: _sentence(text, one.state_detail), topic.worked_at
-        )
+        code, severity = ("WAITING", v1.SEVERITY_DOUBTFUL) if state in _SEEDING else ("STALLED", v1.SEVERITY_STOPPED)
+        return _found(topic, code, severity, lambda one: _sentence(text, one.state_detail), topic.worked_at)
+    if stalls:
+        return _found(topic, stalls[0].code, v1.SEVERITY_DOUBTFUL, lambda _: stalls[0].cause, stalls[0].since)
     return None
 
 

@@ -90,8 +90,11 @@ class LogOwnership:
             # The broker forgot the link's producer id, because its newest record is at least a day
             # old. So sequences do not protect against late requests now.
             return Probe(settle=True)
-        if self.doubtful_fill is not None and (end < self.doubtful_fill.first or self._lacks_batches(producer)):
-            return failures.mirror_lost_records_at_gap(self._name, end, self.doubtful_fill.first)
+        fill = self.doubtful_fill
+        if fill is not None and (
+            end < fill.first or self._lacks_batches(producer) or self._is_early(fill, producer, end)
+        ):
+            return failures.mirror_lost_records_at_gap(self._name, end, fill.first)
         explained = self.explained(producer, end)
         if explained == end or end == self._start_offset:
             return self.position(producer, end)
@@ -151,6 +154,11 @@ class LogOwnership:
             return producer.epoch < certain.epoch and certain.next_sequence > 0
         # A broker that has forgotten the producer has no sequence after the next marker.
         return producer.last_sequence >= 0 and _difference(producer.next_sequence, certain.next_sequence) < 0
+
+    def _is_early(self, fill: Fill, producer: Producer | None, log_end: int) -> bool:
+        """Return whether a marker of a fill lies before its gap: the broker knows its new epoch, but the gap is empty."""
+        is_new = self.certain is not None and self.certain.epoch < fill.epoch
+        return is_new and producer is not None and producer.epoch == fill.epoch and log_end == fill.first
 
     def _filled_in_doubt(self) -> int:
         """Return how many offsets a doubtful fill may have filled without a trace in the producer state."""

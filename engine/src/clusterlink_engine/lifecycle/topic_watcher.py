@@ -59,6 +59,7 @@ class TopicWatcher:
         # By mirror topic, and which of its two topics (`source` or `mirror`).
         self._suspicions: dict[tuple[str, str], Suspicion] = {}
         self._changing: set[str] = set()
+        self._growing: set[str] = set()  # Mirror topics whose sources have more partitions than their records.
         self._troubles: dict[tuple[str, str], Trouble] = {}  # By mirror topic and code.
 
     def source_seen(self, link: str, direction: Direction, metadata: Metadata) -> None:
@@ -76,7 +77,9 @@ class TopicWatcher:
                 continue  # The mirror topic was created after the request was sent.
             seen = _observation(found)
             claim = claim_about_source(mirror.source_topic_id, mirror.partition_count, seen)
+            self._growing.discard(mirror.name)
             if isinstance(claim, Grow):
+                self._growing.add(mirror.name)
                 self._change_soon(mirror, partial(self._grow, claim.partition_count))
                 claim = None
             patience = missing if not seen.topic_id else min(missing, _CONFIRMATION_SECONDS)
@@ -112,7 +115,7 @@ class TopicWatcher:
             if claim is not None or seen.error:
                 cluster.ask_another()
                 continue
-            if len(found.partitions) > mirror.partition_count:  # While it follows its source, this lasts a moment.
+            if len(found.partitions) > mirror.partition_count and mirror.name not in self._growing:
                 text = f"The topic has {len(found.partitions)} partitions, but its source has {mirror.partition_count}."
                 self._trouble(mirror, EXTRA_PARTITIONS).failed(text)
             if found.replication_factor != mirror.replication_factor:
@@ -169,6 +172,8 @@ class TopicWatcher:
         elif claim is not None and confirmed is None:
             doubt = f"{claim.message} The mirror topic fails if this lasts for {duration(patience)}."
         self._local_worker.doubt(mirror.name, which, doubt)
+        if seen.error:
+            self._trouble(mirror, RETRYING).failed(doubt)
         if confirmed is not None:
             for cursor in self._local_worker.cursors(mirror.name):
                 cursor.condemn(confirmed)

@@ -37,7 +37,7 @@ from clusterlink_engine.errors import (
 from clusterlink_engine.model.acls import Acl, AclFilter
 from clusterlink_engine.model.resources import MIRRORED, Direction, GuardAcl, MirrorTopic, Phase, Stored
 from clusterlink_engine.model.states import WriteGuardMethod
-from clusterlink_engine.retries import Backoff
+from clusterlink_engine.retries import Backoff, Trouble
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
@@ -180,6 +180,7 @@ class WriteGuard:
     async def run(self) -> None:
         """Keep the ACLs up to date until cancelled. An error is logged once, until it changes, and the next check retries."""
         backoff = Backoff(0.1, _INTERVAL_SECONDS)
+        troubles: dict[str, Trouble] = {}
         while True:
             self._wake.clear()
             is_done = False
@@ -196,6 +197,10 @@ class WriteGuard:
                 )
             if is_done:
                 backoff.reset()
+            for name in self._refusals.keys() & self._state.mirrors.keys():
+                trouble = Trouble(_INTERVAL_SECONDS, topic=name, activity="letting producers write")
+                troubles.setdefault(name, trouble).failed(self._refusals[name])
+            troubles = {name: trouble for name, trouble in troubles.items() if name in self._refusals}
             await wait_for(self._wake, _INTERVAL_SECONDS if is_done else backoff.next())
 
     async def _update(self) -> bool:

@@ -118,6 +118,8 @@ class BrokerWriter(ReadyQueue, ABC):
                 self.on_moved()
                 self._probe_idle()
             await self._backoff.wait()
+            if not self._possible_cursors():  # Its partitions have other leaders now.
+                self._backoff.reset()
 
     async def _use_connection(self) -> None:
         connection = await self._cluster.open(self.node)

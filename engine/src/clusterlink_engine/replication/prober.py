@@ -265,6 +265,10 @@ class Prober:
         starts: dict[TopicPartition, partitions.LogEnd] = {}
         try:
             starts = await partitions.delete_records(self._cluster, self.node, offsets)
+        except KafkaError as error:
+            for cursor in cursors:
+                cursor.troubled("deleting old records", f"DeleteRecords for {cursor.core.name} fails: {error}")
+            raise
         finally:
             for cursor in cursors:
                 start = starts.get(cursor.key)

@@ -9,9 +9,11 @@ again and writes the complete state into it.
 
 import asyncio
 import logging
+import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from math import inf
 from typing import Any, TypeVar, Unpack
 from weakref import WeakValueDictionary
 
@@ -40,7 +42,8 @@ from clusterlink_engine.model.resources import (
 )
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
-from clusterlink_engine.printable import some_of
+from clusterlink_engine.printable import duration, some_of
+from clusterlink_engine.retries import PATIENCE_SECONDS
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.topic import Records, StateTopic
@@ -111,6 +114,7 @@ class StateStore(View):
         self._on_fatal = on_fatal
         self._refusal = ""  # Error of the last change, or an empty text if it was stored.
         self._storing = asyncio.Lock()
+        self._writing_since = inf
         self._waiting: list[_Request] = []
         self._writer: asyncio.Task[None] | None = None
         # Only locks that are in use, because callers choose the names.
@@ -125,6 +129,11 @@ class StateStore(View):
     @property
     def problem(self) -> str:
         """Reason why changes cannot be stored at the moment, as a sentence. Empty if no reason is known."""
+        if (seconds := time.monotonic() - self._writing_since) > PATIENCE_SECONDS and self._home.has_leader:
+            return (
+                f"Cannot write the state: the local cluster has not completed its transaction after {duration(seconds)} "
+                "(Produce, AddPartitionsToTxn or EndTxn)."
+            )
         if self._refusal or self._home.has_leader:
             return self._refusal
         return f'The state topic "{self._home.topic}" has no leader.'
@@ -409,6 +418,7 @@ class StateStore(View):
 
     async def _write(self, changes: Mapping[str, Stored | None]) -> Exception | None:
         """Store changes and apply them in memory. Return the error if nothing was stored."""
+        self._writing_since = time.monotonic()
         try:
             await self._store_all(changes)
         except RecordTooLargeError as error:
@@ -421,6 +431,8 @@ class StateStore(View):
             # from now on.
             self._on_fatal(error)
             return error
+        finally:
+            self._writing_since = inf
         self._refusal = ""
         try:
             self.apply(changes)

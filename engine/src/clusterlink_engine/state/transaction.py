@@ -87,6 +87,8 @@ def _deliver(producer: Producer, topic: str, values: Mapping[str, bytes | None])
         producer.produce(topic, key=key.encode(), value=value, on_delivery=delivered)
     if producer.flush(TRANSACTION_SECONDS):
         raise KafkaException(LibraryError(LibraryError._TIMED_OUT))  # noqa: SLF001 - the library's public constant
+    if failures and failures[0].code() == LibraryError._PURGE_QUEUE:  # noqa: SLF001 - the library's public constant
+        producer.begin_transaction()  # Raises the error because of which the library has dropped the records.
     if failures:
         raise KafkaException(failures[0])
 

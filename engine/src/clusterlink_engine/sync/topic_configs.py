@@ -26,6 +26,7 @@ from clusterlink_engine.model.topic_settings import (
 from clusterlink_engine.sync.contested import Contested
 from clusterlink_engine.sync.task import (
     MISCONFIGURATION_ERROR,
+    NO_EFFECT,
     POLICY_VIOLATION_ERROR,
     VALUE_ADJUSTED,
     MirrorSyncTask,
@@ -120,6 +121,7 @@ class _Memory:
 
     Attributes:
         applied: Settings that were applied.
+        ignored: Those of them that the topic has not shown since.
         refused: Settings that the destination rejected.
         contested: Settings that another client keeps changing.
         concession: See `_Concession`.
@@ -132,6 +134,7 @@ class _Memory:
     """
 
     applied: dict[str, str] = field(default_factory=dict)
+    ignored: set[str] = field(default_factory=set)
     refused: dict[str, _Refused] = field(default_factory=dict)
     contested: Contested = field(default_factory=Contested)
     concession: _Concession = _NOTHING
@@ -359,8 +362,10 @@ class TopicConfigSync(MirrorSyncTask):
         now = asyncio.get_running_loop().time()
         changes = differing(wanted, present)
         drifted = sorted(name for name, value in changes.items() if memory.applied.get(name) == value)
+        memory.ignored = (memory.ignored & set(drifted)) | (changes.keys() - drifted)
         for name in drifted:
             memory.contested.changed(name, now)
+        drifted = [name for name in drifted if name not in memory.ignored]
         held = {
             name: refused
             for name, refused in memory.refused.items()
@@ -406,6 +411,13 @@ class TopicConfigSync(MirrorSyncTask):
                 )
                 yield TaskError(VALUE_ADJUSTED, text, is_retriable=False, ends_with_mirroring=True)
         for name, times in memory.contested.now(asyncio.get_running_loop().time()).items():
+            if name in memory.ignored:
+                text = (
+                    f'The cluster ignores {name}={wanted.get(name)} on the mirror topic "{mirror.name}": '
+                    "IncrementalAlterConfigs has no effect, or another client undoes it at once."
+                )
+                yield TaskError(NO_EFFECT, text, ends_with_mirroring=True)
+                continue
             text = (
                 f'Another client keeps changing {name} of the mirror topic "{mirror.name}": {times} times so far. '
                 f"The engine sets it to {wanted.get(name)} each time, but records may be lost in between. Exclude "

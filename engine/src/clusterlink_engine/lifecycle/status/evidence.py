@@ -31,9 +31,19 @@ class Evidence:
         self._proofs: dict[str, _Proof] = {}
 
     def look(
-        self, mirror: MirrorTopic, state: MirrorTopicState, lag: TopicLag, copies: Collection[CopyStatus], now: int
+        self,
+        mirror: MirrorTopic,
+        state: MirrorTopicState,
+        lag: TopicLag,
+        copies: Collection[CopyStatus],
+        now: int,
+        *,
+        is_throttled: bool = False,
     ) -> int:
-        """Process a look at a mirror topic, and return the time at which it last worked, or did not have to."""
+        """Process a look at a mirror topic, and return the time at which it last worked, or did not have to.
+
+        Under a limit of its link, a mirror topic can wait long for its turn. It becomes late then.
+        """
         position = sum(copy.position for copy in copies)
         proof = self._proofs.get(mirror.name)
         is_reachable = not any(copy.unwritable for copy in copies)
@@ -41,7 +51,11 @@ class Evidence:
         # An open transaction at the source is no fault of the mirror. It makes the mirror late in the end.
         is_held = state in _MAY_REST and 0 < lag.partitions <= sum(copy.held for copy in copies)
         has_moved = proof is None or position != proof.position
-        if proof is None or state not in _WORKING or (is_reachable and (has_moved or is_complete or is_held)):
+        if (
+            proof is None
+            or state not in _WORKING
+            or (is_reachable and (has_moved or is_complete or is_held or is_throttled))
+        ):
             proof = self._proofs[mirror.name] = _Proof(now, position)
         return proof.at
 

@@ -22,6 +22,7 @@ from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase
 from clusterlink_engine.printable import counted
+from clusterlink_engine.retries import Trouble
 from clusterlink_engine.state.view import View
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -67,6 +68,7 @@ class Reading:
         error: Why the last read was not complete. Empty if it was.
         grew_at: Time at which a log end was last seen to move.
         since: See `FormerSource`.
+        trouble: Failed reads, while they are a problem.
     """
 
     ends: dict[int, int] = field(default_factory=dict)
@@ -74,6 +76,7 @@ class Reading:
     error: str = ""
     grew_at: datetime | None = None
     since: datetime | None = None
+    trouble: Trouble | None = None
 
 
 class FormerSources:
@@ -115,7 +118,22 @@ class FormerSources:
             for mirror in stopped:
                 flows[mirror.link, mirror.direction].append(mirror)
             await asyncio.gather(*(self._try_to_read(*flow, mirrors) for flow, mirrors in flows.items()))
+            self._report_blindness(stopped)
             await asyncio.sleep(min(_PAUSE_SECONDS + _PAUSE_SECONDS_PER_TOPIC * len(stopped), _MAX_PAUSE_SECONDS))
+
+    def _report_blindness(self, stopped: Collection[MirrorTopic]) -> None:
+        """Report former sources that cannot be read, unless a user has paused their link, or it has a problem itself."""
+        for mirror in stopped:
+            reading, link = self._readings.get(_key(mirror)), self._view.links.get(mirror.link)
+            runtime = self._local_worker.find(mirror.link)
+            if reading is None or link is None or runtime is None:
+                continue
+            if reading.error and not link.paused and runtime.error is None:
+                activity = "watching the former source"
+                reading.trouble = reading.trouble or Trouble(_MAX_PAUSE_SECONDS, topic=mirror.name, activity=activity)
+                reading.trouble.failed(reading.error)
+            else:
+                reading.trouble = None
 
     async def _try_to_read(self, link: str, direction: Direction, mirrors: Collection[MirrorTopic]) -> None:
         runtime = self._local_worker.find(link)

@@ -17,6 +17,7 @@ from clusterlink_engine.lifecycle.status.history import STEP_SECONDS, History, P
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.lag import Heard, TopicLag, all_heard, combined, total
+from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
 from clusterlink_engine.model.resources import Link, MirrorTopic, Stored
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
 from clusterlink_engine.replication.status import CopyStatus
@@ -220,6 +221,7 @@ class Overview:
         now = _now()
         topics: dict[str, list[TopicNow]] = defaultdict(list)
         mirrors, losses = self._view.mirrors, self._states.losses()
+        throttled = {name for name, link in self._view.links.items() if value_of(link.config, MAX_BYTES_PER_SECOND)}
         changed, self._changed_names = self._changed_names, set()
         stalls: dict[tuple[str, str], list[Stall]] = defaultdict(list)
         for stall in self._coordinator.stalls():
@@ -241,7 +243,9 @@ class Overview:
                     self._has_warnings(mirror, entered),
                     heard,
                     self._errors(mirror, entered),
-                    self._evidence.look(mirror, entered.state, lag, copies.values(), now),
+                    self._evidence.look(
+                        mirror, entered.state, lag, copies.values(), now, is_throttled=mirror.link in throttled
+                    ),
                     stalls.get(("", name), ()),
                     losses[mirror.link, name],
                     self._former_sources.of(mirror),

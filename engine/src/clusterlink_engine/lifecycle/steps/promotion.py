@@ -31,7 +31,7 @@ from clusterlink_engine.printable import counted, duration, some_of
 from clusterlink_engine.replication.status import PartitionStatus, silence_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.task import task_error
-from clusterlink_engine.wire.error_codes import name_of
+from clusterlink_engine.wire.error_codes import Code, broker_error, name_of
 
 log = logging.getLogger(__name__)
 
@@ -194,6 +194,8 @@ class Promotion:
     async def _source_ends(self, mirror: MirrorTopic) -> dict[int, int]:
         topics = self._local_worker.flow(mirror).source.topics
         topic = await topics.described(mirror.source_topic)
+        if topic is not None and topic.error not in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION):
+            raise broker_error(topic.error, f'Metadata of the topic "{topic.name}"', topics.cluster.side)
         if topic is None or topic.error or topic.topic_id != mirror.source_topic_id:
             raise NotLeadingError(f'The source topic "{mirror.source_topic}" does not exist any more.')
         ends, progress = await topics.log_ends(topic), self._progress[mirror.name]

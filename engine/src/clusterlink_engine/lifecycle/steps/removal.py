@@ -39,6 +39,8 @@ class Removal:
             await topics.delete(mirror)
         except BrokerRefusedError as error:
             await undo_step(self._state, mirror, error)
+        if (left := await topics.find(mirror.name)) is not None and left.topic_id == mirror.topic_id:
+            return "the topic still exists after DeleteTopics"
         if mirror.direction is Direction.LOCAL_TO_REMOTE:
             await self._state.transact(lambda: removal_changes(self._state, mirror))
         else:

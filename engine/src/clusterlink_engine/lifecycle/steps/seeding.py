@@ -39,7 +39,7 @@ from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, differing
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.replication.write_queue import FILLER_KEY
-from clusterlink_engine.retries import Backoff, Delays
+from clusterlink_engine.retries import Backoff, Delays, Trouble
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
@@ -120,6 +120,7 @@ class Seeding:
         """
         self.waits_for = ""
         self._name = name
+        self._trouble = Trouble(5.0, topic=name, activity="seeding")
         self._last = state.mirrors[name]
         self._cluster = cluster
         self._admin = admin
@@ -202,6 +203,7 @@ class Seeding:
                     return False
         except (KafkaError, KeyError) as error:
             log.warning("seeding of %s: %s", name, error)
+            self._trouble.failed(error)
             return False
         return True
 
@@ -280,6 +282,7 @@ class Seeding:
                         remaining[index] = remaining.get(index, True) and has_horizon
         except (KafkaError, TornBatchError) as error:
             log.warning("seeding of %s: %s", name, error)
+            self._trouble.failed(error)
             return before
         return remaining
 

@@ -4,6 +4,7 @@ from typing import Final
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_client import try_read
+from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.resources.session import Session
 
@@ -20,6 +21,19 @@ def problem_of(session: Session | None, prior: Object) -> v1.Problem:
 def is_protected(problem: v1.Problem, planned: Object) -> bool:
     """Return whether a rebuild could delete the only copy of records, and the configuration does not allow that."""
     return problem.code == "MAY_BE_ONLY_COPY" and planned.get("on_failed") != REBUILD_ONLY_COPY
+
+
+def require_other_copy(session: Session, topic: v1.MirrorTopic, planned: Object, seconds: float) -> None:
+    """Raise DiagnosticError unless the engine finds that the source still has the records, or the user does not care."""
+    if planned.get("on_failed") == REBUILD_ONLY_COPY or topic.state != v1.MIRROR_TOPIC_STATE_FAILED:
+        return
+    reasons = ["The engine is too old to tell whether the source still has the records."]
+    if topic.allowed_actions:  # An older engine would ignore `validate_only`.
+        preview = session.client.rebuild_mirror_topic(topic.name, topic.link, seconds=seconds, validate_only=True)
+        reasons = [one.text for one in preview.consequences if one.code == "MAY_BE_ONLY_COPY"]
+    if reasons:
+        text = f'{reasons[0]} Apply changed nothing. on_failed = "{REBUILD_ONLY_COPY}" rebuilds it all the same.'
+        raise DiagnosticError.of("Mirror topic may be the only copy", f"{topic.link}/{topic.name}: {text}", ("status",))
 
 
 def advice(problem: v1.Problem, planned: Object) -> str:

@@ -128,6 +128,7 @@ class MirrorTopicResource:
             stop_history.clear(context.private)
             last_applied.store_unfinished(context.private, False)
             if last_applied.will_rebuild(prior, planned) and not failure.is_protected(topic.problem, planned):
+                failure.require_other_copy(session, topic, planned, seconds)
                 topic = self._change(context, lambda: session.client.rebuild_mirror_topic(name, link, seconds=seconds))
             else:
                 _refuse_failed(topic, planned)
