@@ -134,7 +134,8 @@ def _of_topic(found: Diagnosis, topic: TopicNow, link: LinkNow, describe: Descri
 def _rank(link: LinkNow | None) -> int:
     if link is None:
         return -(2**63)
-    return -link.lag.records if link.lag is not None and link.entered.state is not LinkState.ACTIVE else 0
+    # The lag of a link that works changes all the time, and so would the order.
+    return -link.lag.records if link.lag is not None and not link.records_per_second else 0
 
 
 def _gone(process: LostProcess) -> str:

@@ -659,6 +659,8 @@ class Cursor:
         if not self._drained.is_set() or self.core.in_doubt:
             self.grant.gave_up()
         self._give_up()
+        for trouble in (self._fetch_backoff, self._write_backoff, *self._troubles.values()):
+            trouble.reset()
 
     def _check_drained(self) -> None:
         if self._stopping and not self._in_flight and self._filling is None:

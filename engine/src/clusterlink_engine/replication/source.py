@@ -109,6 +109,7 @@ class Source:
         # A broker without new records delays its response. If a broker does not do this, the loop backs
         # off, so that it does not send requests at full speed.
         self._haste = Delays(0.005, 1.0)
+        self._backoff = Backoff(0.1, 5.0)
         self._faults = 0
         # Log starts of the source partitions that the broker has reported twice.
         self._starts: dict[tuple[str, int], int] = {}
@@ -127,6 +128,8 @@ class Source:
         if self._cursors.pop(cursor.key, None) is not None:
             cursor.source = None
             self.changed(cursor)
+        if not self._cursors:
+            self._backoff.reset()
 
     def changed(self, cursor: Cursor) -> None:
         """Re-evaluate this cursor before the next fetch, because its offset or eligibility may have changed."""
@@ -140,13 +143,16 @@ class Source:
 
     async def run(self) -> None:
         """Fetch until the task is cancelled. Back off and reconnect after errors."""
-        backoff = Backoff(0.1, 5.0)
         while True:
+            while not self._cursors:
+                self._changed.clear()
+                self._work.clear()
+                await self._work.wait()
             try:
-                await self._use_connection(backoff)
+                await self._use_connection()
             except KafkaError as error:
                 log.warning("cannot fetch from broker %d of the %s cluster: %s", self.node, self._cluster.side, error)
-                backoff.failed(error)
+                self._backoff.failed(error)
                 self._on_moved()
                 if isinstance(error, ClusterTimeoutError):
                     self._sizes.timed_out()
@@ -154,9 +160,12 @@ class Source:
                 if self._faults > 1:  # Each restart of a broker causes one error.
                     for cursor in self._cursors.values():
                         cursor.fetch_error = _code_of(error)
-            await backoff.wait()
+            if not self._cursors:  # They have other leaders now, or are not mirrored any more.
+                self._backoff.reset()
+            else:
+                await self._backoff.wait()
 
-    async def _use_connection(self, backoff: Backoff) -> None:
+    async def _use_connection(self) -> None:
         connection = await self._cluster.open(self.node, self._budget.frames)
         try:
             self._version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
@@ -168,7 +177,7 @@ class Source:
                 self._update()
                 if self._session.wanted:
                     await self._pause(await self._fetch(connection))
-                    backoff.reset()
+                    self._backoff.reset()
                     self._faults = 0
                 else:
                     await self._wait_for_work()

@@ -465,9 +465,12 @@ class Cluster:
 
     async def _api_versions(self, connection: Connection) -> dict[int, tuple[int, int]]:
         request = ApiVersionsRequest(client_software_name=CLIENT_ID, client_software_version=__version__)
-        response = await rpc.call(connection, request, ApiVersionsResponse, 3)
-        if response.error_code:
-            raise broker_error(response.error_code, f"ApiVersions of {connection.address}", self.side)
+        await connection.drain()
+        body = await rpc.ask(connection, request, 3)
+        # The version of the rest depends on the error (KIP-511).
+        if code := int.from_bytes(body[:2], "big", signed=True):
+            raise broker_error(code, f"ApiVersions of {connection.address}", self.side)
+        response = await rpc.decoded(connection, ApiVersionsResponse, body, 3)
         return {entry.api_key: (entry.min_version, entry.max_version) for entry in response.api_keys}
 
 

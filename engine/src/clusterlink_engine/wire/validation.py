@@ -37,7 +37,6 @@ _SIZES = {
     "uuid": 16,
 }
 _INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
-_UNSUPPORTED_VERSION = 35
 _API_VERSIONS = 18
 
 
@@ -58,7 +57,7 @@ def decode(response: Any, body: memoryview, version: int, max_memory: int = MAX_
         TooLargeError: The message would use more memory.
         ValueError, IndexError, struct.error: The response is malformed.
     """
-    if response.API_KEY == _API_VERSIONS and _INT16.unpack_from(body)[0] == _UNSUPPORTED_VERSION:
+    if response.API_KEY == _API_VERSIONS and _INT16.unpack_from(body)[0]:
         version = 0  # A broker that does not support the requested version responds in the oldest one (KIP-511).
     _walk_of(response, version)(_Cursor(body, max_memory))
     return response.decode(body, version=version)
