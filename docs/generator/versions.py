@@ -70,4 +70,27 @@ def page() -> tuple[str, list[str]]:
         """
     )
     lines += [*table_head("service", "what is known"), *(table_row(*service) for service in _SERVICES.items())]
-    return "Supported versions", lines
+    return "Supported versions", [*lines, *_profiles()]
+
+
+def _profiles() -> list[str]:
+    """Return the section with the results of `tests/profiles`."""
+    rows = [json.loads(file.read_text()) for file in sorted((DOCS / "tried-profiles").glob("*.json"))]
+    if not rows:
+        return []
+    lines = ["", "## Profiles", ""]
+    lines += paragraph(
+        """
+        **A profile is not the service.** It is Apache Kafka with the limits that a service or a setup is known to have.
+        The service itself may have further limits, and may change them. Run `clusterlink link check` against your
+        clusters.
+        """
+    )
+    lines += paragraph(
+        """
+        Unless a result says otherwise, it covers plain, transactional and compacted topics, a log that starts above 0,
+        large records, the offsets of a group, and a promote.
+        """
+    )
+    lines += table_head("profile", "cluster", "limits", "result")
+    return lines + [table_row(row["name"], row["side"], row["limits"], row["result"]) for row in rows]

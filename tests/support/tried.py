@@ -2,6 +2,8 @@
 
 Tests name them with the fixture `tried`. `CLUSTERLINK_TEST_WRITE_VERSIONS=1 make test-all` adds those that passed to
 `docs/tried-versions.json`. Delete the file before that, to forget the versions of earlier runs.
+
+The results of profiles (`tried_profile` in tests/profiles) go to `docs/tried-profiles/` likewise, one file for each.
 """
 
 import json
@@ -14,6 +16,7 @@ import pytest
 VARIABLE = "CLUSTERLINK_TEST_WRITE_VERSIONS"
 FILE = Path(__file__).parents[2] / "docs/tried-versions.json"
 PREFIX = "tried with "
+PROFILE = "tried profile"
 
 
 class Recorder:
@@ -22,6 +25,7 @@ class Recorder:
     def __init__(self, file: Path = FILE) -> None:
         self._file = file
         self._found: defaultdict[str, set[str]] = defaultdict(set)
+        self._profiles: list[dict[str, str]] = []
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Take the versions of a test that has passed."""
@@ -29,13 +33,20 @@ class Recorder:
             for name, version in report.user_properties:
                 if name.startswith(PREFIX):
                     self._found[name.removeprefix(PREFIX)].add(str(version))
+                elif name == PROFILE:
+                    self._profiles.append(json.loads(str(version)))
 
     def pytest_sessionfinish(self) -> None:
-        """Add the versions to the file."""
+        """Add the versions to the file, and write the results of profiles."""
         known = json.loads(self._file.read_text()) if self._file.exists() else {}
         for program, versions in self._found.items():
             known[program] = sorted({*known.get(program, []), *versions}, key=_numbers)
         self._file.write_text(json.dumps(known, indent=1, sort_keys=True) + "\n")
+        for row in self._profiles:
+            name = re.sub(r"[^a-z0-9]+", "-", f"{row['name']} {row['side']}".lower())
+            directory = self._file.with_name("tried-profiles")
+            directory.mkdir(exist_ok=True)
+            (directory / f"{name}.json").write_text(json.dumps(row, indent=1) + "\n")
 
 
 def _numbers(version: str) -> list[int]:

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from unittest.mock import Mock
 
-from tests.support.tried import PREFIX, Recorder
+from tests.support.tried import PREFIX, PROFILE, Recorder
 
 
 def test_only_tests_that_have_passed_count(tmp_path: Path) -> None:
@@ -16,3 +16,12 @@ def test_only_tests_that_have_passed_count(tmp_path: Path) -> None:
         recorder.pytest_runtest_logreport(Mock(passed=passed, when=when, user_properties=properties))
     recorder.pytest_sessionfinish()
     assert json.loads(file.read_text()) == {"python": ["3.9", "3.11"], "other": ["1"]}
+
+
+def test_only_profiles_that_have_passed_get_a_result(tmp_path: Path) -> None:
+    recorder = Recorder(tmp_path / "versions.json")
+    for name, passed in (("Some Service", True), ("Another", False)):
+        properties = [(PROFILE, json.dumps({"name": name, "side": "local"}))]
+        recorder.pytest_runtest_logreport(Mock(passed=passed, when="call", user_properties=properties))
+    recorder.pytest_sessionfinish()
+    assert [file.name for file in (tmp_path / "tried-profiles").iterdir()] == ["some-service-local.json"]
