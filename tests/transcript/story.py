@@ -16,7 +16,7 @@ Events and their words, of which those with a default can be left out:
     fill                                                                          it is filled, a gap
     filled END                                                                    the fill got a response; the log ends there
     responded [base=where it belongs]                                              the oldest in flight is appended
-    refused no|refused|in_doubt                                                   the oldest in flight is not
+    refused no|refused|in_doubt|stale                                             the oldest in flight is not
     lost                                                                          the connection broke
     log_end N                                                                     a look at an idle log
     unsteady N..N [producer=EPOCH/LAST_SEQUENCE] [patience]
@@ -49,7 +49,12 @@ from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.states import MirrorError
 
 _BITS = {"control": CONTROL_BIT, "transactional": TRANSACTIONAL_BIT, "append_time": TIMESTAMP_TYPE_BIT}
-_APPENDED = {"no": AppendError.NOT_NOW, "refused": AppendError.REFUSED, "in_doubt": AppendError.IN_DOUBT}
+_APPENDED = {
+    "no": AppendError.NOT_NOW,
+    "refused": AppendError.REFUSED,
+    "in_doubt": AppendError.IN_DOUBT,
+    "stale": AppendError.STALE_EPOCH,
+}
 _OURS = 7
 
 

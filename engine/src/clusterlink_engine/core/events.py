@@ -32,6 +32,7 @@ class AppendError(Enum):
     REFUSED = "refused, because of the topic's settings or of the batch itself"
     NOT_NOW = "not appended now"
     OUT_OF_SEQUENCE = "not appended, because its sequence does not follow what the partition remembers"
+    STALE_EPOCH = "not appended, because the broker knows a newer epoch of the producer"
     IN_DOUBT = "may be appended already, or still later"
 
 

@@ -13,6 +13,15 @@ def batch_refused(name: str, first: int, end: int, response: str) -> Refusal:
     )
 
 
+def epoch_refused(name: str, epoch: int) -> Refusal:
+    """Return the reason for a cluster that keeps one epoch for a producer id, instead of one for each partition."""
+    return Refusal(
+        MirrorError.RECORDS_REFUSED,
+        f"{name}: the mirror's cluster keeps refusing the producer epoch {epoch} with INVALID_PRODUCER_EPOCH. The engine "
+        "needs a separate epoch in each partition, as Apache Kafka keeps it. Use another cluster as the destination.",
+    )
+
+
 def batch_displaced(name: str, first: int, end: int, offset: int) -> Refusal:
     """Return the reason for a batch that was appended at another offset than `first`."""
     return Refusal(
@@ -71,6 +80,15 @@ def source_ends_early(log_end: int, fetch_offset: int) -> Refusal:
         MirrorError.UNEXPECTED_TRUNCATION,
         f"the source lost records or was re-created. Its log ends at offset {log_end}, but the mirror has its records up to "
         f"offset {fetch_offset - 1}.",
+    )
+
+
+def source_differs(name: str, offset: int) -> Refusal:
+    """Return the reason for a source that has something else than the copied record at an offset."""
+    return Refusal(
+        MirrorError.UNEXPECTED_TRUNCATION,
+        f"{name}: the source lost records or was re-created. Its record at offset {offset} is not the one that was "
+        f"mirrored. {_rebuild(name)}",
     )
 
 

@@ -460,6 +460,8 @@ class Partition:
         if self.log_state is LogState.COPYING:  # Otherwise an earlier batch caused the error.
             refusal = failures.batch_refused(self.name, flight.base_offset, flight.end_offset, message)
             self.batch_refusal = refusal if is_refused else None
+            if error is AppendError.STALE_EPOCH and self._window.stays_stale(flight):
+                return self._fail(failures.epoch_refused(self.name, flight.epoch))
         if is_refused:
             # Another client may have changed the topic's settings, or the broker does not know the
             # corrected settings yet.

@@ -17,6 +17,10 @@ from clusterlink_engine.core.log_ownership import LAST_EPOCH, Certainty
 # (ProducerStateEntry), so it could not deduplicate more.
 WINDOW: Final = 5
 
+# Number of times in a row that an epoch may be refused as stale. After a refusal, a probe reads the partition's epoch.
+# So Apache Kafka refuses an epoch only once, or a few times if its leaders change.
+_MAX_STALE: Final = 10
+
 
 class Flight:
     """Batch in flight, with the offsets from `base_offset` to `end_offset` (exclusive).
@@ -57,6 +61,8 @@ class SendWindow:
         self.next_sequence = 0
         self.marker_epoch = 0
         self.is_remembered = False
+        self._stale_at = (-1, -1)
+        self._times_stale = 0
 
     @property
     def has_room(self) -> bool:
@@ -73,6 +79,13 @@ class SendWindow:
         end, newest = batch.last_offset + 1, batch.max_timestamp
         self.flights.append(Flight(batch.base_offset, end, self.epoch, self.next_sequence, newest))
         return self.epoch, sequence
+
+    def stays_stale(self, flight: Flight) -> bool:
+        """Register that the epoch of a batch was refused. Return whether that keeps happening to this batch and epoch."""
+        at = flight.base_offset, flight.epoch
+        self._times_stale = self._times_stale + 1 if at == self._stale_at else 1
+        self._stale_at = at
+        return self._times_stale >= _MAX_STALE
 
     def continue_after_gap(self, filling: MarkerFilling, marker_epoch: int) -> None:
         """Follow a filled gap. A marker with a higher epoch resets the sequence."""

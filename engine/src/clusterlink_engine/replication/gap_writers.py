@@ -185,7 +185,8 @@ class MarkerWriter(BrokerWriter):
             self._lose(sent)
             return
         try:
-            codes, ends = wire.decode(marked.result(), keys), logs.read_offsets(connection, asked.result(), keys)
+            codes = wire.decode(marked.result(), keys, sum(filling.gap.end - filling.gap.first for filling in fillings))
+            ends = logs.read_offsets(connection, asked.result(), keys)
         except Exception as error:
             log.warning("%s", connection.violated(f"sent an undecodable WriteTxnMarkers response ({error!r})"))
             self._lose(sent)

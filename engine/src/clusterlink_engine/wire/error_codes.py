@@ -40,10 +40,12 @@ class Code(IntEnum):
     INVALID_PARTITIONS = 37
     INVALID_REPLICATION_FACTOR = 38
     INVALID_CONFIG = 40
+    NOT_CONTROLLER = 41
     INVALID_REQUEST = 42
     POLICY_VIOLATION = 44
     OUT_OF_ORDER_SEQUENCE_NUMBER = 45
     DUPLICATE_SEQUENCE_NUMBER = 46
+    INVALID_PRODUCER_EPOCH = 47
     INVALID_PRODUCER_ID_MAPPING = 49
     CONCURRENT_TRANSACTIONS = 51
     TRANSACTION_COORDINATOR_FENCED = 52
@@ -128,6 +130,8 @@ def append_error(code: int) -> AppendError:
         return AppendError.REFUSED
     if code in _OUT_OF_SEQUENCE:
         return AppendError.OUT_OF_SEQUENCE
+    if code == Code.INVALID_PRODUCER_EPOCH:
+        return AppendError.STALE_EPOCH
     return AppendError.IN_DOUBT if code in _IN_DOUBT else AppendError.NOT_NOW
 
 

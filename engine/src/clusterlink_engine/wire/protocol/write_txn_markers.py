@@ -68,24 +68,26 @@ def encode(markers: Sequence[Marker]) -> bytes:
     return b"".join(parts)
 
 
-def decode(body: memoryview, asked: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+def decode(body: memoryview, asked: Collection[TopicPartition], markers: int = 0) -> dict[TopicPartition, int]:
     """Decode the body of a response, and return Kafka's error code by partition.
 
-    The broker merges the results for the same producer id and partition. So 0 does not prove that
-    all of several markers were written.
+    Apache Kafka merges the results for the same producer id and partition. So 0 does not prove that
+    all of several markers were written. Other brokers return one result for each marker.
 
     Args:
         body: Response after the correlation id, including the tagged fields of the header.
         asked: All partitions of the request.
+        markers: Number of markers for all partitions together, if a partition has several.
 
     Raises:
         ValueError, IndexError, struct.error: The response is malformed, or does not contain all
         partitions.
     """
     codes: dict[TopicPartition, int] = {}
-    reader = Reader(body, len(asked))
+    results = max(markers, len(asked))
+    reader = Reader(body, results)
     reader.tags()
-    for _ in range(reader.array(len(asked))):
+    for _ in range(reader.array(results)):
         reader.skip(_INT64_BYTES)  # Producer id.
         for _ in range(reader.array(len(asked))):
             name = reader.text()
