@@ -1,7 +1,7 @@
 """Plan the start of a new mirror topic: its first offsets, and whether it must be seeded."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from clusterlink_engine.admin import partitions as logs
@@ -53,6 +53,11 @@ async def plan_start(source: Topics, mirror: MirrorTopic, start: str, *, is_comp
     if topic is None or topic.topic_id != mirror.source_topic_id:
         raise source_is_gone(mirror)
     cluster = source.cluster
+    led = {index: partition for index, partition in topic.partitions.items() if partition.leader >= 0}
+    if led and start == EARLIEST:
+        # The others start at offset 0, like partitions that are added later. They follow the log start of their source
+        # when it has a leader again. Any other start needs an offset of each partition.
+        topic = replace(topic, partitions=led)
     starts = await source.log_starts(topic)
     # The end matters only if mirroring starts there, or if seeding stops before it.
     needs_ends = is_compacted or start != EARLIEST
