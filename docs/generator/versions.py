@@ -7,6 +7,7 @@ from generator.markdown import paragraph, table_head, table_row
 from generator.sources import DOCS, ROOT
 
 # Release lines that exist, for the list of those that were not tried.
+_OLD_SOURCES = ("2.4", "2.5", "2.6", "2.7")
 _KAFKA_LINES = ("2.8", *(f"3.{minor}" for minor in range(10)), *(f"4.{minor}" for minor in range(5)))
 _PYTHON_LINES = ("3.11", "3.12", "3.13", "3.14")
 _TERRAFORM_LINES = tuple(f"1.{minor}" for minor in range(18))
@@ -20,7 +21,8 @@ _SERVICES = {
     "Confluent Cloud": "Speaks Kafka's protocol, and authenticates with API keys (`PLAIN`) or OAuth. It has Cluster Linking "
     "of its own.",
     "Aiven for Apache Kafka": "Runs Apache Kafka. Authenticates with client certificates or SCRAM.",
-    "Redpanda": "Is another program that speaks Kafka's protocol. Whether it accepts the requests that fill gaps is not known.",
+    "Redpanda": "Offers the requests of a source, but not those of a local cluster.",
+    "Azure Event Hubs": "Offers too old requests for either side of a link.",
 }
 
 
@@ -36,8 +38,14 @@ def page() -> tuple[str, list[str]]:
     )
     lines += table_head("what", "supported", "tried", "not tried", "notes")
     for what, key, oldest, released, notes in (
-        ("Kafka, remote cluster", "kafka as source", "2.8", _KAFKA_LINES, "3.0 for consumer offset sync"),
-        ("Kafka, local cluster", "kafka as destination", "2.8", _KAFKA_LINES, "3.0 for consumer offset sync"),
+        (
+            "Kafka, remote cluster",
+            "kafka as source",
+            "2.4",
+            (*_OLD_SOURCES, *_KAFKA_LINES),
+            "2.8 for a reverse or restore. See [old sources](../explanation/exactness.md#old-sources).",
+        ),
+        ("Kafka, local cluster", "kafka as destination", "2.8", _KAFKA_LINES, "with KRaft or ZooKeeper"),
         (
             "Python",
             "python",

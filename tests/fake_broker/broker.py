@@ -23,6 +23,9 @@ TOPIC_ID = "0123456789abcdef" * 2
 
 OFFERED = {PRODUCE: (3, 13), FETCH: (4, 13), LIST_OFFSETS: (1, 7), METADATA: (0, 12), API_VERSIONS: (0, 3), 61: (0, 0)}
 
+# All other requests here are flexible.
+_FLEXIBLE_SINCE = {FETCH: 12, API_VERSIONS: 3}
+
 
 class Request(NamedTuple):
     """What arrived; `body` is what comes after the header."""
@@ -124,7 +127,8 @@ class FakeBroker:
 
     async def _handle(self, data: bytes, writer: asyncio.StreamWriter) -> None:
         api_key, version, correlation, client = struct.unpack_from(">hhih", data)
-        request = Request(api_key, version, correlation, data[10 + client + 1 :])  # all requests here are flexible
+        tags = version >= _FLEXIBLE_SINCE.get(api_key, 0)
+        request = Request(api_key, version, correlation, data[10 + client + tags :])
         self.requests.append(request)
         await self.handlers.get(api_key, silent)(self, request, writer)
         if not writer.is_closing():

@@ -49,16 +49,15 @@ async def test_a_broker_with_two_names_is_one_witness(broker: FakeBroker, others
     assert witnesses - {""} == {broker.address}
 
 
-@pytest.mark.parametrize("offered", [(0, 9), (13, 20), None])
+@pytest.mark.parametrize("offered", [(0, 6), (13, 20), None])
 async def test_no_common_version_is_said_with_both_ranges(
     broker: FakeBroker, cluster: Cluster, offered: tuple[int, int] | None
 ) -> None:
     del broker.offered[METADATA]
     if offered is not None:
         broker.offered[METADATA] = offered
-    with pytest.raises(
-        ProtocolViolationError, match=f"{broker.address} supports versions .* of API 3, but 10 to 12 are required"
-    ):
+    said = "Metadata," if offered is None else rf"Metadata 7 to 12 \(it offers {offered[0]} to {offered[1]}\)"
+    with pytest.raises(ProtocolViolationError, match=f"remote cluster cannot be the source .*{said}.* Kafka 2.4"):
         await cluster.metadata([])
 
 

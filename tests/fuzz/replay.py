@@ -16,7 +16,6 @@ from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
-from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.output import Output
 
 RECORDED = Path(__file__).with_name("responses.jsonl")
@@ -92,7 +91,7 @@ class _Replay(asyncio.Transport):
 class AskedCluster(Cluster):
     """A cluster with a topic that scenarios are about."""
 
-    topic_id = NO_TOPIC_ID
+    topic_id = "0123456789abcdef" * 2
 
 
 class ReplayedCluster(AskedCluster):

@@ -23,6 +23,7 @@ from clusterlink_engine.admin.group_membership import GROUP, GroupConnection
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.model.acls import Acl
+from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.connection import choose_version
 from clusterlink_engine.wire.protocol import fetch, produce, write_txn_markers
 from clusterlink_engine.wire.records import record
@@ -90,7 +91,7 @@ async def _fetch(cluster: AskedCluster) -> None:
     version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
     wanted = [fetch.FetchPartition(TOPIC, cluster.topic_id, index, 0, 1 << 20) for index in (0, 1)]
     body = fetch.encode(version, wanted, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20)
-    response = await connection.send(fetch.API_KEY, version, [body], flexible=True)
+    response = await connection.send(fetch.API_KEY, version, [body], flexible=version >= fetch.FLEXIBLE)
     try:
         fetch.decode(version, response, 2)
     except Exception as error:
@@ -170,7 +171,7 @@ async def _brokers(cluster: AskedCluster) -> None:
     await brokers.topic_settings(cluster, [TOPIC], ["cleanup.policy"])
     with suppress(BrokerRefusedError):  # without the right
         await brokers.controller_time(cluster)
-    await brokers.not_understood(cluster)
+    (await cluster.capabilities()).refusal(Use.DESTINATION)
     sizes = await log_dirs.log_sizes(cluster, NODE, TOPIC, [0, 1])
     assert sizes is None or sizes.keys() <= {0, 1}
 

@@ -99,6 +99,11 @@ def test_tagged_fields_and_strings_are_skipped_to_their_end(tags: dict[int, byte
 # Fetch.
 
 
+def fetch_tags(version: int, tags: bytes = b"\0") -> bytes:
+    """Return the tagged fields of a response's header, which older versions do not have."""
+    return tags if version >= fetch.FLEXIBLE else b""
+
+
 @st.composite
 def fetch_entries(draw: st.DrawFn) -> list[fetch.FetchPartition]:
     topics = draw(st.lists(st.tuples(NAMES, IDS), max_size=5, unique_by=(lambda pair: pair[0], lambda pair: pair[1])))
@@ -150,7 +155,7 @@ def test_a_fetch_request_is_what_others_read(
             for entry in entries
         ]
         assert {
-            (p.current_leader_epoch, p.last_fetched_epoch, p.log_start_offset)
+            (p.current_leader_epoch, p.last_fetched_epoch if version >= 12 else -1, p.log_start_offset)
             for topic in decoded.topics
             for p in topic.partitions
         } <= {(-1, -1, -1)}
@@ -192,7 +197,7 @@ def fetched(draw: st.DrawFn) -> Any:
 @given(response=fetched(), tags=HEADER_TAGS)
 def test_a_fetch_response_is_read_as_others_wrote_it(version: int, response: Any, tags: bytes) -> None:
     data = bytes(response.encode(version=version))
-    ours = fetch.decode(version, memoryview(bytearray(tags + data)), _MAX)
+    ours = fetch.decode(version, memoryview(bytearray(fetch_tags(version, tags) + data)), _MAX)
     second = kio("Fetch", version, "Response", data)
     assert (ours.throttle_ms, ours.error) == (response.throttle_time_ms, response.error_code)
     assert ours.session_id == response.session_id
@@ -217,7 +222,7 @@ def test_a_fetch_response_is_read_as_others_wrote_it(version: int, response: Any
 @FETCH_VERSIONS
 @given(response=fetched())
 def test_more_partitions_than_were_asked_for_are_refused(version: int, response: Any) -> None:
-    data = memoryview(b"\0" + bytes(response.encode(version=version)))
+    data = memoryview(fetch_tags(version) + bytes(response.encode(version=version)))
     count = len(fetch.decode(version, data, _MAX).partitions)
     assert len(fetch.decode(version, data, count).partitions) == count
     if count:
@@ -228,7 +233,7 @@ def test_more_partitions_than_were_asked_for_are_refused(version: int, response:
 @FETCH_VERSIONS
 @given(response=fetched(), data=st.data())
 def test_a_fetch_response_that_is_cut_off_is_an_error(version: int, response: Any, data: st.DataObject) -> None:
-    whole = b"\0" + bytes(response.encode(version=version))
+    whole = fetch_tags(version) + bytes(response.encode(version=version))
     cut = memoryview(whole)[: data.draw(st.integers(0, len(whole) - 1))]
     try:
         ours = fetch.decode(version, cut, _MAX)
@@ -497,3 +502,20 @@ def test_ids_and_names_do_not_mix() -> None:
     assert UUID(topic_id).bytes not in by_name
     assert b"orders" not in by_id
     assert UUID(topic_id).bytes in by_id
+
+
+def test_a_broker_may_return_one_result_for_each_marker() -> None:
+    topic = Marked.WritableTxnMarkerTopicResult
+    results = [
+        Marked(
+            producer_id=7,
+            topics=[
+                topic(name="a", partitions=[topic.WritableTxnMarkerPartitionResult(partition_index=0, error_code=code)])
+            ],
+        )
+        for code in [0] * 99 + [6]
+    ]
+    body = memoryview(b"\0" + bytes(WriteTxnMarkersResponse(markers=results).encode(version=1)))
+    assert write_txn_markers.decode(body, [("a", 0)], 100) == {("a", 0): 6}
+    with pytest.raises(ValueError, match="than were requested"):
+        write_txn_markers.decode(body, [("a", 0)], 99)

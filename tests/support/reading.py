@@ -4,7 +4,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from confluent_kafka import TIMESTAMP_CREATE_TIME, TIMESTAMP_LOG_APPEND_TIME, Consumer, KafkaError, TopicPartition
+from confluent_kafka import (
+    TIMESTAMP_CREATE_TIME,
+    TIMESTAMP_LOG_APPEND_TIME,
+    TIMESTAMP_NOT_AVAILABLE,
+    Consumer,
+    KafkaError,
+    TopicPartition,
+)
 
 from tests.support import topics
 
@@ -73,6 +80,8 @@ def records(reader: Consumer, topic: str, partition: int, start: int, end: int) 
 def mirrored(content: Content) -> Content:
     """Return what a source record must look like on the mirror: append times are written there as given times."""
     key, value, headers, kind, timestamp = content
+    if kind == TIMESTAMP_NOT_AVAILABLE:  # message format 0
+        return key, value, headers, TIMESTAMP_CREATE_TIME, -1
     return (key, value, headers, TIMESTAMP_CREATE_TIME if kind == TIMESTAMP_LOG_APPEND_TIME else kind, timestamp)
 
 

@@ -71,6 +71,7 @@ from clusterlink_engine.supervisor.child import Supervised
 from clusterlink_engine.supervisor.process_identity import identity, is_dead
 from clusterlink_engine.web.server import WebServer, listen_when_free
 from clusterlink_engine.web.site import Site
+from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata
 from clusterlink_engine.wire.records.splitting import cut_compiled, splitter
@@ -216,6 +217,7 @@ class Process:
         if self._supervised is None and self._settings.http.listen:
             # Health checks need a response while the engine waits for the local cluster.
             self._tasks.start("listen for http", listen_when_free(self._web.start))
+        (await self._patience.repeat(self._cluster.capabilities)).require(Use.DESTINATION)
         await self._patience.repeat(self._provisioner.ensure)
         await self._server.start()
         records = await self._patience.repeat(lambda: self._state_topic.read(_STATE_SECONDS))

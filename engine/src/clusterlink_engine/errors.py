@@ -205,6 +205,12 @@ class ProtocolViolationError(KafkaError):
     reason = "PROTOCOL_VIOLATION"
 
 
+class UnsupportedClusterError(ProtocolViolationError):
+    """A cluster does not offer the requests that the engine needs, or not in a version that the engine knows."""
+
+    reason = "UNSUPPORTED_CLUSTER"
+
+
 class StateError(ClusterlinkError):
     """The state topic cannot be read or written."""
 

@@ -67,6 +67,7 @@ _TABLE = [
         "AUTHENTICATION_ERROR",
     ),
     (errors.ProtocolViolationError("x", side=Side.REMOTE), True, StatusCode.UNAVAILABLE, "PROTOCOL_VIOLATION"),
+    (errors.UnsupportedClusterError("x", side=Side.REMOTE), True, StatusCode.UNAVAILABLE, "UNSUPPORTED_CLUSTER"),
     (errors.WrongClusterError("x", side=Side.REMOTE), False, StatusCode.FAILED_PRECONDITION, "WRONG_CLUSTER"),
     (broker_refused(retriable=True), True, StatusCode.UNAVAILABLE, "BROKER_REFUSED"),
     (broker_refused(retriable=False), False, StatusCode.FAILED_PRECONDITION, "BROKER_REFUSED"),
@@ -170,7 +171,7 @@ def test_codes_have_kafkas_names(code: int, name: str) -> None:
         (20, AppendError.IN_DOUBT),  # NOT_ENOUGH_REPLICAS_AFTER_APPEND
         (32, AppendError.REFUSED),  # INVALID_TIMESTAMP
         (45, AppendError.OUT_OF_SEQUENCE),  # OUT_OF_ORDER_SEQUENCE_NUMBER
-        (47, AppendError.NOT_NOW),  # INVALID_PRODUCER_EPOCH
+        (47, AppendError.STALE_EPOCH),  # INVALID_PRODUCER_EPOCH
         (56, AppendError.IN_DOUBT),  # KAFKA_STORAGE_ERROR
         (59, AppendError.OUT_OF_SEQUENCE),  # UNKNOWN_PRODUCER_ID
         (76, AppendError.REFUSED),  # UNSUPPORTED_COMPRESSION_TYPE

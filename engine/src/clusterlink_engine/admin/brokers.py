@@ -1,6 +1,6 @@
-"""Information from brokers: settings, the controller's clock, and supported requests."""
+"""Information from brokers: settings, and the controller's clock."""
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
 from typing import Any
 
 from kafka.protocol.admin import (
@@ -12,27 +12,13 @@ from kafka.protocol.admin import (
 
 from clusterlink_engine.errors import ProtocolViolationError
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.connection import choose_version
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.last_result import LastResult
-from clusterlink_engine.wire.protocol import fetch, produce
 
 _DESCRIBE_CONFIGS = (1, 4)  # API key 32
 _DESCRIBE_QUORUM = (1, 2)  # API key 55; version 1 added the timestamps of replicas (KIP-836)
 TOPIC, _BROKER = 2, 4  # Resource types of DescribeConfigs.
 _METADATA_LOG = "__cluster_metadata"
-
-# Requests that mirroring requires and that not every Kafka version supports: API key, lowest and
-# highest version.
-_NEEDED: Mapping[str, tuple[int, int, int]] = {
-    "Produce": (produce.API_KEY, produce.LOWEST, produce.HIGHEST),
-    "Fetch": (fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST),
-    "OffsetFetch": (9, 8, 8),
-    "CreateTopics": (19, 7, 7),
-    "DeleteTopics": (20, 6, 6),
-    "IncrementalAlterConfigs": (44, 0, 1),
-    "DescribeProducers": (61, 0, 0),
-}
 
 
 async def broker_settings(cluster: Cluster, node: int, names: Collection[str]) -> dict[str, str | None] | None:
@@ -126,19 +112,3 @@ async def controller_time(cluster: Cluster) -> int:
     raise ProtocolViolationError(
         f"The {cluster.side} cluster does not report the time of its controller.", side=cluster.side
     )
-
-
-async def not_understood(cluster: Cluster) -> str:
-    """Return which required request a broker does not support, as text for users. Empty if it supports all.
-
-    Raises:
-        KafkaError: No broker could be reached.
-    """
-    connection = await cluster.open_any()
-    connection.close()
-    for key, lowest, highest in _NEEDED.values():
-        try:
-            choose_version(connection, key, lowest, highest)
-        except ProtocolViolationError as error:
-            return str(error)
-    return ""

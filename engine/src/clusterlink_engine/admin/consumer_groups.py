@@ -12,7 +12,7 @@ from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.messages import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
 from clusterlink_engine.wire.protocol.reader import Reader
 
-_LIST_GROUPS = (3, 5)  # API key 16; version 4 added states (KIP-518), version 5 added types (KIP-848)
+_LIST_GROUPS = (1, 5)  # API key 16; version 4 added states (KIP-518), version 5 added types (KIP-848)
 _DESCRIBE_GROUPS = (3, 5)  # API key 15; for groups of the classic protocol
 _CONSUMER_GROUP_DESCRIBE = (0, 1)  # API key 69; for groups of the new protocol (KIP-848)
 

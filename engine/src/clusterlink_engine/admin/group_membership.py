@@ -19,6 +19,8 @@ from kafka.protocol.consumer.group import (
 )
 from kafka.protocol.metadata.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 
+from clusterlink_engine.admin.consumer_groups import chunks
+from clusterlink_engine.aio import all_of
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
@@ -81,11 +83,28 @@ async def find_coordinators(
     Raises:
         KafkaError: The request failed.
     """
+    if (await cluster.capabilities()).versions.get(FindCoordinatorRequest.API_KEY, (0, 0))[1] < _FIND_COORDINATORS[0]:
+        return await _find_each(cluster, keys, kind)
     request = FindCoordinatorRequest(key_type=kind, coordinator_keys=sorted(keys))
     response = await cluster.call(-1, request, FindCoordinatorResponse, _FIND_COORDINATORS)
     asked = [found for found in response.coordinators if found.key in keys]
     nodes = {found.key: int(found.node_id) for found in asked if not found.error_code}
     return nodes, {found.key: int(found.error_code) for found in asked if found.error_code}
+
+
+async def _find_each(cluster: Cluster, keys: Collection[str], kind: int) -> tuple[dict[str, int], dict[str, int]]:
+    """Do the same as `find_coordinators` with one request for each key, as brokers before Kafka 3.0 require."""
+    nodes: dict[str, int] = {}
+    errors: dict[str, int] = {}
+    for some in chunks(keys):
+        requests = (FindCoordinatorRequest(key=key, key_type=kind) for key in some)
+        found = await all_of(cluster.call(-1, one, FindCoordinatorResponse, _FIND_COORDINATOR) for one in requests)
+        for key, response in zip(some, found, strict=True):
+            if response.error_code:
+                errors[key] = int(response.error_code)
+            else:
+                nodes[key] = int(response.node_id)
+    return nodes, errors
 
 
 class GroupConnection:

@@ -1,7 +1,6 @@
 """Committed offsets of consumer groups: read them for many groups, and commit them for groups without members."""
 
-from collections.abc import Collection, Container
-from functools import partial
+from collections.abc import Collection, Container, Sequence
 from typing import Any, NamedTuple
 
 from kafka.protocol.consumer.group import (
@@ -12,14 +11,19 @@ from kafka.protocol.consumer.group import (
 )
 
 from clusterlink_engine.admin.consumer_groups import chunks
+from clusterlink_engine.aio import all_of
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.types import TopicPartition
 
-_OFFSET_FETCH = (8, 8)  # API key 9; many groups in one request (KIP-709), stable offsets only (KIP-447)
+_OFFSET_FETCH = (3, 8)  # API key 9; before version 7, offsets of open transactions are not reported (KIP-447)
+_MANY_GROUPS = 8  # From this version on, a request can have many groups (KIP-709).
 _OFFSET_COMMIT = (8, 8)  # API key 8
+
+# Requests for single groups that are in flight together, so that a long distance does not delay each group.
+_REQUESTS_AT_ONCE = 20
 
 
 class Committed(NamedTuple):
@@ -64,27 +68,51 @@ async def fetch_offsets(
     found: dict[str, Offsets] = {}
     errors: dict[str, int] = {}
     for some in chunks(groups):
-        use = partial(_fetched, asked=frozenset(some), topics=topics, with_undecided=with_undecided)
-        offsets, refusals = await cluster.call(
-            node, _fetch(some, stable=stable), OffsetFetchResponse, _OFFSET_FETCH, use=use
-        )
-        found.update(offsets)
-        errors.update(refusals)
+        connection = await cluster.controlled(node)
+        parts = [some] if _version(connection) >= _MANY_GROUPS else [[group] for group in some]
+        for start in range(0, len(parts), _REQUESTS_AT_ONCE):
+            calls = (
+                _fetch(connection, part, topics, with_undecided=with_undecided, stable=stable)
+                for part in parts[start : start + _REQUESTS_AT_ONCE]
+            )
+            for offsets, refusals in await all_of(calls):
+                found.update(offsets)
+                errors.update(refusals)
     return found, errors
 
 
-def _fetched(
-    response: Any, asked: Container[str], topics: Container[str] | None, *, with_undecided: bool
+def _version(connection: Connection) -> int:
+    return choose_version(connection, OffsetFetchRequest.API_KEY, *_OFFSET_FETCH)
+
+
+async def _fetch(
+    connection: Connection, groups: Sequence[str], topics: Container[str] | None, *, with_undecided: bool, stable: bool
 ) -> tuple[dict[str, Offsets], dict[str, int]]:
-    groups = [group for group in response.groups if group.group_id in asked]
-    return (
-        {
-            group.group_id: _offsets_of(group, topics, with_undecided=with_undecided)
-            for group in groups
-            if not group.error_code
-        },
-        {group.group_id: group.error_code for group in groups if group.error_code},
+    """Send one request. Before version `_MANY_GROUPS`, it can only be for one group. See `fetch_offsets`."""
+    version, asked = _version(connection), frozenset(groups)
+    if version >= _MANY_GROUPS:
+        wanted = [OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group, topics=None) for group in groups]
+        request = OffsetFetchRequest(groups=wanted, require_stable=stable)
+    else:
+        request = OffsetFetchRequest(group_id=groups[0], topics=None, require_stable=stable)
+
+    def use(response: Any) -> tuple[dict[str, Offsets], dict[str, int]]:
+        results = {one.group_id: one for one in response.groups if one.group_id in asked}
+        if version < _MANY_GROUPS:
+            results = {groups[0]: response}
+        return (
+            {
+                group: _offsets_of(one, topics, with_undecided=with_undecided)
+                for group, one in results.items()
+                if not one.error_code
+            },
+            {group: one.error_code for group, one in results.items() if one.error_code},
+        )
+
+    found: tuple[dict[str, Offsets], dict[str, int]] = await rpc.call(
+        connection, request, OffsetFetchResponse, version, use=use
     )
+    return found
 
 
 async def read_offsets(connection: Connection, group: str) -> Offsets | None:
@@ -97,18 +125,8 @@ async def read_offsets(connection: Connection, group: str) -> Offsets | None:
     Raises:
         KafkaError: The request failed.
     """
-    request = _fetch([group])
-    version = choose_version(connection, request.API_KEY, *_OFFSET_FETCH)
-    response = await rpc.call(connection, request, OffsetFetchResponse, version)
-    for found in response.groups:
-        if found.group_id == group and not found.error_code:
-            return _offsets_of(found, with_undecided=True)
-    return None
-
-
-def _fetch(groups: Collection[str], *, stable: bool = True) -> Any:
-    wanted = [OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group, topics=None) for group in groups]
-    return OffsetFetchRequest(groups=wanted, require_stable=stable)
+    found, _ = await _fetch(connection, [group], None, with_undecided=True, stable=True)
+    return found.get(group)
 
 
 def _offsets_of(group: Any, topics: Container[str] | None = None, *, with_undecided: bool) -> Offsets:

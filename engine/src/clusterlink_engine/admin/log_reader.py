@@ -4,14 +4,15 @@ import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from itertools import chain
 
-from clusterlink_engine.admin.partitions import LogOffset
+from clusterlink_engine.admin.partitions import LogOffset, fetch_version
 from clusterlink_engine.core.copy_plan import Copy, Recode, read
 from clusterlink_engine.errors import ClusterTimeoutError
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.connection import Connection, choose_version
+from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import broker_error
+from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.protocol import fetch
-from clusterlink_engine.wire.records import batch
+from clusterlink_engine.wire.records import batch, old_formats
 from clusterlink_engine.wire.records.portions import Portions
 
 _BYTES = 1024 * 1024
@@ -56,6 +57,8 @@ async def committed_batches(
             code = response.error or (entry.error if entry is not None else 0)
             if code:
                 raise broker_error(code, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", connection.side)
+            if entry is not None and batch.is_old(entry.records):
+                entry = entry._replace(records=await asyncio.to_thread(old_formats.converted, entry.records))
             portions = _portions(entry)
             first = next(portions, None)
             if first is None:
@@ -89,17 +92,19 @@ def _portions(entry: fetch.FetchedPartition | None) -> Iterator[tuple[list[batch
         portion = portions.next()
         batches = batch.split(portion.records)
         has_more = portions.advance(batches)
+        if batches and batches[-1].header.magic != 2:  # The next fetch begins with it, and is converted.
+            batches, has_more = batches[:-1], False
         if batches:
             yield batches, list(portion.aborted)
 
 
 async def _fetch(connection: Connection, at: LogOffset) -> fetch.FetchResponse:
-    version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
+    version = fetch_version(connection, by_id=at.topic_id != NO_TOPIC_ID)
     wanted = fetch.FetchPartition(at.topic, at.topic_id, at.partition, at.offset, _BYTES)
     body = fetch.encode(version, [wanted], max_wait_ms=0, min_bytes=0, max_bytes=_BYTES)
     await connection.drain()
     most = fetch.largest_response(_BYTES)
-    frame = await connection.send(fetch.API_KEY, version, [body], flexible=True, most=most)
+    frame = await connection.send(fetch.API_KEY, version, [body], flexible=version >= fetch.FLEXIBLE, most=most)
     try:
         return fetch.decode(version, frame, 1)
     except Exception as error:

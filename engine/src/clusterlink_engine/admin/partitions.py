@@ -27,7 +27,7 @@ from clusterlink_engine.errors import BrokerRefusedError, ProtocolViolationError
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import broker_error
-from clusterlink_engine.wire.metadata import topic_id_of
+from clusterlink_engine.wire.metadata import NO_TOPIC_ID, topic_id_of
 from clusterlink_engine.wire.protocol import fetch, list_offsets
 from clusterlink_engine.wire.protocol.types import TopicPartition, by_topic
 from clusterlink_engine.wire.records import batch, record
@@ -258,38 +258,54 @@ async def batches_at(
         return {}
     connection = await cluster.open(node)
     try:
-        version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
         found: dict[TopicPartition, BatchHeader | int | None] = {}
         for at in offsets:
             # Only the first partition of a request may exceed the size limit, so each request
             # contains one partition.
-            code, entry = await _fetch_at(connection, version, at, 1)
+            code, entry = await _fetch_at(connection, at, 1)
             found[at.topic, at.partition] = code or (batch.peek(entry.records) if entry is not None else None)
     finally:
         connection.close()
     return found
 
 
-async def _fetch_at(
-    connection: Connection, version: int, at: LogOffset, size: int
-) -> tuple[int, fetch.FetchedPartition | None]:
-    """Fetch one partition and return the error code too. The result has at least one complete batch, if any exists."""
+async def fetch_one(connection: Connection, at: LogOffset, size: int = 1) -> fetch.FetchResponse:
+    """Fetch one partition without waiting. The result has at least one complete batch, if any exists.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    version = fetch_version(connection, by_id=at.topic_id != NO_TOPIC_ID)
     wanted = fetch.FetchPartition(at.topic, at.topic_id, at.partition, at.offset, size)
     body = fetch.encode(version, [wanted], max_wait_ms=0, min_bytes=0, max_bytes=size, isolation=fetch.READ_UNCOMMITTED)
     await connection.drain()
     most = fetch.largest_response(size)
-    frame = await connection.send(fetch.API_KEY, version, [body], flexible=True, most=most)
+    frame = await connection.send(fetch.API_KEY, version, [body], flexible=version >= fetch.FLEXIBLE, most=most)
     try:
-        response = fetch.decode(version, frame, 1)
+        return fetch.decode(version, frame, 1)
     except Exception as error:
         raise connection.violated(f"sent an undecodable Fetch response ({error})") from error
+
+
+def fetch_version(connection: Connection, *, by_id: bool) -> int:
+    """Return the version for Fetch requests. A broker may offer topic ids although its topics have none yet.
+
+    Raises:
+        UnsupportedClusterError: The broker offers no suitable version.
+    """
+    return choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST if by_id else fetch.BY_ID - 1)
+
+
+async def _fetch_at(connection: Connection, at: LogOffset, size: int) -> tuple[int, fetch.FetchedPartition | None]:
+    """Fetch one partition, and return the error code too."""
+    response = await fetch_one(connection, at, size)
     entry = next(iter(response.partitions), None)
     return response.error or (entry.error if entry is not None else _UNKNOWN_SERVER_ERROR), entry
 
 
-async def _records_at(connection: Connection, version: int, at: LogOffset, size: int) -> fetch.FetchedPartition:
+async def _records_at(connection: Connection, at: LogOffset, size: int) -> fetch.FetchedPartition:
     """Fetch one partition, and raise BrokerRefusedError for an error code."""
-    code, entry = await _fetch_at(connection, version, at, size)
+    code, entry = await _fetch_at(connection, at, size)
     if code or entry is None:
         raise broker_error(code, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", connection.side)
     return entry
@@ -311,9 +327,8 @@ async def find_key(cluster: Cluster, node: int, at: LogOffset, end: int, key: by
     """
     connection = await cluster.open(node)
     try:
-        version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
         while at.offset < end:
-            found = await _records_at(connection, version, at, _SCAN_BYTES)
+            found = await _records_at(connection, at, _SCAN_BYTES)
             batches = batch.split(found.records)
             for one in batches:
                 if one.header.base_offset < end and one.header.records and record.has_bytes(one, key):
@@ -378,7 +393,7 @@ async def create_topics(
     """Create topics, and return the id of each one in hexadecimal digits, or its error.
 
     Args:
-        cluster: Cluster for the new topics. Any broker forwards the request to the controller.
+        cluster: Cluster for the new topics.
         topics: New topics by name. The controller rejects all of them if they have more than 10,000
             partitions together.
         validate_only: Whether to only check that the cluster would create the topics. The returned
@@ -405,7 +420,9 @@ async def create_topics(
         for name, topic in topics.items()
     ]
     request = CreateTopicsRequest(topics=wanted, timeout_ms=_TOPIC_TIMEOUT_MS, validate_only=validate_only)
-    response = await cluster.call(-1, request, CreateTopicsResponse, _CREATE_TOPICS)
+    response = await cluster.call_controller(
+        request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (one.error_code for one in reply.topics)
+    )
     results = {result.name: result for result in response.topics if result.name in topics}
     as_many(cluster, "CreateTopics", list(results), len(topics))
     return {
@@ -425,7 +442,9 @@ async def delete_topic(cluster: Cluster, topic_id: str) -> None:
     """
     topic = DeleteTopicsRequest.DeleteTopicState(name=None, topic_id=UUID(topic_id))
     request = DeleteTopicsRequest(topics=[topic], timeout_ms=_TOPIC_TIMEOUT_MS)
-    response = await cluster.call(-1, request, DeleteTopicsResponse, _DELETE_TOPICS)
+    response = await cluster.call_controller(
+        request, DeleteTopicsResponse, _DELETE_TOPICS, lambda reply: (one.error_code for one in reply.responses)
+    )
     result = as_many(cluster, "DeleteTopics", response.responses, 1)[0]
     if result.error_code:
         raise broker_error(

@@ -5,8 +5,7 @@ something that cannot exist: a partition number that no topic has, a group membe
 Other requests are only validated (`validate_only`). The error code shows whether the permission was
 missing. The resources need not exist, and nothing is created, changed or fenced.
 
-Any broker can be used. Requests for a leader, a coordinator or the controller are authorized before
-they are forwarded or rejected.
+Any broker can be used. Requests for a leader or a coordinator are authorized before they are rejected.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -30,6 +29,7 @@ from kafka.protocol.admin import (
 )
 from kafka.protocol.admin.transactions import DescribeTransactionsRequest, DescribeTransactionsResponse
 from kafka.protocol.consumer import HeartbeatRequest, HeartbeatResponse
+from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 from kafka.protocol.producer import EndTxnRequest, EndTxnResponse
 
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
@@ -60,6 +60,7 @@ _INCREMENTAL_ALTER_CONFIGS = (0, 1)  # API key 44, KIP-339
 _DESCRIBE_GROUPS = (3, 5)  # API key 15; later versions reject a group that does not exist
 _DESCRIBE_TRANSACTIONS = (0, 0)  # API key 65, KIP-664
 _DESCRIBE_CLUSTER = (0, 1)  # API key 60, KIP-700
+_METADATA = (8, 10)  # API key 3; these versions have the permitted operations on the cluster (KIP-430)
 
 _FORBIDDEN = frozenset(
     {
@@ -122,10 +123,14 @@ async def cluster_operations(cluster: Cluster) -> frozenset[AclOperation] | None
     Raises:
         KafkaError: The request failed.
     """
-    request = DescribeClusterRequest(include_cluster_authorized_operations=True)
-    response = await cluster.call(-1, request, DescribeClusterResponse, _DESCRIBE_CLUSTER)
-    if response.error_code:
-        raise broker_error(response.error_code, "DescribeCluster", cluster.side)
+    if await cluster.offers(-1, DescribeClusterRequest.API_KEY):
+        request = DescribeClusterRequest(include_cluster_authorized_operations=True)
+        response = await cluster.call(-1, request, DescribeClusterResponse, _DESCRIBE_CLUSTER)
+        if response.error_code:
+            raise broker_error(response.error_code, "DescribeCluster", cluster.side)
+    else:
+        older = MetadataRequest(topics=[], allow_auto_topic_creation=False, include_cluster_authorized_operations=True)
+        response = await cluster.call(-1, older, MetadataResponse, _METADATA)
     allowed = {int(bit) for bit in response.authorized_operations or ()}
     found = frozenset(operation for operation in AclOperation if int(operation) in allowed)
     return found or None
@@ -173,7 +178,9 @@ async def _send(
     try:
         version = choose_version(connection, api_key, lowest, _BY_NAME)
         await connection.drain()
-        body = await connection.send(api_key, version, encode(version), flexible=True)
+        body = await connection.send(
+            api_key, version, encode(version), flexible=api_key != fetch.API_KEY or version >= fetch.FLEXIBLE
+        )
         try:
             return decode(version, body)
         except Exception as error:
@@ -190,7 +197,9 @@ async def _create(cluster: Cluster, topics: list[str]) -> dict[str, int]:
         for topic in topics
     ]
     request = CreateTopicsRequest(topics=wanted, timeout_ms=_TIMEOUT_MS, validate_only=True)
-    response = await cluster.call(-1, request, CreateTopicsResponse, _CREATE_TOPICS)
+    response = await cluster.call_controller(
+        request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (one.error_code for one in reply.topics)
+    )
     return {result.name: result.error_code for result in response.topics}
 
 
@@ -209,7 +218,9 @@ async def _alter(cluster: Cluster, topics: list[str]) -> dict[str, int]:
     kind = CreatePartitionsRequest.CreatePartitionsTopic
     wanted = [kind(name=topic, count=1, assignments=None) for topic in topics]
     request = CreatePartitionsRequest(topics=wanted, timeout_ms=_TIMEOUT_MS, validate_only=True)
-    response = await cluster.call(-1, request, CreatePartitionsResponse, _CREATE_PARTITIONS)
+    response = await cluster.call_controller(
+        request, CreatePartitionsResponse, _CREATE_PARTITIONS, lambda reply: (one.error_code for one in reply.results)
+    )
     return {result.name: result.error_code for result in response.results}
 
 

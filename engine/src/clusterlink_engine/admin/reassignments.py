@@ -56,7 +56,9 @@ async def after_moves(cluster: Cluster, topic: TopicInfo) -> TopicInfo:
     request = ListPartitionReassignmentsRequest(
         timeout_ms=_LIST_TIMEOUT_MS, topics=[topics(name=topic.name, partition_indexes=sorted(topic.partitions))]
     )
-    response = await cluster.call(-1, request, ListPartitionReassignmentsResponse, _LIST_REASSIGNMENTS)
+    response = await cluster.call_controller(
+        request, ListPartitionReassignmentsResponse, _LIST_REASSIGNMENTS, lambda reply: [reply.error_code]
+    )
     leaving = {
         partition.partition_index: partition.removing_replicas
         for found in response.topics or ()

@@ -18,7 +18,7 @@ from clusterlink_engine.wire.error_codes import broker_error, is_about_settings
 from clusterlink_engine.wire.last_result import LastResult
 
 INCREMENTAL_ALTER_CONFIGS = (0, 1)  # API key 44 (KIP-339)
-_CREATE_PARTITIONS = (1, 3)  # API key 37; any broker forwards it to the controller
+_CREATE_PARTITIONS = (1, 3)  # API key 37
 SET, DELETE = 0, 1  # Operations of IncrementalAlterConfigs (KIP-339).
 _OWN = 1  # Source of a setting that belongs to the topic itself: DYNAMIC_TOPIC_CONFIG.
 _TIMEOUT_MS = 30_000
@@ -237,7 +237,12 @@ class TopicAdmin:
         """
         entry = CreatePartitionsRequest.CreatePartitionsTopic(name=topic, count=partition_count, assignments=None)
         request = CreatePartitionsRequest(topics=[entry], timeout_ms=_TIMEOUT_MS, validate_only=False)
-        response = await self._cluster.call(-1, request, CreatePartitionsResponse, _CREATE_PARTITIONS)
+        response = await self._cluster.call_controller(
+            request,
+            CreatePartitionsResponse,
+            _CREATE_PARTITIONS,
+            lambda reply: (one.error_code for one in reply.results),
+        )
         result = as_many(self._cluster, "CreatePartitions", response.results, 1)[0]
         if result.error_code:
             what = f'Adding partitions to the topic "{topic}"'

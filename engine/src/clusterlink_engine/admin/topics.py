@@ -22,7 +22,7 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.model.topic_settings import COMMON
-from clusterlink_engine.retries import Delays
+from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error, is_about_settings
 from clusterlink_engine.wire.metadata import TopicInfo
@@ -30,6 +30,9 @@ from clusterlink_engine.wire.protocol.types import TopicPartition
 
 # Time limit until all brokers know a new topic. They learn of it after the controller.
 _VISIBLE_SECONDS = 30.0
+
+# Time limit until the controller has forgotten a topic that it is deleting.
+_DELETED_SECONDS = 10.0
 
 # Time for which a broker is asked again that does not know yet that it is the leader. Callers of
 # the API wait for this.
@@ -137,12 +140,12 @@ class Topics:
         """
         try:
             try:
-                topic_id = await self._creations.ask(mirror.name, _new(mirror, settings))
+                topic_id = await self._create_one(mirror.name, _new(mirror, settings))
             except BrokerRefusedError as error:
                 if not is_about_settings(error.code):
                     raise
                 allowed = await self._allowed(mirror, settings)
-                topic_id = await self._creations.ask(mirror.name, _new(mirror, allowed))
+                topic_id = await self._create_one(mirror.name, _new(mirror, allowed))
         except BrokerRefusedError as error:
             if error.code != Code.TOPIC_ALREADY_EXISTS:
                 raise
@@ -157,6 +160,18 @@ class Topics:
                 ) from error
             return present
         return replace(await self.visible(mirror.name), topic_id=topic_id)
+
+    async def _create_one(self, name: str, topic: NewTopic) -> str:
+        """Create a topic, and return its id. With ZooKeeper, the name of a deleted topic stays taken for a moment."""
+        backoff, clock = Backoff(0.05, 1.0), asyncio.get_running_loop().time
+        give_up_at = clock() + _DELETED_SECONDS
+        while True:
+            try:
+                return await self._creations.ask(name, topic)
+            except BrokerRefusedError as error:
+                if error.code != Code.TOPIC_ALREADY_EXISTS or clock() > give_up_at or await self.find(name):
+                    raise
+                await backoff.wait()
 
     async def create_own(self, name: str, replication_factor: int, settings: Mapping[str, str]) -> bool:
         """Create a topic of the engine itself, with one partition. Return False if it already exists.
@@ -243,11 +258,18 @@ class Topics:
         Raises:
             KafkaError: The request failed.
         """
-        try:
-            await logs.delete_topic(self.cluster, topic_id)
-        except BrokerRefusedError as error:
-            if error.code != Code.UNKNOWN_TOPIC_ID:
-                raise
+        backoff, clock = Backoff(0.05, 1.0), asyncio.get_running_loop().time
+        give_up_at = clock() + _DELETED_SECONDS
+        while True:
+            try:
+                return await logs.delete_topic(self.cluster, topic_id)
+            except BrokerRefusedError as error:
+                if error.code == Code.UNKNOWN_TOPIC_ID:
+                    return None
+                # With ZooKeeper, the controller returns this while an earlier deletion is not complete.
+                if error.code != Code.UNKNOWN_TOPIC_OR_PARTITION or clock() > give_up_at:
+                    raise
+                await backoff.wait()
 
     async def log_ends(self, topic: TopicInfo) -> dict[int, int]:
         """Return the log end offset of each partition.

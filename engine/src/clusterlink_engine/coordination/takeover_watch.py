@@ -92,7 +92,7 @@ class TakeoverWatch:
 
         Return None if a quota is exceeded. The broker then delays the next request itself (KIP-219).
         """
-        version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
+        version = choose_version(connection, fetch.API_KEY, fetch.FLEXIBLE, fetch.HIGHEST)
         wait_ms, size = (_PAUSE_MS, _UNREACHABLE_BYTES) if is_busy else (_WAIT_MS, 1)
         body = fetch.encode(
             version, [end], max_wait_ms=wait_ms, min_bytes=size, max_bytes=size, isolation=fetch.READ_UNCOMMITTED

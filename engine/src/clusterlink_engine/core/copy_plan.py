@@ -213,6 +213,6 @@ def _add_gap(pieces: list[PlanStep], gap: Gap) -> None:
 def _old_format(batch: BatchHeader) -> Refusal:
     return Refusal(
         MirrorError.UNSUPPORTED_MESSAGE_FORMAT,
-        f"the source has records of message format {batch.magic} at offset {batch.base_offset}, but only format 2 can be "
-        "mirrored. Kafka 3.0 and newer write format 2. Copy the topic with such a version, and mirror the copy.",
+        f"the source has records of message format {batch.magic} at offset {batch.base_offset}, which were not converted. "
+        "Rebuild the mirror topic.",
     )

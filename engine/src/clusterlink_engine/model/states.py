@@ -95,7 +95,7 @@ class MirrorError(StrEnum):
     UNEXPECTED_TRUNCATION = "UNEXPECTED_TRUNCATION"
     """The source lost records that the mirror has: its log ends earlier, or has other leader epochs there."""
     UNSUPPORTED_MESSAGE_FORMAT = "UNSUPPORTED_MESSAGE_FORMAT"
-    """The source has record batches of message format 0 or 1."""
+    """Messages of format 0 or 1 were not converted, as by earlier versions of the engine. Rebuild the mirror topic."""
     RECORDS_REFUSED = "RECORDS_REFUSED"
     """The mirror's cluster refuses a batch although the settings of the topic allow it, for example because of its size."""
 

@@ -10,10 +10,16 @@ from time import time
 
 from clusterlink_engine.address import bootstrap_addresses, format_address, parse_address
 from clusterlink_engine.admin.acls import describe_acls
-from clusterlink_engine.admin.brokers import broker_settings, controller_time, not_understood
+from clusterlink_engine.admin.brokers import broker_settings, controller_time
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.permission_probe import attempt, cluster_operations, verdict
-from clusterlink_engine.errors import AuthenticationFailedError, BrokerRefusedError, KafkaError, Side
+from clusterlink_engine.errors import (
+    AuthenticationFailedError,
+    BrokerRefusedError,
+    KafkaError,
+    Side,
+    UnsupportedClusterError,
+)
 from clusterlink_engine.model.acls import AclFilter
 from clusterlink_engine.preflight.connectivity import HOW_TO_ADVERTISE, Address, advertised, reach_all, unreached
 from clusterlink_engine.preflight.permissions import Feature, Permission, Scope
@@ -21,6 +27,7 @@ from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Grantee, 
 from clusterlink_engine.preflight.resources import ResourceNames
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.security.connection import Security
+from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, name_of
 from clusterlink_engine.wire.metadata import Metadata
@@ -35,6 +42,17 @@ STEP = 0.2
 
 # Reading the ACLs of a topic shows whether there is an authorizer. The topic need not exist.
 _SOME_ACL = AclFilter(resource_type="TOPIC", resource_name="clusterlink-check")
+
+# Use of each cluster by the features that a link can do without.
+_USES = {
+    Side.REMOTE: {
+        Feature.OFFSETS: Use.SOURCE_OF_OFFSETS,
+        Feature.ACLS: Use.SOURCE_OF_ACLS,
+        Feature.FAILBACK: Use.FAILBACK,
+    },
+    Side.LOCAL: {Feature.OFFSETS: Use.DESTINATION_OF_OFFSETS, Feature.ACLS: Use.DESTINATION_OF_ACLS},
+}
+_VERSION = "Kafka version"
 
 
 class ClusterCheck:
@@ -56,6 +74,7 @@ class ClusterCheck:
         self._servers = bootstrap_addresses(bootstrap_servers, security.security_protocol)
         self._security = security
         self._seconds = seconds
+        self._unusable = f"the {side} cluster is unreachable"
         self._deadline = asyncio.get_running_loop().time() + seconds
         self._grantee = Grantee.of(self._servers, security)
 
@@ -64,9 +83,15 @@ class ClusterCheck:
         timeout = self._seconds * STEP
         probe = Cluster(self.side, self._servers, self._security, timeout=timeout)
         results = await reach_all(probe, [parse_address(server) for server in self._servers])
+        unsupported = [error for error in results.values() if isinstance(error, UnsupportedClusterError)]
+        if unsupported and all(results.values()):
+            self._unusable = f"the {self.side} cluster is not supported"
+            row = self._row(_VERSION, Feature.RECORDS, is_required=True)
+            self.connection.append(row.found(Status.MISSING, str(unsupported[0])))
+            return
         self.connection += [self._bootstrap(results), self._authentication(results)]
         good = [server for server in self._servers if results[parse_address(server)] is None]
-        understood = self._row("Kafka version", Feature.RECORDS, is_required=True)
+        understood = self._row(_VERSION, Feature.RECORDS, is_required=True)
         brokers = self._row("advertised brokers", Feature.RECORDS, is_required=True)
         if good:
             # Use only the servers that responded, so that no later step waits for the others again.
@@ -92,6 +117,16 @@ class ClusterCheck:
             return row.found(Status.UNKNOWN, f"no response within {self._seconds:g} s")
         except KafkaError as error:
             return row.found(Status.UNKNOWN, str(error))
+
+    async def unsupported(self, is_used: Callable[[Feature], bool]) -> list[Check]:
+        """Return a row for each used feature for which the cluster lacks requests."""
+
+        async def look(row: Check) -> Check:
+            lacks = (await self._connected.capabilities()).refusal(_USES[self.side][Feature(row.needed_by)])
+            return row.found(Status.MISSING if lacks else Status.PRESENT, lacks)
+
+        rows = [await self.bounded(self._row(_VERSION, one), look) for one in _USES[self.side] if is_used(one)]
+        return [row for row in rows if row.status is Status.MISSING]
 
     # Permissions.
 
@@ -162,6 +197,8 @@ class ClusterCheck:
                 return row.found(
                     Status.UNKNOWN, "unknown, because the engine has no DESCRIBE permission on the cluster"
                 )
+            except UnsupportedClusterError:
+                return row.found(Status.UNKNOWN, "unknown, because only Kafka 3.3 or newer with KRaft reports its time")
             now = time()
             # The clock was read at an unknown time between request and response.
             difference = max(reported - now, before - reported, 0.0)
@@ -220,7 +257,8 @@ class ClusterCheck:
         return row.found(Status.PRESENT, f"as {self._grantee.principal}")
 
     async def _understood(self, row: Check) -> Check:
-        lacks = await not_understood(self._connected)
+        capabilities = await self._connected.capabilities()
+        lacks = capabilities.refusal(capabilities.main_use)
         return row.found(Status.MISSING if lacks else Status.PRESENT, lacks)
 
     async def _advertised(self, row: Check) -> Check:
@@ -243,4 +281,4 @@ class ClusterCheck:
         return Check(name, self.side, feature, is_required=is_required)
 
     def _not_reached(self, row: Check) -> Check:
-        return row.found(Status.UNKNOWN, f"the {self.side} cluster is unreachable")
+        return row.found(Status.UNKNOWN, self._unusable)

@@ -86,6 +86,8 @@ class LinkCheck:
         local = ClusterCheck(Side.LOCAL, engine.bootstrap_servers, engine.security, seconds)
         try:
             await asyncio.gather(remote.connect(), local.connect())
+            for side in (remote, local):
+                side.connection += await side.unsupported(lambda feature: feature.is_used_by(link))
             subjects = await self._subjects(link, topics, remote, seconds)
             sources = subjects[Side.REMOTE, Scope.SOURCE_TOPICS].names
             sides = (

@@ -5,7 +5,14 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, Side, is_retriable, lacks_permission
+from clusterlink_engine.errors import (
+    BrokerRefusedError,
+    ClusterlinkError,
+    Side,
+    UnsupportedClusterError,
+    is_retriable,
+    lacks_permission,
+)
 from clusterlink_engine.preflight.permissions import RIGHTS, Feature
 from clusterlink_engine.preflight.report import Grantee
 from clusterlink_engine.retries import Delays
@@ -44,6 +51,8 @@ class StartPatience:
         while True:
             try:
                 return await attempt()
+            except UnsupportedClusterError:
+                raise  # An upgrade of the brokers takes longer than this wait.
             except ClusterlinkError as error:
                 if lacks_permission(error):
                     if str(error) != logged:

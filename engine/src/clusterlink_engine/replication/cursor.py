@@ -293,7 +293,11 @@ class Cursor:
         """
         aborting = {producer_id for producer_id, _ in response.aborted}
         merges = self._merging.may_merge(self.core.fetch_offset, monotonic())
-        return self._splitter(response.records, aborting, merges=merges)
+        cut = self._splitter(response.records, aborting, merges=merges)
+        if cut.batches and cut.batches[-1].header.magic != 2:
+            # The next fetch begins with this message of an old format, and the fetch loop converts it.
+            return Cut(cut.batches[:-1], cut.found - 1)
+        return cut
 
     async def fetched(self, cut: Cut, frame: Frame, response: FetchedPartition, turns: Turns) -> None:
         """Process batches from a fetch at the core's fetch offset. The next fetch starts after this returns."""
@@ -360,13 +364,16 @@ class Cursor:
     def fetch_failed(self, code: int) -> None:
         """Back off after the source returned an error for this partition."""
         self.fetch_error = code
-        self.lag.unfollow()
-        loop = asyncio.get_running_loop()
-        self._fetch_backoff.failed(f"Fetch of {self.source_topic}-{self.index} ends with {name_of(code)}.")
-        self.fetch_not_before = monotonic() + self._fetch_backoff.next()
-        loop.call_at(self.fetch_not_before, self._notify_source)
-        self.ask_again()
+        self.fetch_later(f"Fetch of {self.source_topic}-{self.index} ends with {name_of(code)}.")
         log.debug("fetch of %s-%d refused: %s", self.source_topic, self.index, name_of(code))
+
+    def fetch_later(self, cause: str) -> None:
+        """Back off, because the last response for this partition cannot be used."""
+        self.lag.unfollow()
+        self._fetch_backoff.failed(cause)
+        self.fetch_not_before = monotonic() + self._fetch_backoff.next()
+        asyncio.get_running_loop().call_at(self.fetch_not_before, self._notify_source)
+        self.ask_again()
 
     def ask_again(self) -> None:
         """Make the source report the log start and high watermark again. It reports them only when they change."""

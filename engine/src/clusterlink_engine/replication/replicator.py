@@ -286,7 +286,7 @@ class Replicator:
         return self._former.is_named(cursor, reported, newest_epoch(cursor.core.source_epochs), metadata)
 
     def _place(self, cursor: Cursor, metadata: Metadata) -> None:
-        # Fetch version 12 uses topic names, so a re-created topic could be fetched instead of the old one.
+        # Fetch before version 13 uses topic names, so a re-created topic could be fetched instead of the old one.
         self._move(cursor, metadata.leader_of(cursor.source_topic, cursor.source_topic_id, cursor.index))
         cursor.was_sought |= cursor.source_topic in metadata.topics
         cursor.is_denied = metadata.denies(cursor.source_topic, cursor.source_topic_id, cursor.index)
@@ -305,6 +305,14 @@ class Replicator:
 
     def _source(self, node: int) -> Source:
         def make() -> Source:
-            return Source(self.cluster, node, self._budget, self._throttle, self._limits, self.watch.hurry)
+            return Source(
+                self.cluster,
+                node,
+                self._budget,
+                self._throttle,
+                self._limits,
+                self.watch.hurry,
+                self._destination.cluster,
+            )
 
         return self._sources.get(node, make)

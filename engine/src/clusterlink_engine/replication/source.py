@@ -6,7 +6,7 @@ written to the mirrors.
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from time import monotonic, time_ns
 from typing import NamedTuple
@@ -14,6 +14,7 @@ from typing import NamedTuple
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, ProtocolViolationError
+from clusterlink_engine.replication.continuity import Continuity
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits, FetchSizes
 from clusterlink_engine.replication.lag import Contact
@@ -21,11 +22,12 @@ from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.throttle import Throttle
 from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.connection import Connection, choose_version
+from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, is_moved, name_of
+from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.protocol.fetch_session import FetchSession
-from clusterlink_engine.wire.records import batch
+from clusterlink_engine.wire.records import batch, old_formats
 from clusterlink_engine.wire.records.portions import extra_bytes
 
 log = logging.getLogger(__name__)
@@ -84,6 +86,7 @@ class Source:
         throttle: Throttle,
         limits: FetchLimits,
         on_moved: Callable[[], None],
+        destination: Cluster | None = None,
     ) -> None:
         self.node = node
         self._throttle = throttle
@@ -92,6 +95,10 @@ class Source:
         self._cluster = cluster
         self._budget = budget
         self._on_moved = on_moved
+        self._destination = destination
+        # Only set if the broker cannot report each re-created topic and each truncated log.
+        self._continuity: Continuity | None = None
+        self._lacks_ids = False
         self._cursors: dict[tuple[str, int], Cursor] = {}
         self._changed: dict[Cursor, None] = {}
         # Cursors that are omitted only because the memory is full, or because enough was read ahead.
@@ -118,12 +125,14 @@ class Source:
         """Start to fetch for a cursor."""
         cursor.source = self
         self._cursors[cursor.key] = cursor
+        self._lacks_ids |= cursor.source_topic_id == NO_TOPIC_ID
         self.changed(cursor)
 
     def remove(self, cursor: Cursor) -> None:
         """Stop fetching for a cursor."""
         self._starts.pop(cursor.key, None)
         self._behind.discard(cursor)
+        self._interrupt([cursor])
         cursor.lag.unfollow(self._contact)
         if self._cursors.pop(cursor.key, None) is not None:
             cursor.source = None
@@ -168,12 +177,15 @@ class Source:
     async def _use_connection(self) -> None:
         connection = await self._cluster.open(self.node, self._budget.frames)
         try:
-            self._version = choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST)
+            self._version = logs.fetch_version(connection, by_id=not self._lacks_ids)
+            self._interrupt(self._cursors.values())
             self._begin_session()
             while True:
                 await self._throttle.wait()
                 await self._budget.wait()
                 await connection.drain()
+                if self._lacks_ids and self._version >= fetch.BY_ID:
+                    return  # The next connection uses topic names.
                 self._update()
                 if self._session.wanted:
                     await self._pause(await self._fetch(connection))
@@ -183,6 +195,10 @@ class Source:
                     await self._wait_for_work()
         finally:
             connection.close()
+
+    def _interrupt(self, cursors: Iterable[Cursor]) -> None:
+        if self._continuity is not None:
+            self._continuity.interrupt(cursors)
 
     def _begin_session(self) -> None:
         """Begin a new fetch session, in which the broker reports all partitions again."""
@@ -205,11 +221,15 @@ class Source:
                 if cursor.has_room(self._budget) and not cursor.has_read_ahead(self._sizes.read_ahead_bytes):
                     self._session.want(cursor, partition)
                     cursor.lag.follow(self._contact)
+                    if self._continuity is not None:
+                        self._continuity.included(cursor)
                     continue
                 self._crowded[cursor] = None
             elif cursor.source is self and cursor.is_coming:
                 self._short_until = now + _COMING_SECONDS
             self._session.drop(cursor, partition.key(self._version))
+            if self._continuity is not None:
+                self._continuity.left_out(cursor)
             cursor.lag.unfollow(self._contact)
 
     def _partition(self, cursor: Cursor) -> fetch.FetchPartition:
@@ -249,7 +269,8 @@ class Source:
         )
         asked_at = monotonic()
         most = fetch.largest_response(max_bytes)
-        view = await connection.send(fetch.API_KEY, self._version, [body], flexible=True, most=most)
+        flexible = self._version >= fetch.FLEXIBLE
+        view = await connection.send(fetch.API_KEY, self._version, [body], flexible=flexible, most=most)
         response = await self._decoded(connection, view, max_bytes)
         came_at = monotonic()
         responded_at = time_ns() // 1_000_000
@@ -273,7 +294,8 @@ class Source:
                 has_moved = False
             else:
                 session.responded(response.session_id)
-                has_moved = await self._process_response(response, frame)
+                waited = min(connection.response_began_at - asked_at, max_wait_ms / 1000)
+                has_moved = await self._process_response(response, frame, waited)
                 # Afterwards, because a partition with an error has not been heard.
                 self._contact.responded(responded_at)
         finally:
@@ -302,8 +324,30 @@ class Source:
         except Exception as error:
             raise connection.violated(f"sent an undecodable Fetch response ({error})") from error
 
-    async def _process_response(self, response: fetch.FetchResponse, frame: Frame) -> bool:
-        """Pass the fetched records to the cursors. Return whether at least one cursor advanced."""
+    async def _unproven(self, response: fetch.FetchResponse, waited: float) -> set[Cursor]:
+        """Return the cursors whose part of a response may come from another log than the mirrored one."""
+        if self._continuity is None:
+            is_old = self._lacks_ids or self._version < fetch.FLEXIBLE
+            if self._destination is None or not (is_old or _has_old_format(response)):
+                return set()
+            self._continuity = Continuity(self._cluster, self.node, self._destination)
+        usable: list[tuple[Cursor, fetch.FetchedPartition]] = []
+        for entry in response.partitions:
+            asked = self._session.asked((entry.topic, entry.partition))
+            if asked is None or asked.owner.source is not self:
+                continue
+            if entry.error:
+                self._continuity.interrupt([asked.owner])
+            elif asked.owner.core.fetch_offset == asked.partition.offset:
+                usable.append((asked.owner, entry))
+        return await self._continuity.unproven(usable, waited)
+
+    async def _process_response(self, response: fetch.FetchResponse, frame: Frame, waited: float = 0.0) -> bool:
+        """Pass the fetched records to the cursors. Return whether at least one cursor advanced.
+
+        `waited` is the time in seconds for which the broker has held the request.
+        """
+        unproven = await self._unproven(response, waited)
         out_of_range: list[Cursor] = []
         has_moved = False
         for entry in response.partitions:
@@ -312,7 +356,7 @@ class Source:
             if asked is None:
                 continue
             cursor, offset = asked.owner, asked.partition.offset
-            if cursor.source is not self or cursor.core.fetch_offset != offset:
+            if cursor.source is not self or cursor.core.fetch_offset != offset or cursor in unproven:
                 # The cursor moved, stopped or was reset while the request was in flight. A plan for this
                 # response would begin at the wrong offset.
                 continue
@@ -345,7 +389,14 @@ class Source:
             last_stable = min(entry.last_stable_offset, entry.high_watermark)
             if log_start != entry.log_start_offset or last_stable != entry.last_stable_offset:
                 entry = entry._replace(log_start_offset=log_start, last_stable_offset=last_stable)
+            is_old = batch.is_old(entry.records)
+            if is_old:
+                async with frame.turn:
+                    entry = entry._replace(records=await asyncio.to_thread(old_formats.converted, entry.records))
             if cursor.source is not self or cursor.core.fetch_offset != offset:
+                return
+            if is_old:
+                await self._deliver_converted(cursor, entry)
                 return
             # The requested size limits the records. Only the first batch can be larger.
             first = batch.peek(entry.records) if len(entry.records) > asked.max_bytes else None
@@ -354,6 +405,15 @@ class Source:
         except batch.TornBatchError as error:
             log.error("%s-%d: the source sent damaged records: %s", cursor.source_topic, cursor.index, error)
             cursor.fetch_failed(Code.CORRUPT_MESSAGE)
+
+    async def _deliver_converted(self, cursor: Cursor, entry: fetch.FetchedPartition) -> None:
+        """Pass on batches that have a buffer of their own, and count it like a response."""
+        frame = Frame(self._budget, entry.records)
+        frame.lend()
+        try:
+            await cursor.process_response(entry, len(entry.records), frame, self._cluster.turns)
+        finally:
+            frame.finish()
 
     @staticmethod
     def _has_possible_ends(entry: fetch.FetchedPartition, offset: int) -> bool:
@@ -397,6 +457,10 @@ class Source:
                 self._on_moved()
             else:
                 cursor.out_of_range(start.offset, end.offset)
+
+
+def _has_old_format(response: fetch.FetchResponse) -> bool:
+    return any(batch.is_old(entry.records) for entry in response.partitions)
 
 
 def _code_of(error: KafkaError) -> Code:

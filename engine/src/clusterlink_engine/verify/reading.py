@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from confluent_kafka import (
     TIMESTAMP_CREATE_TIME,
     TIMESTAMP_LOG_APPEND_TIME,
+    TIMESTAMP_NOT_AVAILABLE,
     Consumer,
     IsolationLevel,
     KafkaError,
@@ -191,6 +192,11 @@ class Topic:
 
 
 def as_mirrored(content: Content) -> Content:
-    """Return the expected copy of a source record. Append times become timestamps that the producer has set."""
+    """Return the expected copy of a source record. Append times become timestamps that the producer has set.
+
+    Messages of format 0 have no timestamp, and get -1.
+    """
     key, value, headers, kind, timestamp = content
+    if kind == TIMESTAMP_NOT_AVAILABLE:
+        return key, value, headers, TIMESTAMP_CREATE_TIME, -1
     return (key, value, headers, TIMESTAMP_CREATE_TIME if kind == TIMESTAMP_LOG_APPEND_TIME else kind, timestamp)

@@ -25,22 +25,22 @@ from clusterlink_engine.errors import (
     Side,
     WrongClusterError,
 )
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.security.connection import Security, Tls
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.arrivals import Share
 from clusterlink_engine.wire.auth import Authenticator
+from clusterlink_engine.wire.capabilities import METADATA_VERSIONS, Capabilities
 from clusterlink_engine.wire.connection import CLIENT_ID, MAX_RESPONSE_BYTES, Connection, choose_version
 from clusterlink_engine.wire.connection_limits import ConnectionLimits
 from clusterlink_engine.wire.dialing import Dialer
-from clusterlink_engine.wire.error_codes import broker_error
+from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.frames import FramePool
 from clusterlink_engine.wire.last_result import LastResult
 from clusterlink_engine.wire.metadata import Metadata, TopicInfo, metadata_of, names_of
 from clusterlink_engine.wire.protocol.primitives import compact_string
 from clusterlink_engine.wire.racing import first_of
 from clusterlink_engine.wire.tls import Contexts
-
-_METADATA_LOWEST, _METADATA_HIGHEST = 10, 12  # Topic ids exist since version 10 (KIP-516).
 
 # From this version on, ApiVersions contains the intended broker (KIP-1242, Kafka 4.4). Any other
 # broker responds with this error code.
@@ -55,6 +55,9 @@ _HEAD_START_SECONDS = 1.0
 
 # Seconds before a request for any broker is sent to a second one.
 _HEDGE_SECONDS = 2.0
+
+# Seconds for which a request follows a controller that moves. ZooKeeper notices a dead one after 18 s by default.
+_CONTROLLER_SECONDS = 25.0
 
 # Maximum size of a metadata response without topics, for the maximum number of brokers.
 _MAX_BYTES_WITHOUT_TOPICS = 1024 * 1024
@@ -100,6 +103,8 @@ class Cluster:
         self._limits = ConnectionLimits(self._share) if side is Side.REMOTE else None
         self._control: dict[int, Connection] = {}
         self._bootstrapped: Connection | None = None
+        # Connection to the controller of a cluster with ZooKeeper. Its responses can take long, so it has its own.
+        self._controller: Connection | None = None
         self._locks: dict[int, asyncio.Lock] = {}
 
     def __repr__(self) -> str:
@@ -232,6 +237,69 @@ class Cluster:
         version = choose_version(connection, request.API_KEY, *versions)
         return await rpc.call(connection, request, response, version, timeout=timeout, use=use, last=last)
 
+    async def call_controller(
+        self, request: Any, response: Any, versions: tuple[int, int], codes: Callable[[Any], Iterable[int]]
+    ) -> Any:
+        """Send a request that only the controller can process.
+
+        With KRaft, any broker forwards it. With ZooKeeper, other brokers return NOT_CONTROLLER and do nothing, so the
+        request is repeated at the controller. If none is found in time, the last response is returned.
+
+        Args:
+            request: See `call`.
+            response: See `call`.
+            versions: See `call`.
+            codes: Returns the error codes of all results in a response.
+
+        Raises:
+            KafkaError: See `call`.
+        """
+        backoff, clock = Backoff(0.05, 1.0), asyncio.get_running_loop().time
+        give_up_at = clock() + _CONTROLLER_SECONDS
+        connection = self._controller if self._controller and self._controller.is_open else await self._any()
+        while True:
+            reply = await rpc.call(
+                connection, request, response, choose_version(connection, request.API_KEY, *versions)
+            )
+            if set(codes(reply)) != {Code.NOT_CONTROLLER}:
+                return reply
+            refusing = connection
+            while connection is refusing:
+                if clock() > give_up_at:
+                    return reply
+                backoff.failed(f"{refusing.address} returns NOT_CONTROLLER.")
+                await backoff.wait()
+                try:
+                    connection = await self._find_controller(refusing)
+                except ClusterUnavailableError:
+                    self.ask_another()  # The metadata name a controller that has died, or none.
+
+    async def _find_controller(self, refusing: Connection) -> Connection:
+        """Return a connection to the broker that the metadata name as the controller, other than `refusing`.
+
+        Raises:
+            KafkaError: The broker is unknown or unreachable.
+        """
+        async with self._locks.setdefault(-1, asyncio.Lock()):
+            if self._controller is refusing:
+                self._controller = None
+                refusing.retire()
+                self.ask_another()
+            if self._controller is None or not self._controller.is_open:
+                connection = await self._any()
+                found = await self._read_metadata(connection, (), *await self._ask_metadata(connection, ()))
+                self._brokers = found.brokers
+                self._controller = await self.open(found.controller)
+            return self._controller
+
+    async def capabilities(self) -> Capabilities:
+        """Return what the cluster can do, according to any broker.
+
+        Raises:
+            KafkaError: No broker could be reached.
+        """
+        return Capabilities(self.side, (await self._any()).versions)
+
     async def offers(self, node: int, api_key: int) -> bool:
         """Return whether a broker offers an API. The node id -1 means any broker.
 
@@ -317,11 +385,11 @@ class Cluster:
 
     def close(self) -> None:
         """Close the control connections."""
-        for connection in [*self._control.values(), self._bootstrapped]:
+        for connection in [*self._control.values(), self._bootstrapped, self._controller]:
             if connection is not None:
                 connection.close()
         self._control.clear()
-        self._bootstrapped = None
+        self._bootstrapped = self._controller = None
 
     @staticmethod
     async def _ask_metadata(connection: Connection, topics: Collection[str] | None) -> tuple[int, memoryview]:
@@ -336,7 +404,7 @@ class Cluster:
         request = MetadataRequest(
             topics=wanted, allow_auto_topic_creation=False, include_topic_authorized_operations=False
         )
-        version = choose_version(connection, request.API_KEY, _METADATA_LOWEST, _METADATA_HIGHEST)
+        version = choose_version(connection, request.API_KEY, *METADATA_VERSIONS)
         await connection.drain()
         most = MAX_RESPONSE_BYTES if topics is None or topics else _MAX_BYTES_WITHOUT_TOPICS
         return version, await rpc.ask(connection, request, version, most=most)
@@ -419,6 +487,7 @@ class Cluster:
         )
         try:
             connection.versions = await self._api_versions(connection)
+            Capabilities(self.side, connection.versions).require_metadata()
             if self._authenticator is not None:
                 await self._authenticator.authenticate(connection)
             # IP addresses are reused, so a different cluster with topics of the same names may be
@@ -466,11 +535,15 @@ class Cluster:
     async def _api_versions(self, connection: Connection) -> dict[int, tuple[int, int]]:
         request = ApiVersionsRequest(client_software_name=CLIENT_ID, client_software_version=__version__)
         await connection.drain()
-        body = await rpc.ask(connection, request, 3)
+        version = 3
+        body = await rpc.ask(connection, request, version)
         # The version of the rest depends on the error (KIP-511).
+        if int.from_bytes(body[:2], "big") == Code.UNSUPPORTED_VERSION:
+            version = 0
+            body = await rpc.ask(connection, request, version)
         if code := int.from_bytes(body[:2], "big", signed=True):
             raise broker_error(code, f"ApiVersions of {connection.address}", self.side)
-        response = await rpc.decoded(connection, ApiVersionsResponse, body, 3)
+        response = await rpc.decoded(connection, ApiVersionsResponse, body, version)
         return {entry.api_key: (entry.min_version, entry.max_version) for entry in response.api_keys}
 
 

@@ -27,6 +27,7 @@ from clusterlink_engine.errors import (
     ProtocolViolationError,
     Side,
     UnresolvableBootstrapError,
+    UnsupportedClusterError,
 )
 from clusterlink_engine.printable import printable
 from clusterlink_engine.wire.arrivals import Arrival, Arrivals, Share
@@ -484,16 +485,16 @@ def choose_version(connection: Connection, api_key: int, lowest: int, highest: i
     """Return the highest version of an API that both sides support.
 
     Raises:
-        ProtocolViolationError: There is none, because the broker is too old or too new for this
+        UnsupportedClusterError: There is none, because the broker is too old or too new for this
             engine.
     """
     least, most = connection.versions.get(api_key, (0, -1))
     if most < lowest or least > highest:
         name = api_name(api_key)
         found = f"supports versions {least} to {most} of {name}, but {lowest} to {highest} are required"
-        raise ProtocolViolationError(
-            f"{connection.address} {found if most >= 0 else f'does not offer {name}'}. This engine does not support the "
-            f"Kafka version of the {connection.side} cluster.",
+        raise UnsupportedClusterError(
+            f"{connection.address} {found if most >= 0 else f'does not offer {name}'}. `clusterlink link check` shows "
+            f"which Kafka version the {connection.side} cluster needs.",
             side=connection.side,
         )
     return min(most, highest)

@@ -39,11 +39,15 @@ class TopicInfo:
 
 @dataclass(frozen=True, slots=True)
 class Metadata:
-    """Metadata of a cluster, as reported by one broker."""
+    """Metadata of a cluster, as reported by one broker.
+
+    `controller` is the node id of the controller, or -1 if there is none. With KRaft it is a random broker.
+    """
 
     cluster_id: str
     brokers: dict[int, tuple[str, int]]
     topics: dict[str, TopicInfo]
+    controller: int = -1
 
     def partition(self, name: str, topic_id: str, index: int) -> PartitionInfo | None:
         """Return the metadata of a partition, or None if it is missing or the topic has a different id."""
@@ -97,6 +101,7 @@ def metadata_of(response: Any, *, wanted: Container[str]) -> Metadata:
             for topic in response.topics
             if topic.name in wanted
         },
+        controller=response.controller_id,
     )
 
 

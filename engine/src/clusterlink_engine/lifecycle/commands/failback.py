@@ -4,10 +4,11 @@ from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.errors import FailedPreconditionError, UnsupportedClusterError
 from clusterlink_engine.model.resources import Direction, LinkMode, MirrorTopic
 from clusterlink_engine.printable import command_line
 from clusterlink_engine.state.store import StateStore
+from clusterlink_engine.wire.capabilities import Use
 
 
 async def prepare_failback(
@@ -28,7 +29,7 @@ async def prepare_failback(
         validate_only: Only check the requirements.
 
     Raises:
-        FailedPreconditionError: The link is not BIDIRECTIONAL, or lacks permissions.
+        FailedPreconditionError: The link is not BIDIRECTIONAL, lacks permissions, or its remote cluster is too old.
         KafkaError: The source does not respond.
     """
     link = state.link(mirror.link, "link")
@@ -47,6 +48,8 @@ async def prepare_failback(
         )
     cluster = local_worker.flow(mirror).source.cluster
     is_remote = mirror.direction is Direction.REMOTE_TO_LOCAL  # The link has written to the local cluster before.
+    if is_remote and (refusal := (await cluster.capabilities()).refusal(Use.FAILBACK)):
+        raise FailedPreconditionError(refusal, field="name", reason=UnsupportedClusterError.reason)
     if is_remote and not await may_write_markers(cluster, mirror.source_topic):
         raise FailedPreconditionError(
             "The link has no permission to fill gaps on the remote cluster. Grant ALTER on the cluster, and DESCRIBE, READ, "

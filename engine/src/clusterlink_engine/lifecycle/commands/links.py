@@ -20,6 +20,7 @@ from clusterlink_engine.errors import (
     KafkaError,
     LimitExceededError,
     Side,
+    UnsupportedClusterError,
     WrongClusterError,
 )
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
@@ -39,6 +40,7 @@ from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
+from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 
 log = logging.getLogger(__name__)
@@ -358,6 +360,7 @@ class Links:
         try:
             async with asyncio.timeout(_CONNECT_SECONDS):
                 metadata = await cluster.metadata([])
+                (await cluster.capabilities()).require(Use.SOURCE)
                 await require_a_broker(cluster, metadata, _BOOTSTRAP)
                 if not spec.topic_prefix:
                     await self._check_is_another(cluster)
@@ -365,6 +368,8 @@ class Links:
             raise FailedPreconditionError(
                 str(error), field="link.remote_cluster.cluster_id", reason="WRONG_CLUSTER"
             ) from error
+        except UnsupportedClusterError as error:
+            raise FailedPreconditionError(str(error), field=_BOOTSTRAP, reason=error.reason) from error
         except TimeoutError as error:
             raise FailedPreconditionError(
                 f"The remote cluster at {', '.join(remote.bootstrap_servers)} did not respond within {_CONNECT_SECONDS:g} s.",

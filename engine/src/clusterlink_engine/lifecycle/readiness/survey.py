@@ -22,6 +22,7 @@ from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.printable import counted
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.sync.source_offsets import read_share_groups
+from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 
@@ -140,5 +141,6 @@ async def _groups(cluster: Cluster, topics: frozenset[str]) -> SourceGroups:
 
 
 async def _failback_needs(cluster: Cluster, topic: str) -> Sequence[str]:
+    (await cluster.capabilities()).require(Use.FAILBACK)
     needs = [] if await may_write_markers(cluster, topic) else ["ALTER on the cluster"]
     return needs if await sees_all_transactions(cluster) else [*needs, "DESCRIBE on the transactional id *"]

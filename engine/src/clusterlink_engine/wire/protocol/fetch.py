@@ -1,11 +1,11 @@
-"""Fetch (API key 1), version 12 with topic names and version 13 with topic ids (KIP-516).
+"""Fetch (API key 1), versions 11 and 12 with topic names, and version 13 with topic ids (KIP-516).
 
 The messages are encoded by hand, because they are on the data path. `fetch_session` decides which
 partitions a request of a fetch session (KIP-227) contains.
 """
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
@@ -13,8 +13,10 @@ from clusterlink_engine.wire.protocol.primitives import compact_string, varint
 from clusterlink_engine.wire.protocol.reader import Reader, Rows
 
 API_KEY = 1
-LOWEST, HIGHEST = 12, 13
-_BY_ID = 13
+LOWEST = 11
+HIGHEST = 13
+FLEXIBLE = 12  # Versions from this one on have tagged fields, and report a diverging epoch (KIP-595).
+BY_ID = 13
 
 READ_UNCOMMITTED = 0  # Reads up to the high watermark.
 READ_COMMITTED = 1  # Reads up to the last stable offset, so nothing of an open transaction.
@@ -39,6 +41,9 @@ _RESPONSE = struct.Struct(">ihi")  # Throttle time, error code, session id.
 _FETCHED = struct.Struct(">ihqqq")  # Index, error code, high watermark, last stable offset, log start.
 _ABORTED = struct.Struct(">qqx")  # Producer id, first offset, no tagged fields.
 _DIVERGING = struct.Struct(">iq")  # Epoch, end offset.
+_OLD_PARTITION = struct.Struct(">iiqqi")  # Same as _PARTITION, without the last fetched epoch.
+_OLD_ABORTED = struct.Struct(">qq")
+_INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
 _REPLICA_BYTES = 4  # Preferred read replica.
 _DIVERGING_TAG = 0  # Tagged field of a partition (KIP-595).
 
@@ -73,13 +78,13 @@ class FetchPartition(NamedTuple):
 
     def key(self, version: int) -> tuple[str, int]:
         """Return the key of the partition in requests and responses of a version: topic name or id, and index."""
-        return self.topic_id if version >= _BY_ID else self.topic, self.partition
+        return self.topic_id if version >= BY_ID else self.topic, self.partition
 
 
 class FetchedPartition(NamedTuple):
     """Fetched partition.
 
-    `topic` is the name (version 12) or the id in hexadecimal digits (version 13). `aborted`
+    `topic` is the name (before version 13) or the id in hexadecimal digits (version 13). `aborted`
     contains the producer id and the first offset of each aborted transaction with records here.
     `diverging` is None if the log has not diverged. Otherwise it contains the largest epoch up to
     the requested one, and its end offset in the broker's log. Records that were fetched beyond that
@@ -131,6 +136,10 @@ def encode(
         forgotten: Partitions to remove from the session.
     """
     parts = [_HEAD.pack(_CONSUMER, max_wait_ms, min_bytes, max_bytes, isolation, *session)]
+    if version < FLEXIBLE:
+        parts += _old_topics(partitions, _old_partition)
+        parts += _old_topics(forgotten, lambda entry: _INT32.pack(entry.partition))
+        return b"".join([*parts, _INT16.pack(0)])  # Empty rack id.
     topics = _by_topic(version, partitions)
     parts.append(varint(len(topics) + 1))
     for topic, group in topics:
@@ -155,9 +164,23 @@ def _by_topic(version: int, partitions: Iterable[FetchPartition]) -> list[tuple[
     """Group adjacent partitions by topic, encoded for a request of this version."""
     topics = groupby(partitions, key=lambda entry: (entry.topic, entry.topic_id))
     return [
-        (bytes.fromhex(topic_id) if version >= _BY_ID else compact_string(topic), list(group))
+        (bytes.fromhex(topic_id) if version >= BY_ID else compact_string(topic), list(group))
         for (topic, topic_id), group in topics
     ]
+
+
+def _old_topics(partitions: Iterable[FetchPartition], pack: Callable[[FetchPartition], bytes]) -> list[bytes]:
+    """Encode an array of topics with their partitions, for version 11."""
+    topics = [(topic.encode(), list(group)) for topic, group in groupby(partitions, key=lambda entry: entry.topic)]
+    parts = [_INT32.pack(len(topics))]
+    for name, group in topics:
+        parts.append(_INT16.pack(len(name)) + name + _INT32.pack(len(group)))
+        parts.extend(pack(entry) for entry in group)
+    return parts
+
+
+def _old_partition(entry: FetchPartition) -> bytes:
+    return _OLD_PARTITION.pack(entry.partition, -1, entry.offset, -1, entry.max_bytes)
 
 
 def largest_response(max_bytes: int) -> int:
@@ -170,7 +193,8 @@ def decode(version: int, body: memoryview, asked: int, max_bytes: int = 0) -> Fe
 
     Args:
         version: Version of the request.
-        body: Response after the correlation id, including the tagged fields of the header.
+        body: Response after the correlation id, including the tagged fields of the header if there
+            are any.
         asked: Number of requested partitions, including earlier requests of the session.
         max_bytes: Requested bytes of committed records. They limit the possible number of aborted
             transactions.
@@ -179,15 +203,18 @@ def decode(version: int, body: memoryview, asked: int, max_bytes: int = 0) -> Fe
         ValueError, IndexError, struct.error: The response is malformed.
     """
     reader = Reader(body, asked)
-    reader.tags()
+    if version >= FLEXIBLE:
+        reader.tags()
     throttle, error, session_id = reader.fixed(_RESPONSE)
     if session_id < 0 and not error:
         # Session ids start at 1 (KIP-227), and brokers (Kafka 4.1.2) fail if a request contains a negative
         # one. Every new connection names the session that has ended, so one damaged response would stop
         # the source permanently.
         raise ValueError(f"session {session_id}")
-    read_topic = reader.uuid if version >= _BY_ID else reader.text
+    read_topic = reader.uuid if version >= BY_ID else reader.text
     max_aborted = _MAX_OPEN + max_bytes // _MIN_ABORTED_BYTES
+    if version < FLEXIBLE:
+        return FetchResponse(throttle, error, session_id, _decode_old_topics(reader, asked, max_aborted))
     fetched: list[FetchedPartition] = []
     for _ in range(reader.array(asked)):
         topic = read_topic()
@@ -197,6 +224,25 @@ def decode(version: int, body: memoryview, asked: int, max_bytes: int = 0) -> Fe
             fetched.append(entry)
         reader.tags()
     return FetchResponse(throttle, error, session_id, fetched)
+
+
+def _decode_old_topics(reader: Reader, asked: int, max_aborted: int) -> list[FetchedPartition]:
+    """Decode the partitions of a response of version 11."""
+    fetched: list[FetchedPartition] = []
+    for _ in range(reader.old_array(asked)):
+        topic = reader.old_text()
+        for _ in range(reader.old_array(asked - len(fetched))):
+            index, error, high_watermark, last_stable, log_start = reader.fixed(_FETCHED)
+            aborted = Rows(reader.old_data(_OLD_ABORTED.size), _OLD_ABORTED)
+            if len(aborted) > max_aborted:
+                raise ValueError(f"{len(aborted)} rows, but at most {max_aborted} are possible")
+            max_aborted -= len(aborted)
+            reader.skip(_REPLICA_BYTES)
+            records = reader.old_data()
+            fetched.append(
+                FetchedPartition(topic, index, error, high_watermark, last_stable, log_start, records, aborted or ())
+            )
+    return fetched
 
 
 def _decode_partition(topic: str, reader: Reader, max_aborted: int) -> FetchedPartition:

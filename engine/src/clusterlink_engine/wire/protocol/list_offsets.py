@@ -11,7 +11,8 @@ from clusterlink_engine.wire.protocol.primitives import compact_string, varint
 from clusterlink_engine.wire.protocol.reader import Reader
 
 API_KEY = 2
-LOWEST, HIGHEST = 4, 7
+LOWEST = 4
+HIGHEST = 7
 FLEXIBLE = 6  # Versions from this one on have tagged fields.
 
 _HEAD = struct.Struct(">ib")  # Replica id, isolation level.

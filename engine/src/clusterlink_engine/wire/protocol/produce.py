@@ -13,7 +13,8 @@ from clusterlink_engine.wire.protocol.primitives import compact_string, varint
 from clusterlink_engine.wire.protocol.reader import Reader, TooManyElementsError
 
 API_KEY = 0
-LOWEST, HIGHEST = 9, 13
+LOWEST = 9
+HIGHEST = 13
 _BY_ID = 13
 _ALL_REPLICAS = -1
 

@@ -113,6 +113,16 @@ class Reader:
         self.skip(size)
         return self.view[begin : self.position]
 
+    def old_data(self, each: int = 1) -> memoryview:
+        """Read bytes, or an array with `each` bytes per element, in the format before KIP-482, without a copy.
+
+        Null is returned as empty.
+        """
+        (count,) = self.fixed(_INT32)
+        begin = self.position
+        self.skip(max(count, 0) * each)
+        return self.view[begin : self.position]
+
     def text(self) -> str:
         """Read a compact string. Null is returned as empty."""
         size = self.varint() - 1

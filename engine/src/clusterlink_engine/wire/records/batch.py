@@ -11,7 +11,15 @@ import fastcrc
 
 from clusterlink_engine.core.batch_header import CONTROL_BIT, DELETE_HORIZON_BIT, TRANSACTIONAL_BIT, BatchHeader
 from clusterlink_engine.wire.protocol.primitives import read_signed_varint
-from clusterlink_engine.wire.records.layout import ATTRIBUTES_AT, CRC, CRC_AT, HEADER_BYTES, PREFIX_BYTES, PRODUCER_AT
+from clusterlink_engine.wire.records.layout import (
+    ATTRIBUTES_AT,
+    CRC,
+    CRC_AT,
+    HEADER_BYTES,
+    MAGIC_AT,
+    PREFIX_BYTES,
+    PRODUCER_AT,
+)
 from clusterlink_engine.wire.records.native import module as _compiled
 
 _LENGTHS = struct.Struct(">qiib")  # Base offset, length after this field, leader epoch, magic.
@@ -114,8 +122,13 @@ def split(records: memoryview) -> list[Batch]:
     return batches
 
 
+def is_old(records: memoryview) -> bool:
+    """Return whether fetched records begin with a message of format 0 or 1."""
+    return len(records) > MAGIC_AT and records[MAGIC_AT] < _MAGIC
+
+
 def _old(view: memoryview, base_offset: int, magic: int) -> Batch:
-    """Return a message of format 0 or 1, whose magic is at the same position. The core rejects it permanently.
+    """Return a message of format 0 or 1, whose magic is at the same position. See `old_formats`.
 
     Raises:
         TornBatchError: The CRC-32 after the length is wrong, so the magic itself may be damaged.

@@ -1,11 +1,11 @@
-"""Decode the records of a batch (magic 2) completely, as a consumer does. The data path never needs this."""
+"""Decode the records of a batch (magic 2) completely, as a consumer does. Copying never needs this."""
 
 import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from clusterlink_engine.core.batch_header import TIMESTAMP_TYPE_BIT
-from clusterlink_engine.wire.protocol.primitives import read_signed_varint
+from clusterlink_engine.wire.protocol.primitives import int64, read_signed_varint
 from clusterlink_engine.wire.records.batch import CODEC_BITS, Batch, TornBatchError
 from clusterlink_engine.wire.records.compression import decompress
 from clusterlink_engine.wire.records.layout import ATTRIBUTES_AT, HEADER_BYTES
@@ -61,7 +61,7 @@ def records_of(batch: Batch) -> Iterator[Record]:
         for _ in range(header.records):
             fields.number()  # The length.
             fields.position += 1  # The attributes.
-            created, offset = base_timestamp + fields.number(), header.base_offset + fields.number()
+            created, offset = int64(base_timestamp + fields.number()), header.base_offset + fields.number()
             key, value = fields.nullable(), fields.nullable()
             headers = [
                 ((fields.nullable() or b"").decode(errors="replace"), fields.nullable()) for _ in range(fields.number())

@@ -8,6 +8,7 @@ epoch 51, base sequence 53, record count 57. The CRC covers everything from the 
 import struct
 
 LENGTH_AT = 8
+MAGIC_AT = 16
 CRC_AT = 17
 ATTRIBUTES_AT = 21
 LAST_DELTA_AT = 23

@@ -52,7 +52,7 @@ def recode(batch: Batch, first: int) -> list[Batch]:
     header = batch.header
     (base_timestamp,) = struct.unpack_from(">q", batch.view, 27)
     append_time = header.max_timestamp if header.attributes & TIMESTAMP_TYPE_BIT else None
-    runs: list[_Run] = []
+    runs: list[Run] = []
     if header.records > MAX_RECORDS:
         raise TornBatchError(f"the batch at offset {header.base_offset} has {header.records} records: too many")
     try:
@@ -70,7 +70,7 @@ def recode(batch: Batch, first: int) -> list[Batch]:
             last = offset
             if offset >= first:
                 if not runs or runs[-1].end != offset:
-                    runs.append(_Run(offset))
+                    runs.append(Run(offset))
                 timestamp = append_time if append_time is not None else int64(base_timestamp + timestamp_delta)
                 runs[-1].add(data[position : position + 1], timestamp, data[rest:end])
             position = end
@@ -143,7 +143,7 @@ def has_bytes(batch: Batch, wanted: bytes) -> bool:
         raise TornBatchError(f"the batch at offset {batch.header.base_offset} cannot be decoded: {error}") from error
 
 
-class _Run:
+class Run:
     """Records without a gap in between: attributes byte, timestamp, and everything after the deltas of each."""
 
     def __init__(self, first: int, records: Sequence[tuple[bytes, int, bytes]] = ()) -> None:
@@ -152,12 +152,15 @@ class _Run:
 
     @property
     def end(self) -> int:
+        """Offset after the last record."""
         return self.first + len(self._records)
 
     def add(self, attributes: bytes, timestamp: int, rest: bytes) -> None:
+        """Add the record at the offset `end`."""
         self._records.append((attributes, timestamp, rest))
 
     def encode(self, attributes: int, largest: int) -> list[Batch]:
+        """Return the records as batches of at most `largest` bytes, unless a single record is larger."""
         base = self._records[0][1]
         newest = max(timestamp for _, timestamp, _ in self._records)
         data = bytearray()
@@ -171,7 +174,7 @@ class _Run:
         half = len(self._records) // 2
         if batch.header.size <= largest or not half:
             return [batch]
-        parts = _Run(self.first, self._records[:half]), _Run(self.first + half, self._records[half:])
+        parts = Run(self.first, self._records[:half]), Run(self.first + half, self._records[half:])
         return [encoded for part in parts for encoded in part.encode(attributes, largest)]
 
 
@@ -208,7 +211,7 @@ def messages(records: Sequence[tuple[int, bytes]]) -> Batch:
     Args:
         records: Timestamp in milliseconds and value of each record, at least one.
     """
-    run = _Run(0, [(b"\0", at, signed_varint(-1) + signed_varint(len(value)) + value + b"\0") for at, value in records])
+    run = Run(0, [(b"\0", at, signed_varint(-1) + signed_varint(len(value)) + value + b"\0") for at, value in records])
     size = sum(len(value) for _, value in records)
     (batch,) = run.encode(0, HEADER_BYTES + size + _MAX_OVERHEAD * len(records))
     return batch
