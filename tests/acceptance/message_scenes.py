@@ -87,6 +87,7 @@ def _(s: Scene) -> None:
         'security_protocol = "SASL_SSL"\n    sasl = { mechanism = "AWS_MSK_IAM", username = "u", password = "p" }',
         "tls = {}",
         'security_protocol = "SSL"\n    tls = { key_pem = "k" }',
+        'proxy = { url = "http://proxy:3128", password = "p" }',
     ]
     s.write("".join(link(label=f"x{number}", remote=remote) for number, remote in enumerate(remotes)))
     s.show("validate")

@@ -81,10 +81,19 @@ OAUTH_UPDATES: Values = {
     "remote_cluster.sasl.oauth.extensions": {"logicalCluster": "lkc-1"},
     "remote_cluster.sasl.oauth.ca_pem": "ca",
 }
+# Attributes of other ways to connect, each with the `remote_cluster` in which it changes.
+_ROLE = {"sasl": {"mechanism": "AWS_MSK_IAM", "aws_region": "eu-central-1", "aws_role_arn": "first"}}
+_KERBEROS = {"sasl": {"mechanism": "GSSAPI", "username": "mirror", "keytab": "first"}}
+_PROXY = {**_KERBEROS, "proxy": {"url": "first", "username": "first", "password": "first"}}
+ACCESS_UPDATES: Values = {
+    "remote_cluster.sasl.aws_role_arn": _ROLE,
+    **{f"remote_cluster.sasl.{name}": _KERBEROS for name in ("keytab", "kerberos_service_name")},
+    **{f"remote_cluster.proxy.{name}": _PROXY for name in ("url", "username", "password")},
+}
 # Write-only attributes, which have a version (test_secrets.py).
 SECURITY_UPDATES_APART = {
     f"remote_cluster.{name}"
-    for secret in ("sasl.password", "sasl.oauth.client_secret", "tls.key_pem")
+    for secret in ("sasl.password", "sasl.oauth.client_secret", "tls.key_pem", "sasl.keytab", "proxy.password")
     for name in (f"{secret}_wo", f"{secret}_wo_version")
 }
 MIRROR_UPDATES: Values = {
@@ -121,6 +130,7 @@ def _leaves(attributes: Mapping[str, Attribute], path: str = "") -> Iterator[tup
 def test_tables_contain_every_attribute() -> None:
     link, mirror = dict(_leaves(link_schema.SCHEMA.attributes)), dict(_leaves(mirror_topic_schema.SCHEMA.attributes))
     updates = {*LINK_UPDATES, *LINK_UPDATES_APART, *SECURITY_UPDATES, *OAUTH_UPDATES, *SECURITY_UPDATES_APART}
+    updates |= set(ACCESS_UPDATES)
     assert updates | set(LINK_REPLACEMENTS) == set(link)
     assert set(MIRROR_UPDATES) | set(MIRROR_REPLACEMENTS) | MIRROR_ELSEWHERE == set(mirror)
     # Plan detects another cluster, but may not know its id yet.
@@ -214,6 +224,17 @@ def test_a_link_in_place_and_back_imported_and_written(
     assert {name for name in full if full[name] != imported[name]} == {"on_destroy", "timeouts"} <= NOT_IMPORTED
     terraform.run("state", "rm", LINK)
     _expect_generated(terraform, tmp_path, {LINK: "x"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", ACCESS_UPDATES)
+def test_roles_keytabs_and_proxies_in_place(terraform_of_fake: Terraform, path: str) -> None:
+    values = _link("broker:9092")
+    values["remote_cluster"] |= {"security_protocol": "SASL_SSL", **ACCESS_UPDATES[path]}
+    _write(terraform_of_fake, values)
+    terraform_of_fake.apply()
+    _write(terraform_of_fake, _put(values, path, "second"))
+    _step(terraform_of_fake, LINK, path, "second", link_schema.SCHEMA.attributes)
 
 
 def test_the_prefix_of_groups_in_place(terraform: Terraform, engine: Engine, client: EngineClient) -> None:

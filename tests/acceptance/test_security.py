@@ -17,6 +17,7 @@ from tests.support import produce, topics, ways
 from tests.support.compare import assert_mirrors
 from tests.support.engine import EngineProcess
 from tests.support.token_server import TokenServer
+from tests.support.tunnel_proxy import TunnelProxy
 from tests.support.waiting import wait_until
 
 LINK = "clusterlink_link.secured"
@@ -250,6 +251,21 @@ def test_the_example_with_tokens(
     finally:
         server.clients[ways.USER] = ways.CLIENT_SECRET
     terraform.run("destroy", "-json", "-auto-approve", "-input=false", *given, "-var=client_secret_version=2")
+
+
+@pytest.mark.slow
+def test_a_proxy_with_a_login_is_added_and_removed(terraform: Terraform, secured: KafkaCluster) -> None:
+    terraform.environment["TF_VAR_password"] = OTHER
+    port = secured.nodes[0].port
+    terraform.step(link(secured.bootstrap_servers), {LINK: "create"})
+    with TunnelProxy({("127.0.0.1", port): port}, "tunnel", OTHER) as proxy:
+        login = 'username = "tunnel", password_wo = var.password, password_wo_version = 1'
+        terraform.step(
+            link(secured.bootstrap_servers, f'proxy = {{ url = "{proxy.url("socks5")}", {login} }}'), {LINK: "update"}
+        )
+        assert proxy.asked
+        assert OTHER not in json.dumps(terraform.state)
+    terraform.step(link(secured.bootstrap_servers), {LINK: "update"})
 
 
 def _wait_until_caught_up(secured: KafkaCluster, engine: RealEngine, name: str) -> None:

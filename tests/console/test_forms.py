@@ -10,6 +10,7 @@ from clusterlink_proto import v1
 from tests.support import topics
 from tests.support.browser import Browser
 from tests.support.engine import EngineProcess
+from tests.support.tunnel_proxy import TunnelProxy
 
 StartEngine = Callable[..., EngineProcess]
 
@@ -93,4 +94,35 @@ def test_the_life_of_a_link(
     browser.click("Delete …")
     browser.click("Delete the link")
     browser.wait_for("There is no link yet.")
+    browser.errors()  # The browser reports the calls that the engine has refused.
+
+
+@pytest.mark.slow
+def test_a_proxy_a_role_and_a_keytab(source_cluster: KafkaCluster, start_engine: StartEngine, browser: Browser) -> None:
+    engine, port = start_engine(), source_cluster.nodes[0].port
+    with TunnelProxy({("127.0.0.1", port): port}, "tunnel", "word") as proxy:
+        browser.open(engine.http_address)
+        browser.click("Create a link …")
+        browser.fill("Name of the link", "proxied")
+        browser.fill("Bootstrap servers of the remote cluster", source_cluster.bootstrap_servers)
+        browser.fill("Proxy", proxy.url("http"))
+        browser.fill("Login for the proxy", "tunnel")
+        browser.fill("Password for the proxy", "word")
+        browser.click("Preview")
+        browser.click("Create the link")
+        browser.wait_for("Link proxied")
+        assert proxy.asked
+
+        browser.click("Change …")
+        browser.fill("Security protocol", "SASL_SSL")
+        browser.fill("Mechanism", "AWS_MSK_IAM")
+        browser.fill("AWS region", "eu-central-1")
+        browser.fill("AWS role (ARN)", "arn:aws:iam::111122223333:role/mirror")
+        browser.click("Preview")
+        browser.wait_for("limits.aws_role_arns")
+        browser.fill("Mechanism", "GSSAPI")
+        browser.fill("User name", "mirror")
+        browser.fill("Keytab (base64)", "BQI=")
+        browser.click("Preview")
+        browser.wait_for("The engine accepts the change.")
     browser.errors()  # The browser reports the calls that the engine has refused.

@@ -61,9 +61,11 @@ def _check_security(remote: v1.RemoteCluster) -> None:
         raise RefusedError(
             grpc.StatusCode.INVALID_ARGUMENT, "INVALID", "sasl does not fit.", "link.remote_cluster.sasl"
         )
-    if remote.sasl.mechanism == "OAUTHBEARER":
+    if remote.sasl.mechanism == "OAUTHBEARER" or remote.sasl.aws_role_arn:
         return
-    for name in ("mechanism", "username", "password") if is_sasl else ():
+    for name in (
+        ("mechanism", "username", "keytab" if remote.sasl.mechanism == "GSSAPI" else "password") if is_sasl else ()
+    ):
         if not getattr(remote.sasl, name):
             where = f"link.remote_cluster.sasl.{name}"
             raise RefusedError(grpc.StatusCode.INVALID_ARGUMENT, "INVALID", f"sasl needs a {name}.", where)
@@ -75,10 +77,13 @@ def shown(link: v1.Link) -> v1.Link:
     shown.CopyFrom(link)
     if shown.remote_cluster.HasField("sasl"):
         shown.remote_cluster.sasl.ClearField("password")
+        shown.remote_cluster.sasl.ClearField("keytab")
         if shown.remote_cluster.sasl.HasField("oauth"):
             shown.remote_cluster.sasl.oauth.ClearField("client_secret")
     if shown.remote_cluster.HasField("tls"):
         shown.remote_cluster.tls.ClearField("key_pem")
+    if shown.remote_cluster.HasField("proxy"):
+        shown.remote_cluster.proxy.ClearField("password")
     shown.gap_filling = v1.GAP_FILLING_MARKERS
     shown.write_guard = v1.WRITE_GUARD_ACL
     shown.state_since.GetCurrentTime()

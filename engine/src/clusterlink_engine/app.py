@@ -62,6 +62,7 @@ from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.runtime.link import LinkRuntime, Local
 from clusterlink_engine.runtime.roles import Listeners
+from clusterlink_engine.security import msk_iam
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
 from clusterlink_engine.state.records import CLAIM_KEY, Claim
@@ -151,6 +152,7 @@ class Process:
         self._leaving = False
         self._tasks = Tasks(end)
         self._members = Tasks(end)
+        msk_iam.allow_for_links(settings.limits.aws_role_arns)
         local, replication = settings.local_cluster, settings.replication
         self._cluster = Cluster(
             Side.LOCAL, local.bootstrap_servers, local, timeout=replication.request_timeout_ms / 1000

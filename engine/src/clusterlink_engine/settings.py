@@ -16,7 +16,7 @@ from pydantic import Field, ValidationError, ValidationInfo, field_validator, mo
 from clusterlink_engine.address import bootstrap_addresses, parse_address
 from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.security.connection import Security, TlsFiles
-from clusterlink_engine.security.sasl import LocalSasl
+from clusterlink_engine.security.sasl import ROLE_ARN, LocalSasl
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings_api import Api, ApiTls, Certificate, Http, ListenAddress, Role, Token
 from clusterlink_engine.settings_errors import first_problem
@@ -131,6 +131,22 @@ class Limits(Section):
     min_sync_interval_ms: int = Field(default=1000, ge=1)
     """Shortest interval of a synchronization task in milliseconds. Default 1000. Shorter intervals
     put unnecessary load on the source brokers."""
+
+    aws_role_arns: tuple[str, ...] = ()
+    """AWS roles that links may assume with the identity of the engine's machine, as a list or separated
+    by spaces. Every admin of the API can use each of them. Default: none."""
+
+    @field_validator("aws_role_arns", mode="before")
+    @classmethod
+    def _listed(cls, value: Any) -> Any:
+        return value.split() if isinstance(value, str) else value
+
+    @field_validator("aws_role_arns")
+    @classmethod
+    def _are_roles(cls, value: tuple[str, ...]) -> tuple[str, ...]:
+        if not all(map(ROLE_ARN.fullmatch, value)):
+            raise ValueError("write each role as arn:aws:iam::ACCOUNT:role/NAME, without wildcards")
+        return value
 
 
 class State(Section):

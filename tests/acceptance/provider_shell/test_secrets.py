@@ -66,14 +66,17 @@ def files_with(directory: Path, word: str) -> list[str]:
 
 KEPT = {"password": None, "password_wo": None, "password_wo_version": 1}
 NO_PASSWORD = dict.fromkeys(KEPT)
-USER = {"mechanism": "SCRAM-SHA-512", "username": "u", **KEPT, "oauth": None, "aws_region": None}
+UNUSED = dict.fromkeys(
+    ("aws_region", "aws_role_arn", "keytab", "keytab_wo", "keytab_wo_version", "kerberos_service_name")
+)
+USER = {"mechanism": "SCRAM-SHA-512", "username": "u", **KEPT, "oauth": None, **UNUSED}
 CLIENT = {
     "token_endpoint_url": "https://tokens.example/",
     "client_id": "c",
     "client_secret_wo_version": 1,
     **dict.fromkeys(("client_secret", "client_secret_wo", "scope", "parameters", "extensions", "ca_pem")),
 }
-TOKENS = {"mechanism": "OAUTHBEARER", "username": None, **NO_PASSWORD, "oauth": CLIENT, "aws_region": None}
+TOKENS = {"mechanism": "OAUTHBEARER", "username": None, **NO_PASSWORD, "oauth": CLIENT, **UNUSED}
 
 
 @pytest.mark.parametrize(("sasl", "kept"), [(WRITTEN, USER), (BEARER, TOKENS)], ids=["password", "client secret"])
@@ -217,7 +220,7 @@ _BOTH = 'sasl = { mechanism = "PLAIN", username = "u", password = "x", password_
 _NONE = 'sasl = { mechanism = "PLAIN", username = "u" }'
 _NO_VERSION = 'sasl = { mechanism = "PLAIN", username = "u", password_wo = "y" }'
 _VERSION_ALONE = 'sasl = { mechanism = "PLAIN", username = "u", password = "x", password_wo_version = 1 }'
-_UNKNOWN_MECHANISM = 'sasl = { mechanism = "GSSAPI", username = "u", password = "x" }'
+_UNKNOWN_MECHANISM = 'sasl = { mechanism = "NTLM", username = "u", password = "x" }'
 _TLS = 'tls = { ca_pem = "x" }'
 _NO_KEY = 'tls = { certificate_pem = "x" }'
 _KEY_ALONE = 'tls = { key_pem = "x" }'
@@ -236,7 +239,7 @@ _RESOURCE = 'resource "clusterlink_link" "x" {'
         ((PROTOCOL, _BOTH), "Two values for password", _RESOURCE),
         ((PROTOCOL, _NO_VERSION), "Missing password_wo_version", _RESOURCE),
         ((PROTOCOL, _VERSION_ALONE), "Unexpected password_wo_version", _RESOURCE),
-        ((PROTOCOL, _UNKNOWN_MECHANISM), "Not supported yet", _RESOURCE),
+        ((PROTOCOL, _UNKNOWN_MECHANISM), "Invalid value", _RESOURCE),
         (('security_protocol = "SSL"', _PLAIN), "Unexpected sasl", _RESOURCE),
         (('security_protocol = "SASL_SSL"',), "Missing sasl", 'security_protocol = "SASL_SSL"'),
         ((_TLS,), "Unexpected tls", _TLS),

@@ -107,7 +107,7 @@ def test_how_to_authenticate_getsout_secrets_and_can_be_given(sasl: Sasl) -> Non
 @pytest.mark.parametrize(
     ("sasl", "field", "said"),
     [
-        ({"mechanism": "GSSAPI"}, "mechanism", 'mechanism "GSSAPI" is unknown; use one of PLAIN'),
+        ({"mechanism": "NTLM"}, "mechanism", 'mechanism "NTLM" is unknown; use one of PLAIN'),
         ({"mechanism": ""}, "mechanism", "is unknown"),
         ({"mechanism": "PLAIN", "password": "hidden"}, "username", "username is required for PLAIN"),
         ({"mechanism": "PLAIN", "username": "u"}, "password", "password is required for PLAIN"),

@@ -25,6 +25,10 @@ VALUES = {
     "sasl.oauthbearer.extensions": "logicalCluster=l",
     "https.ca.pem": "-----BEGIN\\nCA",
     "aws.region": "eu-central-1",
+    "aws.role.arn": "arn:aws:iam::111122223333:role/mirror",
+    "sasl.kerberos.service.name": "broker",
+    "proxy.url": "socks5://p:1080",
+    "proxy.username": "tunnel",
     "ssl.truststore.certificates": "-----BEGIN\\nCA",
     "ssl.keystore.certificate.chain": "-----BEGIN\\nCERTIFICATE",
     "ssl.endpoint.identification.algorithm": "none",
@@ -54,8 +58,8 @@ def test_every_property_comes_out_as_it_went_in() -> None:
     fields = put(link, VALUES)
     assert fields == [
         *("acl_sync", "auto_create_mirror_topics", "config", "consumer_offset_sync", "mirror_start_offset", "mode"),
-        *("paused", "remote_cluster.bootstrap_servers", "remote_cluster.sasl", "remote_cluster.security_protocol"),
-        "remote_cluster.tls",
+        *("paused", "remote_cluster.bootstrap_servers", "remote_cluster.proxy", "remote_cluster.sasl"),
+        *("remote_cluster.security_protocol", "remote_cluster.tls"),
         *("topic_config_sync", "topic_prefix"),
     ]
     found = {entry.name: entry.value for entry in read(link)}
@@ -69,6 +73,7 @@ def test_every_property_comes_out_as_it_went_in() -> None:
     left.remote_cluster.SetInParent()
     left.remote_cluster.sasl.oauth.SetInParent()
     left.remote_cluster.tls.SetInParent()
+    left.remote_cluster.proxy.SetInParent()
     for sync in (left.acl_sync, left.auto_create_mirror_topics, left.consumer_offset_sync, left.topic_config_sync):
         sync.SetInParent()
     assert link == left

@@ -13,6 +13,7 @@ from clusterlink_provider.resources.link import convert, security_rules
 Object = dict[str, Any]
 NOTHING = {"password": None, "password_wo": None, "password_wo_version": None}
 SCRAM: Object = {"mechanism": "SCRAM-SHA-256", "username": "u", **NOTHING, "oauth": None, "aws_region": None}
+SCRAM |= dict.fromkeys(("aws_role_arn", "keytab", "keytab_wo", "keytab_wo_version", "kerberos_service_name"))
 PASSWORD = {**SCRAM, "password": "hidden"}
 WRITTEN = {**SCRAM, "password_wo": "hidden", "password_wo_version": 1}
 SASL = ("remote_cluster", "sasl")
@@ -25,6 +26,8 @@ OAUTH: Object = {
 WRITTEN_OAUTH = {**OAUTH, "client_secret": None, "client_secret_wo": "hidden", "client_secret_wo_version": 1}
 BEARER = {**SCRAM, "mechanism": "OAUTHBEARER", "username": None, "oauth": OAUTH}
 MSK = {**PASSWORD, "mechanism": "AWS_MSK_IAM", "aws_region": "eu-central-1"}
+ROLE = {**MSK, "username": None, "password": None, "aws_role_arn": "arn:aws:iam::111122223333:role/mirror"}
+KERBEROS = {**SCRAM, "mechanism": "GSSAPI", "keytab": "BQI=", "kerberos_service_name": "broker"}
 NO_TLS: Object = {
     **dict.fromkeys(("ca_pem", "certificate_pem", "key_pem", "key_pem_wo", "key_pem_wo_version")),
     "accept_any_server_name": False,
@@ -36,7 +39,14 @@ TLS = ("remote_cluster", "tls")
 
 def remote(protocol: Any, sasl: Any = None, tls: Any = None) -> Object:
     servers = SetValue(["a:1"])
-    return {"bootstrap_servers": servers, "cluster_id": None, "security_protocol": protocol, "sasl": sasl, "tls": tls}
+    return {
+        "bootstrap_servers": servers,
+        "cluster_id": None,
+        "security_protocol": protocol,
+        "sasl": sasl,
+        "tls": tls,
+        "proxy": None,
+    }
 
 
 @pytest.mark.parametrize(
@@ -55,6 +65,13 @@ def remote(protocol: Any, sasl: Any = None, tls: Any = None) -> Object:
         ("SSL", PASSWORD, "Unexpected sasl", SASL),
         ("SASL_SSL", None, "Missing sasl", ("remote_cluster", "security_protocol")),
         ("SASL_SSL", PASSWORD, None, ()),
+        ("SASL_SSL", ROLE, None, ()),
+        ("SASL_SSL", {**ROLE, "aws_role_arn": UNKNOWN}, None, ()),
+        ("SASL_SSL", {**ROLE, "username": "u"}, "Unexpected username", (*SASL, "username")),
+        ("SASL_SSL", {**PASSWORD, "aws_role_arn": "a"}, "Unexpected aws_role_arn", (*SASL, "aws_role_arn")),
+        ("SASL_SSL", KERBEROS, None, ()),
+        ("SASL_SSL", {**KERBEROS, "password": "p"}, "Unexpected password", (*SASL, "password")),
+        ("SASL_SSL", {**PASSWORD, "keytab": "k"}, "Unexpected keytab", (*SASL, "keytab")),
         ("SASL_PLAINTEXT", SCRAM, None, ()),
         ("SASL_PLAINTEXT", {**SCRAM, "password": UNKNOWN}, None, ()),
         ("SASL_PLAINTEXT", {**SCRAM, "password_wo": UNKNOWN}, None, ()),
@@ -262,6 +279,21 @@ def test_the_key_reaches_the_engine_and_comes_back_from_the_plan_only(given: Obj
     assert (tls.ca_pem, tls.certificate_pem, tls.key_pem) == ("a", "c", "hidden")
     tls.ClearField("key_pem")
     message.state = v1.LINK_STATE_ACTIVE
+    assert convert.from_message(message, state)["remote_cluster"] == state["remote_cluster"]
+
+
+@pytest.mark.parametrize("given", [ROLE, KERBEROS])
+def test_roles_keytabs_and_proxies_reach_the_engine_and_come_back(given: Object) -> None:
+    state = planned("SASL_SSL", given)
+    state["remote_cluster"]["proxy"] = {"url": "http://p:1", "username": "u", **NOTHING, "password": "hidden"}
+    diagnostics = Diagnostics()
+    security_rules.require_secrets(state, ["remote_cluster.sasl", "remote_cluster.proxy"], diagnostics)
+    assert not diagnostics.has_errors
+    message = convert.to_message(state, state)
+    sent = message.remote_cluster
+    assert (sent.sasl.keytab or None, sent.proxy.password) == (given["keytab"], "hidden")
+    sent.sasl.ClearField("keytab")
+    sent.proxy.ClearField("password")
     assert convert.from_message(message, state)["remote_cluster"] == state["remote_cluster"]
 
 

@@ -131,7 +131,7 @@ def test_validation_skips_only_what_is_unknown() -> None:
             "cluster_id": UNKNOWN,
             "security_protocol": "TLS",
             "sasl": {
-                "mechanism": "GSSAPI",
+                "mechanism": "NTLM",
                 "username": "",
                 "password": "",
                 "password_wo": UNKNOWN,

@@ -33,6 +33,7 @@ from clusterlink_engine.preflight.report import Check
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.security.connection import Tls
+from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import OAuth, Sasl
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.sync.task import SyncTask
@@ -79,6 +80,7 @@ def link_spec(message: v1.Link) -> LinkSpec:
             security_protocol=protocol,  # type: ignore[arg-type] # checked
             sasl=_sasl(remote.sasl) if remote.HasField("sasl") else None,
             tls=_tls(remote.tls) if remote.HasField("tls") else None,
+            proxy=_proxy(remote.proxy) if remote.HasField("proxy") else None,
         ),
         topic_prefix=message.topic_prefix,
         paused=message.paused,
@@ -141,10 +143,9 @@ def changed_link_spec(message: v1.Link, fields: Collection[str]) -> LinkSpec:
     """
     wanted = v1.Link()
     wanted.CopyFrom(message)
-    if "remote_cluster.sasl" not in fields:
-        wanted.remote_cluster.ClearField("sasl")
-    if "remote_cluster.tls" not in fields:
-        wanted.remote_cluster.ClearField("tls")
+    for name in ("sasl", "tls", "proxy"):
+        if f"remote_cluster.{name}" not in fields:
+            wanted.remote_cluster.ClearField(name)
     return link_spec(wanted)
 
 
@@ -157,7 +158,14 @@ def _sasl(message: v1.Sasl) -> Sasl:
         password=message.password,
         oauth=_oauth(message.oauth) if message.HasField("oauth") else None,
         aws_region=message.aws_region,
+        aws_role_arn=message.aws_role_arn,
+        keytab=message.keytab,
+        kerberos_service_name=message.kerberos_service_name,
     )
+
+
+def _proxy(message: v1.Proxy) -> Proxy:
+    return _checked("proxy", Proxy, url=message.url, username=message.username, password=message.password)
 
 
 def _oauth(message: v1.OAuth) -> OAuth:
@@ -294,6 +302,8 @@ def link(
     )
     if stored.remote.sasl is not None:
         message.remote_cluster.sasl.CopyFrom(_shown_sasl(stored.remote.sasl))
+    if (proxy := stored.remote.proxy) is not None:
+        message.remote_cluster.proxy.CopyFrom(v1.Proxy(url=proxy.url, username=proxy.username))
     tls = stored.remote.tls
     if tls is not None:
         shown = v1.Tls(
@@ -316,7 +326,13 @@ def link(
 
 def _shown_sasl(sasl: Sasl) -> v1.Sasl:
     """Describe the authentication of a link without its secrets."""
-    message = v1.Sasl(mechanism=sasl.mechanism, username=sasl.username, aws_region=sasl.aws_region)
+    message = v1.Sasl(
+        mechanism=sasl.mechanism,
+        username=sasl.username,
+        aws_region=sasl.aws_region,
+        aws_role_arn=sasl.aws_role_arn,
+        kerberos_service_name=sasl.kerberos_service_name,
+    )
     if sasl.oauth is not None:
         oauth = v1.OAuth(
             token_endpoint_url=sasl.oauth.token_endpoint_url,

@@ -29,6 +29,7 @@ _TEXTS: Mapping[str, int] = {
     "OAuth.ca_pem": _CA_BUNDLE,
     "OAuth.client_secret": 16 * 1024,
     "OAuth.scope": 4 * 1024,
+    "Sasl.keytab": 64 * 1024,
     "Sasl.password": 16 * 1024,
 }
 

@@ -1,6 +1,7 @@
 """Commands `clusterlink link`: create, change, delete and show links."""
 
 import argparse
+import base64
 import getpass
 import os
 import sys
@@ -24,14 +25,14 @@ from clusterlink_engine.cli.lag import time_of
 from clusterlink_engine.cli.output import for_scripts, is_for_scripts, name_of, print_dry_run, show, table
 from clusterlink_engine.printable import counted, printable, some_of
 from clusterlink_engine.security import pem
-from clusterlink_engine.security.mechanisms import AWS_MSK_IAM, OAUTHBEARER
+from clusterlink_engine.security.mechanisms import AWS_MSK_IAM, GSSAPI, OAUTHBEARER
 from clusterlink_proto import v1
 
 PASSWORD_VARIABLE = "CLUSTERLINK_REMOTE_PASSWORD"  # noqa: S105 - the name of the variable
 
 _DRY_RUN = "validate and connect as the real command does, but change nothing"
 
-_SASL, _TLS = "remote_cluster.sasl", "remote_cluster.tls"
+_SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_cluster.proxy"
 # Kind of PEM block that each file must contain, by the beginning of the option's name.
 _PEM_FILES = {"ca": pem.CERTIFICATE, "certificate": pem.CERTIFICATE, "key": pem.PRIVATE_KEY}
 
@@ -106,6 +107,7 @@ def add(link: Any) -> None:
     for parser in (shown, changed):
         parser.add_argument("name", metavar="LINK")
     changed.set_defaults(bootstrap=None, username=None, password_file=None, mode=None)
+    changed.set_defaults(keytab_file=None, proxy=None, proxy_username=None, proxy_password_file=None)
     changed.set_defaults(**{f"tls_{part}_file": None for part in _PEM_FILES})
     _add_configuration(changed)
     changed.add_argument("--dry-run", action="store_true", help=_DRY_RUN)
@@ -120,10 +122,20 @@ def _add_connection(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--username",
-        help="user name for PLAIN and SCRAM; the password, or the client secret of OAUTHBEARER, comes from "
-        f"--password-file or ${PASSWORD_VARIABLE}, or you are asked for it",
+        help="user name for PLAIN and SCRAM, or principal for GSSAPI; the password, or the client secret of "
+        f"OAUTHBEARER, comes from --password-file or ${PASSWORD_VARIABLE}, or you are asked for it",
     )
     parser.add_argument("--password-file", type=Path, metavar="FILE", help="file that contains only the password")
+    parser.add_argument("--keytab-file", type=Path, metavar="FILE", help="keytab of the principal, for GSSAPI")
+    parser.add_argument(
+        "--proxy",
+        metavar="URL",
+        help='proxy to the remote cluster: socks5://HOST:PORT or http://HOST:PORT; "" removes it',
+    )
+    parser.add_argument("--proxy-username", metavar="NAME", help="user name, if the proxy requires a login")
+    parser.add_argument(
+        "--proxy-password-file", type=Path, metavar="FILE", help="file that contains only the password for the proxy"
+    )
     for part, text in (
         ("ca", "trusted CAs (PEM); default: those of the engine's machine"),
         ("certificate", "client certificate (PEM), for brokers that require one"),
@@ -369,8 +381,12 @@ def _properties(options: argparse.Namespace) -> dict[str, str]:
             found.setdefault(enable, "true")
         elif exclude:
             raise UsageError(f"--exclude-{kind} needs --include-{kind}, because both together replace the filters")
-    if options.bootstrap is not None:
-        found["bootstrap.servers"] = options.bootstrap
+    given = {
+        "bootstrap.servers": options.bootstrap,
+        "proxy.url": options.proxy,
+        "proxy.username": options.proxy_username,
+    }
+    found |= {name: value for name, value in given.items() if value is not None}
     if options.mode:
         found["link.mode"] = options.mode
     return found
@@ -385,7 +401,12 @@ def _put(link: v1.Link, wanted: dict[str, str], options: argparse.Namespace) -> 
             f"--password-file has no effect, because the link {link.name} does not use SASL; set security.protocol and "
             "sasl.mechanism with --config"
         )
-    is_given = options.username is not None or options.password_file is not None
+    if options.keytab_file is not None and sasl.mechanism != GSSAPI:
+        raise UsageError("--keytab-file has no effect; set sasl.mechanism=GSSAPI with --config")
+    if _PROXY in fields or options.proxy_password_file is not None:
+        _put_proxy(link.remote_cluster, wanted, options)
+        fields.append(_PROXY)
+    is_given = any(value is not None for value in (options.username, options.password_file, options.keytab_file))
     if is_given or (not fields and sasl.mechanism and PASSWORD_VARIABLE in os.environ):
         fields.append(_SASL)
     if _SASL in fields and not sasl.mechanism and options.username is None:
@@ -398,22 +419,54 @@ def _put(link: v1.Link, wanted: dict[str, str], options: argparse.Namespace) -> 
     return sorted(set(fields))
 
 
+def _put_proxy(remote: v1.RemoteCluster, wanted: dict[str, str], options: argparse.Namespace) -> None:
+    """Set the password of the proxy, or remove a proxy whose URL was emptied."""
+    if wanted.get("proxy.url") == "":
+        remote.ClearField("proxy")
+    elif options.proxy_password_file is not None:
+        remote.proxy.password = read_file(options.proxy_password_file).rstrip("\r\n")
+    elif remote.proxy.username:
+        raise UsageError('the password for the proxy is missing; add --proxy-password-file, or --proxy-username ""')
+    elif not remote.proxy.url:
+        remote.ClearField("proxy")
+
+
 def _put_secret(sasl: v1.Sasl, options: argparse.Namespace) -> None:
-    """Set the user name and password, or the client secret, and clear the fields of other mechanisms."""
+    """Set the user name and the secret of the mechanism, and clear the fields of other mechanisms."""
+    if sasl.mechanism != GSSAPI:
+        sasl.ClearField("kerberos_service_name")
+    if sasl.mechanism != AWS_MSK_IAM:
+        sasl.ClearField("aws_region")
+        sasl.ClearField("aws_role_arn")
     if sasl.mechanism == OAUTHBEARER:
         if options.username is not None:
             raise UsageError(
                 "--username cannot be used with OAUTHBEARER; set sasl.oauthbearer.client.credentials.client.id"
             )
-        for name in ("username", "password", "aws_region"):
+        for name in ("username", "password"):
             sasl.ClearField(name)
         sasl.oauth.client_secret = _password(options, sasl.oauth.client_id)
         return
     sasl.ClearField("oauth")
-    if sasl.mechanism != AWS_MSK_IAM:
-        sasl.ClearField("aws_region")
+    if sasl.aws_role_arn:
+        if options.username is not None or options.password_file is not None:
+            raise UsageError("an access key cannot be used with a role; remove it, or add --config aws.role.arn=")
+        sasl.ClearField("username")
+        return
     sasl.username = sasl.username if options.username is None else options.username
-    sasl.password = _password(options, sasl.username)
+    if sasl.mechanism == GSSAPI:
+        sasl.keytab = _keytab(options)
+    else:
+        sasl.password = _password(options, sasl.username)
+
+
+def _keytab(options: argparse.Namespace) -> str:
+    if options.keytab_file is None or options.password_file is not None:
+        raise UsageError("GSSAPI needs a keytab and no password; set --keytab-file")
+    try:
+        return base64.b64encode(options.keytab_file.read_bytes()).decode()
+    except OSError as error:
+        raise UsageError(f"{options.keytab_file}: cannot be read: {error.strerror}") from error
 
 
 def _put_tls(remote: v1.RemoteCluster, options: argparse.Namespace) -> bool:
@@ -466,6 +519,7 @@ def _show(options: argparse.Namespace, link: v1.Link) -> int:
         ("since", time_of(link.state_since) if link.HasField("state_since") else ""),
         ("why", _why(link)),
         ("remote cluster", f"{link.remote_cluster.cluster_id} at {', '.join(link.remote_cluster.bootstrap_servers)}"),
+        ("proxy", link.remote_cluster.proxy.url),
         ("topic prefix", link.topic_prefix),
         ("mirror topics", str(link.mirror_topic_count)),
         ("foreign writes", _WRITE_GUARD[link.write_guard]),

@@ -117,7 +117,14 @@ def run(options: argparse.Namespace) -> int:
         partitions = frozenset(options.partition or ())
         reports = {
             mirror.name: _compare(
-                Job(local=loaded.local_cluster, link=link, mirror=mirror, options=chosen, partitions=partitions)
+                Job(
+                    local=loaded.local_cluster,
+                    link=link,
+                    mirror=mirror,
+                    options=chosen,
+                    partitions=partitions,
+                    aws_role_arns=loaded.limits.aws_role_arns,
+                )
             )
             for mirror in mirrors
         }

@@ -10,7 +10,7 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str:
     """Return who would receive the stored secret of a link for the first time because of an update.
 
     The mechanism and the token endpoint belong to `sasl`, which can only be changed together with
-    its secret.
+    its secret. The same holds for the proxy and its password.
 
     Args:
         stored: Stored remote cluster. Its secret is also the one in `wanted`.
@@ -19,7 +19,7 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str:
     Returns:
         Words that follow "would send it", or an empty text if there is no new recipient.
     """
-    if stored.sasl is None or wanted.sasl is None:
+    if stored.sasl is None or wanted.sasl is None or stored.sasl.aws_role_arn:  # A role has no stored secret.
         return ""
     if added := sorted({*wanted.bootstrap_servers} - {*stored.bootstrap_servers}):
         return f"to {', '.join(added)}"
@@ -27,6 +27,9 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str:
         return f"without TLS ({wanted.security_protocol})"
     if stored.security.uses_tls and _trusted(stored) != _trusted(wanted):
         return "to servers with certificates of other CAs or with other names"
+    # A proxy decides which server a name leads to, so it also matters if one is removed.
+    if (stored.proxy and stored.proxy.url) != (wanted.proxy and wanted.proxy.url):
+        return f"through the proxy {wanted.proxy.url}" if wanted.proxy is not None else "without its proxy"
     return ""
 
 

@@ -6,14 +6,15 @@ field states its invariant.
 """
 
 from enum import StrEnum
-from typing import Literal, TypedDict, Unpack
+from typing import Any, Literal, TypedDict, Unpack
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, SerializerFunctionWrapHandler, model_serializer
 
 from clusterlink_engine.model.acls import Acl, AclFilter, denial
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
-from clusterlink_engine.security.connection import Security, Tls
+from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
+from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import Sasl
 
 DEFAULT_TOPIC_CONFIG_SYNC_MS = 5000
@@ -71,11 +72,19 @@ class RemoteCluster(Stored):
     security_protocol: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"] = "PLAINTEXT"
     sasl: Sasl | None = None
     tls: Tls | None = None
+    proxy: Proxy | None = None
+
+    @model_serializer(mode="wrap")
+    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Leave out a missing proxy, for the reasons of `sasl.LATER_FIELDS`."""
+        return {name: value for name, value in dump(self).items() if value or name != "proxy"}
 
     @property
     def security(self) -> Security:
         """Security settings for connections."""
-        return Security(security_protocol=self.security_protocol, sasl=self.sasl, tls=self.tls)
+        if self.proxy is None:
+            return Security(security_protocol=self.security_protocol, sasl=self.sasl, tls=self.tls)
+        return RemoteSecurity(security_protocol=self.security_protocol, sasl=self.sasl, tls=self.tls, proxy=self.proxy)
 
 
 class TopicConfigSync(Stored):

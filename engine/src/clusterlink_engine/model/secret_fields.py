@@ -19,7 +19,9 @@ SECRET_FIELDS: Mapping[type[Stored], tuple[SecretField, ...]] = {
     Link: (
         SecretField("remote.sasl.password", "link.remote_cluster.sasl.password"),
         SecretField("remote.sasl.oauth.client_secret", "link.remote_cluster.sasl.oauth.client_secret"),
+        SecretField("remote.sasl.keytab", "link.remote_cluster.sasl.keytab"),
         SecretField("remote.tls.key_pem", "link.remote_cluster.tls.key_pem"),
+        SecretField("remote.proxy.password", "link.remote_cluster.proxy.password"),
     ),
 }
 

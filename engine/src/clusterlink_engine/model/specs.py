@@ -60,6 +60,7 @@ def _errors(spec: LinkSpec, limits: Limits) -> Iterator[_Invalid]:
     checks = [
         partial(names.check_link_name, spec.name, "link.name"),
         partial(_check_remote, spec.remote),
+        partial(_check_role, spec.remote, limits),
         partial(check_start_offset, spec.mirror_start_offset, "link.mirror_start_offset"),
         partial(_check_prefix, spec),
         *(partial(_check_interval, interval, limits, at) for at, interval in _intervals(spec).items()),
@@ -146,6 +147,16 @@ def _check_remote(remote: RemoteCluster) -> None:
             if remote.sasl is not None
             else f"The security protocol {protocol} requires credentials; set `sasl`.",
             field="link.remote_cluster.sasl",
+        )
+
+
+def _check_role(remote: RemoteCluster, limits: Limits) -> None:
+    role = remote.sasl.aws_role_arn if remote.sasl is not None else ""
+    if role and role not in limits.aws_role_arns:
+        raise InvalidArgumentError(
+            f"Links may not use the role {role}. Add it to `limits.aws_role_arns` in the settings of the engine, or "
+            "use an access key.",
+            field="link.remote_cluster.sasl.aws_role_arn",
         )
 
 

@@ -8,7 +8,7 @@ from enum import StrEnum
 from clusterlink_engine.errors import Side
 from clusterlink_engine.preflight.permissions import Permission, Scope
 from clusterlink_engine.security.connection import Security
-from clusterlink_engine.security.mechanisms import PASSWORD_MECHANISMS
+from clusterlink_engine.security.mechanisms import GSSAPI, PASSWORD_MECHANISMS
 
 # Maximum number of names in a command.
 _GRANTED = 50
@@ -87,6 +87,8 @@ class Grantee:
         """
         if security.sasl is not None:
             name = security.sasl.username if security.sasl.mechanism in PASSWORD_MECHANISMS else "TOKEN-SUBJECT"
+            if security.sasl.mechanism == GSSAPI:  # The default of sasl.kerberos.principal.to.local.rules.
+                name = security.sasl.username.partition("@")[0].partition("/")[0]
             return cls(bootstrap_servers, f"User:{name}")
         has_certificate = security.tls is not None and security.tls.has_certificate
         return cls(bootstrap_servers, "User:CERTIFICATE-SUBJECT" if has_certificate else "User:ANONYMOUS")

@@ -6,6 +6,7 @@ from typing import Literal, Self
 from pydantic import Field, ValidationInfo, field_validator, model_validator
 
 from clusterlink_engine.security import pem
+from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.security.section import Section
 
@@ -144,6 +145,11 @@ class Security(Section):
         """Whether connections are encrypted."""
         return self.security_protocol.endswith("SSL")
 
+    @property
+    def via(self) -> Proxy | None:
+        """Proxy through which the cluster is reached. Only links have one."""
+        return None
+
     @model_validator(mode="after")
     def _fits(self) -> Self:
         if (self.sasl is not None) != self.security_protocol.startswith("SASL_"):
@@ -155,3 +161,14 @@ class Security(Section):
         if self.tls is not None and not self.uses_tls:
             raise ValueError(f"tls requires the security_protocol SSL or SASL_SSL, not {self.security_protocol}")
         return self
+
+
+class RemoteSecurity(Security):
+    """Security settings of a link that has a proxy."""
+
+    proxy: Proxy
+
+    @property
+    def via(self) -> Proxy | None:
+        """Proxy through which the cluster is reached."""
+        return self.proxy

@@ -4,9 +4,12 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from clusterlink_engine.address import bootstrap_addresses
-from clusterlink_engine.security import pem, tokens
+from clusterlink_engine.address import bootstrap_addresses, format_address, parse_address
+from clusterlink_engine.security import pem, tokens, trust
 from clusterlink_engine.security.connection import Security
+from clusterlink_engine.security.mechanisms import GSSAPI
+from clusterlink_engine.security.proxy import Proxy
+from clusterlink_engine.security.relay.server import relay_of
 from clusterlink_engine.security.sasl import Sasl
 
 Settings = dict[str, Any]
@@ -21,8 +24,11 @@ def librdkafka_settings(bootstrap_servers: Sequence[str], security: Security) ->
     Raises:
         ValueError: A file is unreadable or not in PEM format.
     """
+    servers = bootstrap_addresses(bootstrap_servers, security.security_protocol)
+    if _needs_relay(security):
+        return _relayed_settings(servers, security)
     settings: Settings = {
-        "bootstrap.servers": ",".join(bootstrap_addresses(bootstrap_servers, security.security_protocol)),
+        "bootstrap.servers": ",".join(servers),
         "security.protocol": security.security_protocol,
         "log.connection.close": False,
     }
@@ -35,6 +41,31 @@ def librdkafka_settings(bootstrap_servers: Sequence[str], security: Security) ->
         if security.tls.accept_any_server_name:
             settings["ssl.endpoint.identification.algorithm"] = "none"
     return settings
+
+
+def connection_problem(security: Security) -> str:
+    """Return why the relay to a cluster cannot connect, which librdkafka does not learn. Empty if nothing is known."""
+    return relay_of(security).problem if _needs_relay(security) else ""
+
+
+def _needs_relay(security: Security) -> bool:
+    if security.via is not None or (security.sasl is not None and security.sasl.mechanism == GSSAPI):
+        return True
+    return security.tls is not None and trust.lacks_root(security.tls.pems().ca)
+
+
+def _relayed_settings(servers: Sequence[str], security: Security) -> Settings:
+    relay = relay_of(security)
+    if security.sasl is None or relay.password:
+        login = {"sasl.mechanism": "PLAIN", "sasl.username": "clusterlink", "sasl.password": relay.password}
+    else:
+        login = _sasl_settings(security.sasl, security.via)
+    return {
+        "bootstrap.servers": ",".join(format_address(*relay.redirect(*parse_address(one))) for one in servers),
+        "security.protocol": "SASL_PLAINTEXT",
+        "log.connection.close": False,
+        **login,
+    }
 
 
 def changed_settings(
@@ -57,8 +88,8 @@ def changed_settings(
 class _Bearer:
     """Callback that provides tokens to librdkafka in its own threads. Two callbacks of the same source are equal."""
 
-    def __init__(self, sasl: Sasl) -> None:
-        self._source = tokens.source_of(sasl)
+    def __init__(self, sasl: Sasl, proxy: Proxy | None) -> None:
+        self._source = tokens.source_of(sasl, proxy)
         self._extensions = dict(sasl.oauth.extensions) if sasl.oauth is not None else {}
 
     def __call__(self, _: str) -> tuple[str, float, str, dict[str, str]]:
@@ -74,7 +105,7 @@ class _Bearer:
     __hash__ = None  # type: ignore[assignment]
 
 
-def _sasl_settings(sasl: Sasl) -> Settings:
+def _sasl_settings(sasl: Sasl, proxy: Proxy | None = None) -> Settings:
     if sasl.uses_tokens:
-        return {"sasl.mechanism": "OAUTHBEARER", "oauth_cb": _Bearer(sasl)}
+        return {"sasl.mechanism": "OAUTHBEARER", "oauth_cb": _Bearer(sasl, proxy)}
     return {"sasl.mechanism": sasl.mechanism, "sasl.username": sasl.username, "sasl.password": sasl.secret()}

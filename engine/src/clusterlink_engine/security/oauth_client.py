@@ -13,8 +13,9 @@ from typing import Any, NamedTuple
 from urllib.parse import quote_plus, urlencode, urlsplit
 
 from clusterlink_engine.printable import without_secrets
-from clusterlink_engine.security import pem
-from clusterlink_engine.security.sasl import OAuth
+from clusterlink_engine.security import pem, tunnels
+from clusterlink_engine.security.proxy import Proxy
+from clusterlink_engine.security.sasl import OAuth, is_here
 
 _SECONDS = 10.0  # Time limit for the whole request.
 _MAX_BYTES = 256 * 1024
@@ -44,11 +45,11 @@ class Granted(NamedTuple):
     expires_in: float | None
 
 
-def ask(oauth: OAuth) -> Granted:
+def ask(oauth: OAuth, proxy: Proxy | None = None) -> Granted:
     """Request a token and wait for it.
 
     The client sends its secret in the header (RFC 6749 section 2.3.1), as Kafka's own clients do
-    (KIP-768).
+    (KIP-768). An endpoint on the engine's machine is contacted without the proxy, because it may lack TLS.
 
     Raises:
         TokenError: The endpoint is unavailable, is not trusted, or rejects the request.
@@ -58,6 +59,7 @@ def ask(oauth: OAuth) -> Granted:
     try:
         secret = oauth.secret()
         connection = _connection(oauth)
+        connection.proxy = None if is_here(connection.host) else proxy
     except ValueError as error:
         raise TokenError(f"{error}") from error
     fields = {"grant_type": "client_credentials", **oauth.parameters}
@@ -95,19 +97,20 @@ class _Http(http.client.HTTPConnection):
     """HTTP connection that keeps its socket, so that a deadline can close it while the response is read."""
 
     opened: socket.socket | None = None
+    proxy: Proxy | None = None
 
     def connect(self) -> None:
-        super().connect()
-        self.opened = self.sock
+        self.sock = self.opened = tunnels.connect_now(self.proxy, self.host, self.port, _SECONDS)
 
 
 class _Https(http.client.HTTPSConnection):
     """HTTPS connection that keeps its socket from before the TLS handshake, so that a deadline can close it."""
 
     opened: socket.socket | None = None
+    proxy: Proxy | None = None
 
     def connect(self) -> None:
-        http.client.HTTPConnection.connect(self)
+        self.sock = tunnels.connect_now(self.proxy, self.host, self.port, _SECONDS)
         context: ssl.SSLContext = self._context  # type: ignore[attr-defined] # missing in the type stubs
         self.sock = self.opened = context.wrap_socket(
             self.sock, server_hostname=self.host, do_handshake_on_connect=False

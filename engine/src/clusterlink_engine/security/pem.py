@@ -85,9 +85,11 @@ def client_context(pems: Pems, *, accept_any_server_name: bool) -> ssl.SSLContex
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.check_hostname = not accept_any_server_name
+    # As in Java clients, every trusted certificate ends a chain: also an intermediate CA, or that of the server.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:
         if pems.ca:
-            with _as_file(pems.ca) as path:  # Loading from a text would hold the global interpreter lock.
+            with as_file(pems.ca.encode()) as path:  # Loading from a text would hold the global interpreter lock.
                 context.load_verify_locations(path)
         else:
             context.load_default_certs()
@@ -95,7 +97,7 @@ def client_context(pems: Pems, *, accept_any_server_name: bool) -> ssl.SSLContex
         raise ValueError(f"cannot read the CA certificates: {_reason(error)}") from error
     if pems.certificate:
         try:
-            with _as_file(pems.certificate + pems.key) as path:
+            with as_file((pems.certificate + pems.key).encode()) as path:
                 context.load_cert_chain(path)
         except (ssl.SSLError, ValueError) as error:
             raise ValueError(f"cannot use the certificate with its key: {_reason(error)}") from error
@@ -110,15 +112,15 @@ def _reason(error: ssl.SSLError | ValueError) -> str:
 
 
 @contextmanager
-def _as_file(text: str) -> Iterator[str]:
-    """Provide a text as a file, because OpenSSL reads keys only from files. The file is in memory if possible."""
+def as_file(content: bytes) -> Iterator[str]:
+    """Provide bytes as a file, because OpenSSL and Kerberos read keys only from files. It is in memory if possible."""
     if hasattr(os, "memfd_create"):
-        with os.fdopen(os.memfd_create("pem"), "w") as file:
-            file.write(text)
+        with os.fdopen(os.memfd_create("pem"), "wb") as file:
+            file.write(content)
             file.flush()
             yield f"/dev/fd/{file.fileno()}"
     else:
-        with tempfile.NamedTemporaryFile("w") as named:
-            named.write(text)
+        with tempfile.NamedTemporaryFile("wb") as named:
+            named.write(content)
             named.flush()
             yield named.name

@@ -1,16 +1,30 @@
 """SASL credentials: inline values for links, and optionally files for the engine's own settings."""
 
 import re
+from base64 import b64decode
 from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 from urllib.parse import urlsplit
 
-from pydantic import Field, ValidationInfo, field_validator, model_validator
+from pydantic import (
+    Field,
+    SerializerFunctionWrapHandler,
+    ValidationInfo,
+    field_validator,
+    model_serializer,
+    model_validator,
+)
 
 from clusterlink_engine.security import pem
-from clusterlink_engine.security.mechanisms import AWS_MSK_IAM, OAUTHBEARER, PASSWORD_MECHANISMS, SASL_MECHANISMS
+from clusterlink_engine.security.mechanisms import (
+    AWS_MSK_IAM,
+    GSSAPI,
+    OAUTHBEARER,
+    PASSWORD_MECHANISMS,
+    SASL_MECHANISMS,
+)
 from clusterlink_engine.security.section import Section
 
 # Characters that may be sent to a token endpoint. Control characters are not allowed, so a secret
@@ -20,6 +34,15 @@ _PRINTABLE = re.compile(r"[\x20-\x7e\x80-\U0010ffff]*")
 _EXTENSION_NAME = re.compile(r"(?!auth$)[A-Za-z]+")
 _EXTENSION_VALUE = re.compile(r"[\x20-\x7e]*")
 _OWN_PARAMETERS = frozenset({"grant_type", "scope", "client_id", "client_secret"})
+
+ROLE_ARN = re.compile(r"arn:aws[a-z-]*:iam::[0-9]{12}:role/[A-Za-z0-9+=,.@_/-]{1,600}")
+# The region is part of the host name of the token service, which gets a request in the name of the engine.
+_REGION = re.compile(r"[a-z]+(-[a-z]+)+-[0-9]+")
+_KEYTAB_VERSIONS = (b"\x05\x01", b"\x05\x02")
+
+# Fields that older engines do not know. They are left out while they are empty, so that those engines can read the
+# record, and stored secrets, which are authenticated together with the fields next to them, can still be decrypted.
+LATER_FIELDS = frozenset({"aws_role_arn", "keytab", "kerberos_service_name"})
 
 
 class OAuth(Section):
@@ -64,7 +87,7 @@ class OAuth(Section):
             raise ValueError("the URL of the token endpoint is invalid; write it as https://HOST[:PORT]/PATH")
         if parts.username is not None or parts.fragment or " " in value:
             raise ValueError("the URL of the token endpoint must not contain a user name, a fragment or a space")
-        if parts.scheme == "http" and not _is_here(host):
+        if parts.scheme == "http" and not is_here(host):
             raise ValueError(
                 "http would send the secret unencrypted; use https, except for an endpoint on the engine's machine"
             )
@@ -183,11 +206,15 @@ class Sasl(Section):
     """SASL mechanism and credentials."""
 
     mechanism: str
-    """PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM. PLAIN sends the password,
-    and OAUTHBEARER the token, in clear text, so use them only with TLS."""
+    """PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, AWS_MSK_IAM or GSSAPI (Kerberos). PLAIN sends
+    the password, and OAUTHBEARER the token, in clear text, so use them only with TLS."""
+
+    aws_role_arn: str = ""
+    """For AWS_MSK_IAM, a role that the AWS identity of the engine's machine assumes. It replaces
+    `username` and `password`. Default: none."""
 
     username: str = Field(default="", validate_default=True)
-    """User name for PLAIN and SCRAM, or the id of an access key for AWS_MSK_IAM."""
+    """User name for PLAIN and SCRAM, the id of an access key for AWS_MSK_IAM, or the principal for GSSAPI."""
 
     password: str = Field(default="", repr=False, validate_default=True)
     """Password of the user, or the secret of the access key for AWS_MSK_IAM. It is never printed."""
@@ -198,6 +225,12 @@ class Sasl(Section):
     aws_region: str = Field(default="", validate_default=True, pattern=r"^([a-z0-9-]{1,40})?$")
     """AWS region of the cluster for AWS_MSK_IAM, such as eu-central-1."""
 
+    keytab: str = Field(default="", repr=False, validate_default=True)
+    """Content of the principal's keytab for GSSAPI, in base64. It is never printed."""
+
+    kerberos_service_name: str = Field(default="", pattern=r"^[A-Za-z0-9._-]{0,100}$")
+    """First part of the brokers' principals for GSSAPI. Default: kafka."""
+
     @field_validator("mechanism")
     @classmethod
     def _is_known(cls, value: str) -> str:
@@ -205,13 +238,48 @@ class Sasl(Section):
             raise ValueError(f'the SASL mechanism "{value[:40]}" is unknown; use one of {", ".join(SASL_MECHANISMS)}')
         return value
 
-    @field_validator("username", "password", "oauth", "aws_region")
+    @field_validator("aws_role_arn", "username", "password", "oauth", "aws_region", "keytab", "kerberos_service_name")
     @classmethod
     def _is_needed(cls, value: object, info: ValidationInfo) -> object:
         name, mechanism = str(info.field_name), info.data.get("mechanism", "")
-        if mechanism:
+        if name in ("username", "password") and info.data.get("aws_role_arn"):
+            if value:
+                raise ValueError(f"{name} cannot be used with aws_role_arn; remove one of them")
+        elif mechanism:
             cls._check(name, mechanism, bool(value))
         return value
+
+    @field_validator("aws_role_arn")
+    @classmethod
+    def _is_role(cls, value: str) -> str:
+        if value and not ROLE_ARN.fullmatch(value):
+            raise ValueError("the value is not the ARN of a role; write it as arn:aws:iam::ACCOUNT:role/NAME")
+        return value
+
+    @field_validator("aws_region")
+    @classmethod
+    def _is_region(cls, value: str, info: ValidationInfo) -> str:
+        if info.data.get("aws_role_arn") and not _REGION.fullmatch(value):
+            raise ValueError(f'"{value}" is not an AWS region; use a name such as eu-central-1')
+        return value
+
+    @field_validator("username")
+    @classmethod
+    def _is_principal(cls, value: str, info: ValidationInfo) -> str:
+        if info.data.get("mechanism") == GSSAPI and not value.isprintable():
+            raise ValueError("the principal contains a control character; remove it")
+        return value
+
+    @field_validator("keytab")
+    @classmethod
+    def _is_keytab(cls, value: str) -> str:
+        if value:
+            _decoded_keytab(value)
+        return value
+
+    @model_serializer(mode="wrap")
+    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        return {name: value for name, value in dump(self).items() if value or name not in LATER_FIELDS}
 
     @classmethod
     def _check(cls, name: str, mechanism: str, is_given: bool) -> None:
@@ -226,24 +294,26 @@ class Sasl(Section):
     def _needs(cls, mechanism: str) -> frozenset[str]:
         if mechanism == OAUTHBEARER:
             return frozenset({"oauth"})
+        if mechanism == GSSAPI:
+            return frozenset({"username", "keytab"})
         user = frozenset({"username", "password"})
         return user if mechanism in PASSWORD_MECHANISMS else user | {"aws_region"}
 
     @classmethod
-    def _accepts(cls, mechanism: str) -> frozenset[str]:  # noqa: ARG003 - subclasses use the argument
-        return frozenset()
+    def _accepts(cls, mechanism: str) -> frozenset[str]:
+        return frozenset({AWS_MSK_IAM: ["aws_role_arn"], GSSAPI: ["kerberos_service_name"]}.get(mechanism, []))
 
     @property
     def uses_tokens(self) -> bool:
         """Whether the mechanism authenticates with tokens."""
-        return self.mechanism not in PASSWORD_MECHANISMS
+        return self.mechanism in (OAUTHBEARER, AWS_MSK_IAM)
 
     @property
     def principal(self) -> str:
         """Name of the authenticated user for messages. Empty if only the token contains it."""
         if self.mechanism == OAUTHBEARER and self.oauth is not None:
             return self.oauth.client_id
-        return self.username
+        return self.username or self.aws_role_arn
 
     def secret(self) -> str:
         """Return the password. If it is in a file, the file is read now.
@@ -253,6 +323,14 @@ class Sasl(Section):
         """
         return self.password
 
+    def keytab_bytes(self) -> bytes:
+        """Return the keytab. If it is in a file, the file is read now.
+
+        Raises:
+            ValueError: The file is unreadable, or is not a keytab.
+        """
+        return _decoded_keytab(self.keytab)
+
 
 class LocalSasl(Sasl):
     """SASL credentials for the local cluster."""
@@ -261,28 +339,42 @@ class LocalSasl(Sasl):
     """File that contains only the password, and replaces `password`. It is read again for each new
     connection and each re-authentication."""
 
+    keytab_file: Path | None = None
+    """File that replaces `keytab`. It is read again for each new connection and each re-authentication."""
+
     oauth: OAuthFiles | None = Field(default=None, validate_default=True)
     """Source of the tokens for OAUTHBEARER."""
 
     @classmethod
     def _needs(cls, mechanism: str) -> frozenset[str]:
-        needed = super()._needs(mechanism) - {"password"}
-        # Only the operator may use the AWS identity of the machine, so links always need an access
-        # key.
+        needed = super()._needs(mechanism) - {"password", "keytab"}
+        # Only the operator may use the AWS identity of the machine, so links need an access key or
+        # an allowed role.
         return needed - {"username"} if mechanism == AWS_MSK_IAM else needed
 
     @classmethod
     def _accepts(cls, mechanism: str) -> frozenset[str]:
-        return frozenset({"username", "password"}) if mechanism != OAUTHBEARER else frozenset()
+        own = {OAUTHBEARER: [], GSSAPI: ["keytab"]}.get(mechanism, ["username", "password"])
+        return super()._accepts(mechanism) | frozenset(own)
+
+    @model_validator(mode="after")
+    def _has_one_keytab(self) -> Self:
+        if self.mechanism == GSSAPI:
+            if bool(self.keytab) == (self.keytab_file is not None):
+                raise ValueError("set either keytab or keytab_file for GSSAPI")
+            self.keytab_bytes()
+        elif self.keytab_file is not None:
+            raise ValueError(f"keytab_file cannot be used with {self.mechanism}; remove it")
+        return self
 
     @model_validator(mode="after")
     def _has_one_password(self) -> Self:
         if self.password_file is not None and self.password:
             raise ValueError("set password or password_file, not both")
-        if self.password_file is not None and self.mechanism == OAUTHBEARER:
-            raise ValueError("password_file cannot be used with OAUTHBEARER; remove it")
+        if self.password_file is not None and self.mechanism in (OAUTHBEARER, GSSAPI):
+            raise ValueError(f"password_file cannot be used with {self.mechanism}; remove it")
         has_password = bool(self.password) or self.password_file is not None
-        if has_password != bool(self.username):
+        if has_password != bool(self.username) and self.mechanism != GSSAPI:
             raise ValueError(
                 f"{'username' if has_password else 'password or password_file'} is required for {self.mechanism}"
             )
@@ -292,6 +384,28 @@ class LocalSasl(Sasl):
     def secret(self) -> str:
         """Return the password."""
         return super().secret() if self.password_file is None else secret_in("password_file", self.password_file)
+
+    def keytab_bytes(self) -> bytes:
+        """Return the keytab."""
+        if self.keytab_file is None:
+            return super().keytab_bytes()
+        try:
+            content = self.keytab_file.read_bytes()
+        except OSError as error:
+            raise ValueError(f"keytab_file: {self.keytab_file} cannot be read: {error.strerror}") from error
+        if not content.startswith(_KEYTAB_VERSIONS):
+            raise ValueError(f"keytab_file: {self.keytab_file} is not a keytab")
+        return content
+
+
+def _decoded_keytab(text: str) -> bytes:
+    try:
+        content = b64decode("".join(text.split()), validate=True)
+    except ValueError:
+        content = b""
+    if not content.startswith(_KEYTAB_VERSIONS):
+        raise ValueError("the value is not a keytab in base64; set the content of the file, not its name")
+    return content
 
 
 def secret_in(name: str, path: Path) -> str:
@@ -311,7 +425,8 @@ def secret_in(name: str, path: Path) -> str:
     return text
 
 
-def _is_here(host: str) -> bool:
+def is_here(host: str) -> bool:
+    """Return whether a host is the loopback interface."""
     try:
         return ip_address(host).is_loopback
     except ValueError:

@@ -23,7 +23,8 @@ from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.security import msk_iam, oauth_client
 from clusterlink_engine.security.mechanisms import AWS_MSK_IAM
 from clusterlink_engine.security.oauth_client import TokenError
-from clusterlink_engine.security.sasl import OAuth, OAuthFiles, Sasl, secret_in
+from clusterlink_engine.security.proxy import Proxy
+from clusterlink_engine.security.sasl import LocalSasl, OAuth, OAuthFiles, Sasl, secret_in
 
 log = logging.getLogger(__name__)
 
@@ -206,17 +207,17 @@ _sources: WeakValueDictionary[str, TokenSource] = WeakValueDictionary()
 _sources_lock = threading.Lock()
 
 
-def source_of(sasl: Sasl) -> TokenSource:
-    """Return the source for some credentials. All users of the same credentials share it."""
-    key = f"{type(sasl).__name__} {sasl.model_dump_json()}"
+def source_of(sasl: Sasl, proxy: Proxy | None = None) -> TokenSource:
+    """Return the source for some credentials. All users of the same credentials and proxy share it."""
+    key = f"{type(sasl).__name__} {sasl.model_dump_json()} {proxy and proxy.model_dump_json()}"
     with _sources_lock:
         source = _sources.get(key)
         if source is None:
-            source = _sources[key] = _make(sasl)
+            source = _sources[key] = _make(sasl, proxy)
         return source
 
 
-def _make(sasl: Sasl) -> TokenSource:
+def _make(sasl: Sasl, proxy: Proxy | None) -> TokenSource:
     if sasl.mechanism == AWS_MSK_IAM:
         return TokenSource(lambda: _signed(sasl))
     oauth = sasl.oauth
@@ -237,20 +238,22 @@ def _make(sasl: Sasl) -> TokenSource:
                 return True  # The file is being replaced or was removed, so the last token is used until it expires.
 
         return TokenSource(in_file, is_in_file)
-    return TokenSource(lambda: _granted(oauth))
+    return TokenSource(lambda: _granted(oauth, proxy))
 
 
-def _granted(oauth: OAuth) -> Token:
-    response = oauth_client.ask(oauth)
+def _granted(oauth: OAuth, proxy: Proxy | None) -> Token:
+    response = oauth_client.ask(oauth, proxy)
     return _token(response.token, response.expires_in)
 
 
 def _signed(sasl: Sasl) -> Token:
+    if sasl.aws_role_arn and not isinstance(sasl, LocalSasl):
+        msk_iam.check_allowed_for_links(sasl.aws_role_arn)
     try:
         password = sasl.secret()
     except ValueError as error:
         raise TokenError(str(error)) from error
-    value, until = msk_iam.sign(sasl.aws_region, sasl.username, password)
+    value, until = msk_iam.sign(sasl.aws_region, sasl.username, password, sasl.aws_role_arn)
     return Token(value, time.time(), until)
 
 

@@ -38,6 +38,7 @@ from clusterlink_engine.model.resources import (
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, replace_secrets
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.security.sasl import LATER_FIELDS
 from clusterlink_engine.state.keyring import Keyring, key_id_of
 
 VERSION = 10
@@ -196,6 +197,8 @@ def _is_new(content: Mapping[str, Any]) -> bool:
         _NEW_FIELDS.keys() & content.keys()
         or _NEW_WARNINGS.intersection(content.get("warnings", ()))
         or _NEW_PROPERTIES.intersection(content.get("config", ()))
+        or "proxy" in content.get("remote", ())
+        or LATER_FIELDS.intersection(content.get("remote", {}).get("sasl") or ())
         or (content.get("before") and _is_new(content["before"]))
     )
 

@@ -8,7 +8,8 @@ from pydantic import BaseModel, ConfigDict
 
 from clusterlink_engine.model.applications import purge_delay_ms
 from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase
-from clusterlink_engine.security.librdkafka import librdkafka_settings
+from clusterlink_engine.security import msk_iam
+from clusterlink_engine.security.librdkafka import connection_problem, librdkafka_settings
 from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.verify.comparing import Options, PartitionReport, Progress, compare, compare_absent
 from clusterlink_engine.verify.reading import Topic, UnreadableError
@@ -31,6 +32,8 @@ class Job(BaseModel):
     """Partitions to compare. Empty for all."""
     bytes_per_second: int = 0
     """Limit for reading from the remote cluster. 0 for no limit."""
+    aws_role_arns: tuple[str, ...] = ()
+    """AWS roles that links may assume."""
 
 
 def obstacle(mirror: MirrorTopic) -> str:
@@ -57,6 +60,15 @@ def run(job: Job, progress: Progress) -> Iterator[PartitionReport]:
     Raises:
         UnreadableError: One of the topics is unreadable.
     """
+    msk_iam.allow_for_links(job.aws_role_arns)
+    try:
+        yield from _reports(job, progress)
+    except UnreadableError as error:
+        causes = filter(None, map(connection_problem, (job.link.remote.security, job.local)))
+        raise UnreadableError(" ".join([str(error), *causes])) from error
+
+
+def _reports(job: Job, progress: Progress) -> Iterator[PartitionReport]:
     local, remote, mirror = job.local, job.link.remote, job.mirror
     here = librdkafka_settings(local.bootstrap_servers, local)
     there = librdkafka_settings(remote.bootstrap_servers, remote.security)

@@ -19,11 +19,13 @@ from kafka.protocol.sasl import (
     SaslHandshakeResponse,
 )
 
+from clusterlink_engine.address import parse_address
 from clusterlink_engine.errors import AuthenticationFailedError, KafkaError, Side, TokenMissingError
 from clusterlink_engine.printable import without_secrets
-from clusterlink_engine.security import tokens
-from clusterlink_engine.security.mechanisms import OAUTHBEARER
+from clusterlink_engine.security import kerberos, tokens
+from clusterlink_engine.security.mechanisms import GSSAPI, OAUTHBEARER
 from clusterlink_engine.security.oauth_client import TokenError
+from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.connection import Connection, choose_version
@@ -65,11 +67,11 @@ class _Mechanism(Protocol):
 class Authenticator:
     """Authenticates connections to one cluster with the current password or token."""
 
-    def __init__(self, sasl: Sasl, side: Side) -> None:
-        """Set the credentials. Nothing is read or fetched yet."""
+    def __init__(self, sasl: Sasl, side: Side, proxy: Proxy | None = None) -> None:
+        """Set the credentials, and the proxy for their token endpoint. Nothing is read or fetched yet."""
         self._sasl = sasl
         self._side = side
-        self._tokens = tokens.source_of(sasl) if sasl.uses_tokens else None
+        self._tokens = tokens.source_of(sasl, proxy) if sasl.uses_tokens else None
         self._password: str | None = None
         self._hashing = asyncio.Lock()
         # Tokens for MSK are sent with the mechanism OAUTHBEARER, which its brokers support in
@@ -87,7 +89,7 @@ class Authenticator:
         # Get the token first, because the connection is unusable for others during the
         # authentication.
         token = await self._token(connection) if self._tokens is not None else None
-        mechanism = self._bearer(token) if token is not None else self._user()
+        mechanism = self._bearer(token) if token is not None else await self._without_token(connection)
         request = SaslHandshakeRequest(mechanism=self._mechanism)
         version = choose_version(connection, request.API_KEY, *_HANDSHAKE)
         offered = await rpc.exchange(connection, request, SaslHandshakeResponse, version)
@@ -174,6 +176,15 @@ class Authenticator:
 
     def _bearer(self, token: tokens.Token) -> _Mechanism:
         return OAuthBearer(token.value, self._sasl.oauth.extensions if self._sasl.oauth is not None else {})
+
+    async def _without_token(self, connection: Connection) -> _Mechanism:
+        if self._mechanism != GSSAPI:
+            return self._user()
+        try:
+            return await kerberos.begin(self._sasl, parse_address(connection.address)[0])
+        except TokenError as error:
+            text = f"Cannot get a ticket for {connection.address} of the {self._side} cluster: {error}."
+            raise TokenMissingError(text, side=self._side, is_passing=error.is_passing) from error
 
     def _user(self) -> _Mechanism:
         sasl = self._sasl

@@ -91,14 +91,14 @@ class Cluster:
         self.last_responder = ""
         self.turns = Turns()
         self._bootstrap = _bootstrap(bootstrap_servers, security.security_protocol)
-        self._authenticator = Authenticator(security.sasl, side) if security.sasl is not None else None
+        self._authenticator = Authenticator(security.sasl, side, security.via) if security.sasl is not None else None
         self._tls = Contexts(security.tls or Tls(), side) if security.uses_tls else None
         self.timeout = timeout
         self._brokers: dict[int, tuple[str, int]] = {}
         self._last_metadata: LastResult[Metadata] = LastResult()
         self._last_other: LastResult[Metadata] = LastResult()
         self._last_names: LastResult[list[str]] = LastResult()
-        self._dialer = Dialer()
+        self._dialer = Dialer(security.via)
         self._share = Share()
         self._limits = ConnectionLimits(self._share) if side is Side.REMOTE else None
         self._control: dict[int, Connection] = {}

@@ -13,6 +13,8 @@ import threading
 from functools import partial
 from itertools import chain, zip_longest
 
+from clusterlink_engine.security import tunnels
+from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.wire.racing import first_of
 
 # Seconds before the next address is tried in parallel (RFC 8305, section 5).
@@ -32,7 +34,8 @@ Address = tuple[socket.AddressFamily, tuple[object, ...]]
 class Dialer:
     """Connects to the brokers of one cluster. It belongs to one event loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, proxy: Proxy | None = None) -> None:
+        self._proxy = proxy
         self._threads = asyncio.Semaphore(_MAX_THREADS)
         self._is_new = True  # Until the first name was resolved.
         # Names that are being resolved, each by one thread.
@@ -46,8 +49,19 @@ class Dialer:
             socket.gaierror: The name cannot be resolved.
             OSError: No address accepts the connection. The error is that of the first address.
         """
+        if self._proxy is not None:
+            return await self._connect_through(self._proxy, host, port)
         found = await self._resolve(host)
         attempts = [partial(_connect, family, (place[0], port, *place[2:])) for family, place in found]
+        return await first_of(attempts, _HEAD_START_SECONDS)
+
+    async def _connect_through(self, proxy: Proxy, host: str, port: int) -> socket.socket:
+        """Connect through a proxy. Only the name of the proxy is resolved here."""
+        try:
+            found = await self._resolve(proxy.address[0])
+        except (socket.gaierror, ValueError) as error:
+            raise tunnels.TunnelError(proxy, "has a host name that cannot be resolved") from error
+        attempts = [partial(tunnels.connect, proxy, str(place[0]), host, port) for _, place in found]
         return await first_of(attempts, _HEAD_START_SECONDS)
 
     async def _resolve(self, host: str) -> list[Address]:

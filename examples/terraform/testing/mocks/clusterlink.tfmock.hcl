@@ -77,7 +77,7 @@ mock_data "clusterlink_link" {
     mirror_topic_count        = 1
     mode                      = "DESTINATION"
     paused                    = false
-    remote_cluster            = { bootstrap_servers = [], cluster_id = "mock-cluster-id", security_protocol = "PLAINTEXT", sasl = null, tls = null }
+    remote_cluster            = { bootstrap_servers = [], cluster_id = "mock-cluster-id", security_protocol = "PLAINTEXT", sasl = null, tls = null, proxy = null }
     state                     = "ACTIVE"
     tasks                     = []
     topic_config_sync         = { interval_ms = 5000, include = null }

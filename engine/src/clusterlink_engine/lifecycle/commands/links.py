@@ -55,12 +55,13 @@ _NOT_CONTACTED = (
 _NOT_REACHED = "The remote cluster could not be reached, so credentials and permissions were not checked."
 
 _BOOTSTRAP = "link.remote_cluster.bootstrap_servers"
-_SASL, _TLS = "remote_cluster.sasl", "remote_cluster.tls"
+_SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_cluster.proxy"
 _CHANGEABLE = (
     "remote_cluster.bootstrap_servers",
     "remote_cluster.security_protocol",
     _SASL,
     _TLS,
+    _PROXY,
     "mode",
     "paused",
     "topic_config_sync",
@@ -221,7 +222,7 @@ class Links:
         """
         if stored is None or link.remote != stored.remote:
             return link.model_copy(update={"remote": await self._with_cluster_id(link)}), _CONTACTED
-        if _SASL not in fields and _TLS not in fields:
+        if not {_SASL, _TLS, _PROXY}.intersection(fields):
             return link, _NOT_CONTACTED
         return link, _CONTACTED if await self._try_credentials(link) else _NOT_REACHED
 
@@ -329,7 +330,7 @@ class Links:
                     field="link.topic_config_sync.include",
                 )
 
-    def _check_secrets(self, link: Link, fields: Collection[str] = (_SASL, _TLS)) -> None:
+    def _check_secrets(self, link: Link, fields: Collection[str] = (_SASL, _TLS, _PROXY)) -> None:
         """Check that the secrets of a request can be encrypted.
 
         The result depends only on the fields of the request, not on whether a secret equals the
@@ -445,7 +446,7 @@ def _check_recipient(link: Link, wanted: RemoteCluster) -> None:
         raise FailedPreconditionError(
             f'The secret of the link "{link.name}" was provided for {", ".join(link.remote.bootstrap_servers)} over '
             f"{link.remote.security_protocol}, and this update would send it {recipient}. Nothing was changed. Provide the "
-            "secret again with the update: `sasl` in the API, --password-file on the command line.",
+            "secret again with the update: `sasl` in the API, --password-file or --keytab-file on the command line.",
             field=f"link.{_SASL}",
             reason="SECRET_NEEDED",
         )

@@ -299,6 +299,7 @@ class Verifications:
         limits = (self._settings.replication.max_bytes_per_second, value_of(link.config, MAX_BYTES_PER_SECOND))
         job = Job(
             local=self._settings.local_cluster,
+            aws_role_arns=self._settings.limits.aws_role_arns,
             link=link,
             mirror=mirror,
             options=Options(

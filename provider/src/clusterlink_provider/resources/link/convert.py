@@ -13,9 +13,9 @@ _STATE_PREFIX = "LINK_STATE_"
 _MODE_PREFIX = "LINK_MODE_"
 SYNCS = ("topic_config_sync", "consumer_offset_sync", "acl_sync", "auto_create_mirror_topics")
 _ACL_FILTER = tuple(field.name for field in v1.AclFilter.DESCRIPTOR.fields)
-_REMOTE = ("bootstrap_servers", "security_protocol", "sasl", "tls")
+_REMOTE = ("bootstrap_servers", "security_protocol", "sasl", "tls", "proxy")
 _SECRETS = frozenset(
-    attribute for name in ("password", "client_secret", "key_pem") for attribute in secret_attributes(name)
+    attribute for name in ("password", "client_secret", "key_pem", "keytab") for attribute in secret_attributes(name)
 )
 
 
@@ -36,6 +36,7 @@ def to_message(state: Object, config: Object) -> v1.Link:
             security_protocol=remote["security_protocol"],
             sasl=_sasl_to_message(remote, config),
             tls=_tls_to_message(remote, config),
+            proxy=_proxy_to_message(remote, config),
         ),
         topic_prefix=state.get("topic_prefix") or "",
         mirror_start_offset=state["mirror_start_offset"],
@@ -66,6 +67,7 @@ def from_message(link: v1.Link, base: Object) -> Object:
             "security_protocol": remote.security_protocol or "PLAINTEXT",
             "sasl": _sasl_from_message(remote, base) if remote.HasField("sasl") else None,
             "tls": _tls_from_message(remote, base) if remote.HasField("tls") else None,
+            "proxy": _proxy_from_message(remote.proxy, base) if remote.HasField("proxy") else None,
         },
         "topic_prefix": link.topic_prefix or None,
         "mirror_start_offset": link.mirror_start_offset or "earliest",
@@ -155,6 +157,20 @@ def _sasl_to_message(remote: Object, config: Object) -> v1.Sasl | None:
         password=sasl.get("password") or _write_only_value(config, "sasl", "password_wo"),
         oauth=None if oauth is None else _oauth_to_message(oauth, config),
         aws_region=sasl.get("aws_region") or "",
+        aws_role_arn=sasl.get("aws_role_arn") or "",
+        keytab=sasl.get("keytab") or _write_only_value(config, "sasl", "keytab_wo"),
+        kerberos_service_name=sasl.get("kerberos_service_name") or "",
+    )
+
+
+def _proxy_to_message(remote: Object, config: Object) -> v1.Proxy | None:
+    proxy = remote.get("proxy")
+    if proxy is None:
+        return None
+    return v1.Proxy(
+        url=proxy["url"],
+        username=proxy.get("username") or "",
+        password=proxy.get("password") or _write_only_value(config, "proxy", "password_wo"),
     )
 
 
@@ -202,7 +218,14 @@ def _sasl_from_message(remote: v1.RemoteCluster, base: Object) -> Object:
         **_secret_state(known, "password"),
         "oauth": _oauth_from_message(remote.sasl.oauth, known) if remote.sasl.HasField("oauth") else None,
         "aws_region": remote.sasl.aws_region or None,
+        "aws_role_arn": remote.sasl.aws_role_arn or None,
+        **_secret_state(known, "keytab"),
+        "kerberos_service_name": remote.sasl.kerberos_service_name or None,
     }
+
+
+def _proxy_from_message(proxy: v1.Proxy, base: Object) -> Object:
+    return {"url": proxy.url, "username": proxy.username or None, **_secret_state(_group_in(base, "proxy"), "password")}
 
 
 def _oauth_from_message(oauth: v1.OAuth, sasl: Object) -> Object:
@@ -271,7 +294,7 @@ def _is_update(before: Value, after: Value) -> bool:
 
 
 def _has_secret(group: Value) -> bool:
-    """Return whether the configuration has a secret in `sasl` or `tls`, or may have one."""
+    """Return whether the configuration has a secret in `sasl`, `tls` or `proxy`, or may have one."""
     if not isinstance(group, dict):
         return isinstance(group, Unknown)
     return any(value is not None for name, value in group.items() if name in _SECRETS) or _has_secret(

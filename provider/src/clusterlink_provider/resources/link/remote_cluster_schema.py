@@ -1,11 +1,11 @@
-"""The attribute `remote_cluster` of `clusterlink_link`: addresses, authentication and certificates."""
+"""The attribute `remote_cluster` of `clusterlink_link`: addresses, authentication, certificates and proxy."""
 
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.schema import Attribute
 from clusterlink_provider.resources import validators
 
 PASSWORD_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
-OAUTHBEARER, AWS_MSK_IAM = "OAUTHBEARER", "AWS_MSK_IAM"
+OAUTHBEARER, AWS_MSK_IAM, GSSAPI = "OAUTHBEARER", "AWS_MSK_IAM", "GSSAPI"
 
 
 def secret_attributes(name: str) -> tuple[str, str, str]:
@@ -94,15 +94,16 @@ _OAUTH = {
 
 _SASL = {
     "mechanism": Attribute(
-        description="SASL mechanism: `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512`, `OAUTHBEARER` or `AWS_MSK_IAM`. `PLAIN` sends "
-        "the password itself and `OAUTHBEARER` the token, so use them with `SASL_SSL`. A change is made in place.",
+        description="SASL mechanism: `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512`, `OAUTHBEARER`, `AWS_MSK_IAM` or `GSSAPI` "
+        "(Kerberos). `PLAIN` sends the password itself and `OAUTHBEARER` the token, so use them with `SASL_SSL`. A change is "
+        "made in place.",
         type=cty.STRING,
         required=True,
-        validators=(validators.one_of(*PASSWORD_MECHANISMS, OAUTHBEARER, AWS_MSK_IAM, later=("GSSAPI",)),),
+        validators=(validators.one_of(*PASSWORD_MECHANISMS, OAUTHBEARER, AWS_MSK_IAM, GSSAPI),),
     ),
     "username": Attribute(
-        description="Name of the user; for `AWS_MSK_IAM` the access key id. Required with every mechanism except "
-        "`OAUTHBEARER`. Default: none. A change is made in place.",
+        description="Name of the user; for `AWS_MSK_IAM` the access key id, and for `GSSAPI` the principal. Required, "
+        "except with `OAUTHBEARER` or `aws_role_arn`. Default: none. A change is made in place.",
         type=cty.STRING,
         optional=True,
         validators=(validators.not_blank,),
@@ -120,6 +121,37 @@ _SASL = {
         optional=True,
         validators=(validators.not_blank,),
     ),
+    "aws_role_arn": Attribute(
+        description="Role that the engine assumes for `AWS_MSK_IAM`, instead of an access key. It must be in the engine's "
+        "setting `limits.aws_role_arns`. Default: none. A change is made in place.",
+        type=cty.STRING,
+        optional=True,
+        validators=(validators.not_blank,),
+    ),
+    **_secret("keytab", "Keytab of the principal for `GSSAPI`, as `filebase64` returns it"),
+    "kerberos_service_name": Attribute(
+        description="First part of the brokers' principals for `GSSAPI`. Default: `kafka`. A change is made in place.",
+        type=cty.STRING,
+        optional=True,
+        validators=(validators.not_blank,),
+    ),
+}
+
+_PROXY = {
+    "url": Attribute(
+        description="`socks5://HOST:PORT`, or `http://HOST:PORT` for a proxy that allows CONNECT. A change is made in place, "
+        "and sends the secret of `sasl` again.",
+        type=cty.STRING,
+        required=True,
+        validators=(validators.not_blank,),
+    ),
+    "username": Attribute(
+        description="Name of the user, if the proxy requires a login. Default: none. A change is made in place.",
+        type=cty.STRING,
+        optional=True,
+        validators=(validators.not_blank,),
+    ),
+    **_secret("password", "Password of `username`"),
 }
 
 _TLS = {
@@ -212,5 +244,11 @@ REMOTE_CLUSTER = {
         "no client certificate.",
         optional=True,
         nested=_TLS,
+    ),
+    "proxy": Attribute(
+        description="Proxy for all connections to the brokers and to the token endpoint. It resolves their host names. "
+        "Default: none.",
+        optional=True,
+        nested=_PROXY,
     ),
 }

@@ -9,6 +9,7 @@ from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources.link.remote_cluster_schema import (
     AWS_MSK_IAM,
+    GSSAPI,
     OAUTHBEARER,
     PASSWORD_MECHANISMS,
     secret_attributes,
@@ -21,18 +22,27 @@ _PROTOCOL: Final = ("remote_cluster", "security_protocol")
 _SASL: Final = ("remote_cluster", "sasl")
 _OAUTH: Final = (*_SASL, "oauth")
 _TLS: Final = ("remote_cluster", "tls")
+_PROXY: Final = ("remote_cluster", "proxy")
 
-# Attributes that each mechanism requires, in addition to a secret in `password` or `oauth`.
+# Attributes that each mechanism requires, in addition to a secret in `password`, `keytab` or `oauth`.
 _FIELDS: Final = {
     **dict.fromkeys(PASSWORD_MECHANISMS, ("username",)),
     OAUTHBEARER: ("oauth",),
     AWS_MSK_IAM: ("username", "aws_region"),
+    GSSAPI: ("username",),
 }
 _PASSWORD: Final = secret_attributes("password")
+# Further attributes that each mechanism allows.
+_OPTIONAL: Final[dict[str, tuple[str, ...]]] = {
+    **dict.fromkeys(PASSWORD_MECHANISMS, _PASSWORD),
+    OAUTHBEARER: (),
+    AWS_MSK_IAM: (*_PASSWORD, "aws_role_arn"),
+    GSSAPI: (*secret_attributes("keytab"), "kerberos_service_name"),
+}
 
 
 def validate(config: Object, diagnostics: Diagnostics) -> None:
-    """Check addresses, security protocol, `sasl` and `tls` against each other."""
+    """Check addresses, security protocol, `sasl`, `tls` and `proxy` against each other."""
     remote = config.get("remote_cluster")
     if not isinstance(remote, dict):
         return
@@ -40,6 +50,7 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
     _check_servers(protocol, remote.get("bootstrap_servers"), diagnostics)
     _check_sasl(protocol, remote.get("sasl"), diagnostics)
     _check_tls(protocol, remote.get("tls"), diagnostics)
+    _check_proxy(remote.get("proxy"), diagnostics)
 
 
 def _check_servers(protocol: Value, servers: Value, diagnostics: Diagnostics) -> None:
@@ -77,22 +88,35 @@ def _check_sasl(protocol: Value, sasl: Value, diagnostics: Diagnostics) -> None:
     if isinstance(oauth, dict):
         _check_secret(oauth, "client_secret", _OAUTH, diagnostics)
     _check_secret(sasl, "password", _SASL, diagnostics)
+    _check_secret(sasl, "keytab", _SASL, diagnostics)
 
 
 def _check_fields(mechanism: str, sasl: Object, diagnostics: Diagnostics) -> None:
     """Check that all attributes of the mechanism are set, and none of another mechanism."""
     wanted = _FIELDS[mechanism]
+    role = sasl.get("aws_role_arn") if mechanism == AWS_MSK_IAM else None
     for name in ("username", "oauth", "aws_region"):
-        if name in wanted and sasl.get(name) is None:
+        if name in wanted and sasl.get(name) is None and (role is None or name != "username"):
             diagnostics.error(
                 f"Missing {name}", f"The mechanism {mechanism} needs `{name}` in `remote_cluster.sasl`.", _SASL
             )
         elif name not in wanted and is_known(sasl.get(name)):
             _report_unexpected(mechanism, name, diagnostics)
-    if mechanism == OAUTHBEARER:
-        for name in _PASSWORD:
-            if is_known(sasl.get(name)):
-                _report_unexpected(mechanism, name, diagnostics)
+    for name in dict.fromkeys(name for names in _OPTIONAL.values() for name in names):
+        if name not in _OPTIONAL[mechanism] and is_known(sasl.get(name)):
+            _report_unexpected(mechanism, name, diagnostics)
+    for name in ("username", *_PASSWORD):
+        if is_known(role) and is_known(sasl.get(name)):
+            text = f"A role replaces the access key. Remove `{name}` or `aws_role_arn` from `remote_cluster.sasl`."
+            diagnostics.error(f"Unexpected {name}", text, (*_SASL, name))
+
+
+def _check_proxy(proxy: Value, diagnostics: Diagnostics) -> None:
+    if not isinstance(proxy, dict):
+        return
+    if proxy.get("username") is None and any(is_known(proxy.get(name)) for name in _PASSWORD):
+        diagnostics.error("Missing username", "The password in `remote_cluster.proxy` needs `username`.", _PROXY)
+    _check_secret(proxy, "password", _PROXY, diagnostics)
 
 
 def _report_unexpected(mechanism: str, name: str, diagnostics: Diagnostics) -> None:
@@ -103,8 +127,8 @@ def _report_unexpected(mechanism: str, name: str, diagnostics: Diagnostics) -> N
 def require_secrets(config: Object, fields: Collection[str], diagnostics: Diagnostics) -> None:
     """Report secrets that the engine needs and the configuration does not have.
 
-    The engine keeps the secrets of a link, for example of an imported one, until `sasl` or `tls`
-    changes. So this cannot be checked without the plan.
+    The engine keeps the secrets of a link, for example of an imported one, until `sasl`, `tls` or
+    `proxy` changes. So this cannot be checked without the plan.
 
     Args:
         config: Configuration of the link.
@@ -112,15 +136,23 @@ def require_secrets(config: Object, fields: Collection[str], diagnostics: Diagno
         diagnostics: Receives the errors.
     """
     remote = config.get("remote_cluster")
-    sasl, tls = (remote.get(name) for name in ("sasl", "tls")) if isinstance(remote, dict) else (None, None)
+    sasl, tls, proxy = (remote.get(name) if isinstance(remote, dict) else None for name in ("sasl", "tls", "proxy"))
     if "remote_cluster.sasl" in fields and isinstance(sasl, dict):
         oauth = sasl.get("oauth")
         if isinstance(oauth, dict):
             _require_secret(oauth, "client_secret", _OAUTH, diagnostics)
-        elif sasl.get("mechanism") != OAUTHBEARER and is_known(sasl.get("mechanism")):
+        elif sasl.get("mechanism") == GSSAPI:
+            _require_secret(sasl, "keytab", _SASL, diagnostics)
+        elif (
+            sasl.get("mechanism") != OAUTHBEARER
+            and is_known(sasl.get("mechanism"))
+            and sasl.get("aws_role_arn") is None
+        ):
             _require_secret(sasl, "password", _SASL, diagnostics)
     if "remote_cluster.tls" in fields and isinstance(tls, dict) and tls.get("certificate_pem") is not None:
         _require_secret(tls, "key_pem", _TLS, diagnostics)
+    if "remote_cluster.proxy" in fields and isinstance(proxy, dict) and proxy.get("username") is not None:
+        _require_secret(proxy, "password", _PROXY, diagnostics)
 
 
 def _require_secret(group: Object, name: str, at: tuple[str, ...], diagnostics: Diagnostics) -> None:

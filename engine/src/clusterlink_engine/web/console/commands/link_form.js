@@ -13,8 +13,14 @@ const FILTERS =
 // Fields that users change as JSON.
 const FURTHER = ["config", "topic_config_sync", "acl_sync"];
 
-const usesPassword = (values) => /SASL/.test(values.security_protocol) && values.mechanism !== "OAUTHBEARER";
-const usesOAuth = (values) => /SASL/.test(values.security_protocol) && values.mechanism === "OAUTHBEARER";
+const uses = (mechanism) => (values) => /SASL/.test(values.security_protocol) && values.mechanism === mechanism;
+const usesOAuth = uses("OAUTHBEARER");
+const usesAws = uses("AWS_MSK_IAM");
+const usesKerberos = uses("GSSAPI");
+const usesRole = (values) => usesAws(values) && Boolean(values.aws_role_arn);
+const usesName = (values) => /SASL/.test(values.security_protocol) && !usesOAuth(values) && !usesRole(values);
+const usesPassword = (values) => usesName(values) && !usesKerberos(values);
+const usesProxy = (values) => Boolean(values.proxy_url?.trim());
 const usesTls = (values) => /SSL/.test(values.security_protocol);
 const same = (value) => [value, value];
 
@@ -53,6 +59,25 @@ const CONNECTION = [
     options: ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].map(same),
     path: "link.remote_cluster.security_protocol",
   },
+  {
+    name: "proxy_url",
+    label: "Proxy",
+    help: "socks5://HOST:PORT or http://HOST:PORT. Leave it empty to connect directly.",
+    path: "link.remote_cluster.proxy",
+  },
+  {
+    name: "proxy_username",
+    label: "Login for the proxy",
+    isShown: usesProxy,
+    path: "link.remote_cluster.proxy.username",
+  },
+  {
+    name: "proxy_password",
+    label: "Password for the proxy",
+    kind: "password",
+    isShown: usesProxy,
+    path: "link.remote_cluster.proxy.password",
+  },
 ];
 
 const CREDENTIALS = [
@@ -60,11 +85,11 @@ const CREDENTIALS = [
     name: "mechanism",
     label: "Mechanism",
     kind: "select",
-    options: ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER", "AWS_MSK_IAM"].map(same),
+    options: ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER", "AWS_MSK_IAM", "GSSAPI"].map(same),
     isShown: (values) => /SASL/.test(values.security_protocol),
     path: "link.remote_cluster.sasl.mechanism",
   },
-  { name: "username", label: "User name", isShown: usesPassword, path: "link.remote_cluster.sasl.username" },
+  { name: "username", label: "User name", isShown: usesName, path: "link.remote_cluster.sasl.username" },
   {
     name: "password",
     label: "Password",
@@ -75,8 +100,30 @@ const CREDENTIALS = [
   {
     name: "aws_region",
     label: "AWS region",
-    isShown: (values) => usesPassword(values) && values.mechanism === "AWS_MSK_IAM",
+    isShown: usesAws,
     path: "link.remote_cluster.sasl.aws_region",
+  },
+  {
+    name: "aws_role_arn",
+    label: "AWS role (ARN)",
+    help: "Instead of an access key. The settings of the engine must allow it.",
+    isShown: usesAws,
+    path: "link.remote_cluster.sasl.aws_role_arn",
+  },
+  {
+    name: "keytab",
+    label: "Keytab (base64)",
+    kind: "password",
+    help: "The output of: base64 FILE",
+    isShown: usesKerberos,
+    path: "link.remote_cluster.sasl.keytab",
+  },
+  {
+    name: "kerberos_service_name",
+    label: "Kerberos service of the brokers",
+    help: "Leave it empty for kafka.",
+    isShown: usesKerberos,
+    path: "link.remote_cluster.sasl.kerberos_service_name",
   },
   {
     name: "token_endpoint_url",
@@ -172,6 +219,10 @@ export function changeLink(link, done) {
     mechanism: remote.sasl?.mechanism || "SCRAM-SHA-512",
     username: remote.sasl?.username,
     aws_region: remote.sasl?.aws_region,
+    aws_role_arn: remote.sasl?.aws_role_arn,
+    kerberos_service_name: remote.sasl?.kerberos_service_name,
+    proxy_url: remote.proxy?.url,
+    proxy_username: remote.proxy?.username,
     token_endpoint_url: remote.sasl?.oauth?.token_endpoint_url,
     client_id: remote.sasl?.oauth?.client_id,
     scope: remote.sasl?.oauth?.scope,
@@ -226,9 +277,16 @@ function linkOf(values) {
       ["token_endpoint_url", "client_id", "client_secret", "scope"].map((name) => [name, values[name] ?? ""]),
     );
     remote.sasl = { mechanism: values.mechanism, oauth };
-  } else if (usesPassword(values)) {
-    remote.sasl = { mechanism: values.mechanism, username: values.username ?? "", password: values.password ?? "" };
-    if (values.mechanism === "AWS_MSK_IAM") remote.sasl.aws_region = values.aws_region ?? "";
+  } else if (/SASL/.test(values.security_protocol)) {
+    const shown = CREDENTIALS.filter((field) => field.path.includes(".sasl.") && field.isShown(values));
+    remote.sasl = Object.fromEntries(shown.map(({ name }) => [name, values[name] ?? ""]));
+  }
+  if (usesProxy(values)) {
+    remote.proxy = {
+      url: values.proxy_url.trim(),
+      username: values.proxy_username ?? "",
+      password: values.proxy_password ?? "",
+    };
   }
   if (usesTls(values) && (values.ca_pem || values.certificate_pem || values.key_pem)) {
     remote.tls = Object.fromEntries(["ca_pem", "certificate_pem", "key_pem"].map((name) => [name, values[name] ?? ""]));
@@ -278,12 +336,16 @@ const MASK = {
       "username",
       "password",
       "aws_region",
+      "aws_role_arn",
+      "keytab",
+      "kerberos_service_name",
       "token_endpoint_url",
       "client_id",
       "client_secret",
       "scope",
     ].map((name) => [name, "remote_cluster.sasl"]),
   ),
+  ...Object.fromEntries(["url", "username", "password"].map((name) => [`proxy_${name}`, "remote_cluster.proxy"])),
   ...Object.fromEntries(["ca_pem", "certificate_pem", "key_pem"].map((name) => [name, "remote_cluster.tls"])),
 };
 

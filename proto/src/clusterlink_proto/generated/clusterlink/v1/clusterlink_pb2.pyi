@@ -973,6 +973,7 @@ class RemoteCluster(google.protobuf.message.Message):
     SECURITY_PROTOCOL_FIELD_NUMBER: builtins.int
     SASL_FIELD_NUMBER: builtins.int
     TLS_FIELD_NUMBER: builtins.int
+    PROXY_FIELD_NUMBER: builtins.int
     cluster_id: builtins.str
     """Id of the remote cluster. If it is set in a create, the engine refuses any other cluster."""
     security_protocol: builtins.str
@@ -989,6 +990,10 @@ class RemoteCluster(google.protobuf.message.Message):
         and has no certificate.
         """
 
+    @property
+    def proxy(self) -> global___Proxy:
+        """If it is set, all connections to the brokers and to the token endpoint go through this proxy."""
+
     def __init__(
         self,
         *,
@@ -997,11 +1002,40 @@ class RemoteCluster(google.protobuf.message.Message):
         security_protocol: builtins.str = ...,
         sasl: global___Sasl | None = ...,
         tls: global___Tls | None = ...,
+        proxy: global___Proxy | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["sasl", b"sasl", "tls", b"tls"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "cluster_id", b"cluster_id", "sasl", b"sasl", "security_protocol", b"security_protocol", "tls", b"tls"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["proxy", b"proxy", "sasl", b"sasl", "tls", b"tls"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "cluster_id", b"cluster_id", "proxy", b"proxy", "sasl", b"sasl", "security_protocol", b"security_protocol", "tls", b"tls"]) -> None: ...
 
 global___RemoteCluster = RemoteCluster
+
+@typing.final
+class Proxy(google.protobuf.message.Message):
+    """SOCKS5 proxy, or HTTP proxy that allows CONNECT. It resolves the host names. An update replaces
+    the whole message, so it must contain the password.
+    """
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    URL_FIELD_NUMBER: builtins.int
+    USERNAME_FIELD_NUMBER: builtins.int
+    PASSWORD_FIELD_NUMBER: builtins.int
+    url: builtins.str
+    """socks5://HOST:PORT or http://HOST:PORT."""
+    username: builtins.str
+    """Only if the proxy requires a login."""
+    password: builtins.str
+    """Input only."""
+    def __init__(
+        self,
+        *,
+        url: builtins.str = ...,
+        username: builtins.str = ...,
+        password: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["password", b"password", "url", b"url", "username", b"username"]) -> None: ...
+
+global___Proxy = Proxy
 
 @typing.final
 class Sasl(google.protobuf.message.Message):
@@ -1016,14 +1050,25 @@ class Sasl(google.protobuf.message.Message):
     PASSWORD_FIELD_NUMBER: builtins.int
     OAUTH_FIELD_NUMBER: builtins.int
     AWS_REGION_FIELD_NUMBER: builtins.int
+    AWS_ROLE_ARN_FIELD_NUMBER: builtins.int
+    KEYTAB_FIELD_NUMBER: builtins.int
+    KERBEROS_SERVICE_NAME_FIELD_NUMBER: builtins.int
     mechanism: builtins.str
-    """PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM."""
+    """PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, AWS_MSK_IAM or GSSAPI."""
     username: builtins.str
-    """For PLAIN and SCRAM. For AWS_MSK_IAM, the access key id."""
+    """For PLAIN and SCRAM. For AWS_MSK_IAM, the access key id. For GSSAPI, the principal."""
     password: builtins.str
     """For PLAIN and SCRAM. For AWS_MSK_IAM, the secret access key. Input only."""
     aws_region: builtins.str
     """Region of the cluster. Only for AWS_MSK_IAM."""
+    aws_role_arn: builtins.str
+    """Role that the engine assumes, instead of an access key. Only for AWS_MSK_IAM. It must be in the
+    engine's setting limits.aws_role_arns.
+    """
+    keytab: builtins.str
+    """Content of the principal's keytab in base64. Only for GSSAPI. Input only."""
+    kerberos_service_name: builtins.str
+    """First part of the brokers' principals. Only for GSSAPI. If it is empty, it is "kafka"."""
     @property
     def oauth(self) -> global___OAuth:
         """Only for OAUTHBEARER."""
@@ -1036,9 +1081,12 @@ class Sasl(google.protobuf.message.Message):
         password: builtins.str = ...,
         oauth: global___OAuth | None = ...,
         aws_region: builtins.str = ...,
+        aws_role_arn: builtins.str = ...,
+        keytab: builtins.str = ...,
+        kerberos_service_name: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["oauth", b"oauth"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["aws_region", b"aws_region", "mechanism", b"mechanism", "oauth", b"oauth", "password", b"password", "username", b"username"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["aws_region", b"aws_region", "aws_role_arn", b"aws_role_arn", "kerberos_service_name", b"kerberos_service_name", "keytab", b"keytab", "mechanism", b"mechanism", "oauth", b"oauth", "password", b"password", "username", b"username"]) -> None: ...
 
 global___Sasl = Sasl
 

@@ -1,0 +1,64 @@
+"""Proxy through which a link reaches its remote cluster."""
+
+import re
+from typing import Self
+
+from pydantic import Field, field_validator, model_validator
+
+from clusterlink_engine.address import bootstrap_addresses, parse_address
+from clusterlink_engine.security.section import Section
+
+_URL = re.compile(r"(?P<scheme>socks5h?|http)://(?P<address>[^\s/,@]+)/?")
+# SOCKS5 has one byte for the length (RFC 1929), and proxies do not agree on a character set.
+_LOGIN = re.compile(r"[\x20-\x7e]{0,255}")
+
+
+class Proxy(Section):
+    """SOCKS5 proxy, or HTTP proxy that allows CONNECT. The proxy resolves host names."""
+
+    url: str
+    """`socks5://HOST:PORT` or `http://HOST:PORT`."""
+
+    username: str = ""
+    """User name, if the proxy requires a login."""
+
+    password: str = Field(default="", repr=False)
+    """Password of the user. It is never printed."""
+
+    @field_validator("url")
+    @classmethod
+    def _is_url(cls, value: str) -> str:
+        # No message repeats the value, because it may contain a password.
+        if "@" in value:
+            raise ValueError("the URL must not contain a login; set username and password")
+        match = _URL.fullmatch(value)
+        try:
+            bootstrap_addresses([match["address"] if match is not None else ""], "")
+        except ValueError:
+            raise ValueError("the URL is not of the form socks5://HOST:PORT or http://HOST:PORT") from None
+        return value
+
+    @field_validator("username", "password")
+    @classmethod
+    def _can_be_sent(cls, value: str) -> str:
+        if not _LOGIN.fullmatch(value):
+            raise ValueError("the value cannot be sent to a proxy; use at most 255 printable ASCII characters")
+        return value
+
+    @model_validator(mode="after")
+    def _is_whole(self) -> Self:
+        if bool(self.username) != bool(self.password):
+            raise ValueError("username and password must be set together")
+        if self.is_http and ":" in self.username:
+            raise ValueError("the user name for an HTTP proxy must not contain a colon")
+        return self
+
+    @property
+    def is_http(self) -> bool:
+        """Whether the proxy speaks HTTP instead of SOCKS5."""
+        return self.url.startswith("http:")
+
+    @property
+    def address(self) -> tuple[str, int]:
+        """Host and port of the proxy."""
+        return parse_address(self.url.partition("://")[2].removesuffix("/"))

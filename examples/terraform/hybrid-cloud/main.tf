@@ -1,0 +1,46 @@
+# Mirrors topics from a data center that accepts no connections, through a tunnel that it opens.
+
+terraform {
+  required_version = ">= 1.11"
+
+  required_providers {
+    clusterlink = {
+      source = "clusterlink/clusterlink"
+    }
+  }
+}
+
+provider "clusterlink" {
+  endpoint = var.engine_endpoint
+}
+
+resource "clusterlink_link" "data_center" {
+  name = "from-data-center"
+
+  remote_cluster = {
+    bootstrap_servers = var.source_bootstrap_servers
+    security_protocol = "SASL_SSL"
+    proxy             = { url = var.proxy_url }
+    tls               = { ca_pem = var.source_ca_pem }
+
+    sasl = {
+      mechanism           = "SCRAM-SHA-512"
+      username            = var.username
+      password_wo         = var.password
+      password_wo_version = var.password_version
+    }
+  }
+
+  consumer_offset_sync = {
+    enable        = true
+    group_filters = [{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
+  }
+}
+
+resource "clusterlink_mirror_topic" "mirrored" {
+  for_each = var.topics
+
+  link         = clusterlink_link.data_center.name
+  source_topic = each.value
+  status       = var.data_center_is_lost ? "FAILED_OVER" : "ACTIVE"
+}
