@@ -73,7 +73,7 @@ def page() -> tuple[str, list[str]]:
     lines += paragraph(
         """
         None of these has been tried. `clusterlink link check` shows what a cluster does not allow before anything is
-        copied. As a local cluster, a service may refuse the permission `ALTER` on the cluster, with which gaps are filled
+        copied. As a local cluster, a service may not allow the markers with which gaps are filled
         quickly. The engine then fills them with [empty transactions](../explanation/exactness.md).
         """
     )

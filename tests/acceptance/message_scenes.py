@@ -255,6 +255,15 @@ def _(s: Scene) -> None:
         missing("READ on source topics", ""),
     ]
     s.show("plan")
+    limit = v1.LinkCheck(
+        check="tiered storage",
+        side=v1.LINK_SIDE_LOCAL,
+        needed_by="settings of mirror topics",
+        status=v1.CHECK_STATUS_WARNING,
+        detail="the cluster does not allow remote.storage.enable=true",
+    )
+    s.engine.checks = [limit]
+    s.show("plan")
     s.engine.checks = [missing("cluster id", "it has the id a, not b", required=True)]
     s.show("plan")
     s.engine.inject("CheckNewLink", Fault(grpc.StatusCode.INTERNAL, message="The check was broken off"))

@@ -57,6 +57,8 @@ _AWAY = ClusterUnavailableError("Away.", side=Side.LOCAL)
 class _Topics:
     """The topics of a cluster that responds to deletions, and questions for log ends, with an error while there is one."""
 
+    limits = None
+
     def __init__(self, error: Exception | None) -> None:
         self.error = error
         self.deleted: list[str] = []

@@ -82,6 +82,7 @@ class _Mirrors:
         self.warnings: list[str] = []
         self.writing: dict[int, topic_configs.Writing] = {}
         self.replicas = 1
+        self.ceiling = 800
 
     async def store(self, mirror: MirrorTopic, desired: Mapping[str, str]) -> None:
         self.mirrors[mirror.name] = mirror.model_copy(update={"desired": dict(desired)})
@@ -92,6 +93,9 @@ class _Mirrors:
     async def count_replicas(self, _: str) -> int:
         return self.replicas
 
+    async def max_bytes(self, _: str) -> int:
+        return self.ceiling
+
     def task(self, source: _Admin, destination: _Admin) -> topic_configs.TopicConfigSync:
         access = topic_configs.MirrorAccess(
             lambda: list(self.mirrors.values()),
@@ -100,6 +104,7 @@ class _Mirrors:
             self.warn,
             lambda _: self.writing,
             self.count_replicas,
+            self.max_bytes,
         )
         return topic_configs.TopicConfigSync(cast("Any", source), cast("Any", destination), lambda: _LINK, access)
 
@@ -202,10 +207,80 @@ async def test_a_refused_setting_is_named_and_holds_up_no_other(
 async def test_where_a_policy_forbids_what_mirroring_needs_the_sources_value_is_next(
     mirrors: _Mirrors, theirs: _Admin, ours: _Admin
 ) -> None:
-    needed = ours.topics["a"]["max.message.bytes"]
-    ours.topics["a"]["max.message.bytes"], ours.refused = "500", {"max.message.bytes": needed}
+    ours.topics["a"]["retention.ms"], ours.refused = "500", {"retention.ms": "-1"}
     assert len(await _round(mirrors.task(theirs, ours))) == 1
+    assert ours.topics["a"]["retention.ms"] == "60000"
+
+
+async def test_a_ceiling_for_batches_is_an_error_only_below_the_sources_limit(
+    mirrors: _Mirrors, theirs: _Admin, ours: _Admin
+) -> None:
+    ours.topics["a"]["max.message.bytes"], ours.refused = "500", {"max.message.bytes": _FORCED["max.message.bytes"]}
+    mirrors.ceiling = 1000
+    task = mirrors.task(theirs, ours)
+    for _ in range(3):
+        assert await _round(task) == []
     assert ours.topics["a"]["max.message.bytes"] == "1000"
+    assert len(ours.altered) == 2
+    theirs.topics["a"]["max.message.bytes"] = "1001"
+    (message,) = await _round(task)
+    assert "allows at most max.message.bytes=1000" in message
+    theirs.topics["a"]["max.message.bytes"] = "900"
+    assert await _round(task) == []
+
+
+async def test_a_batch_above_the_ceiling_is_an_error(mirrors: _Mirrors, theirs: _Admin, ours: _Admin) -> None:
+    """The source has it from a time when its limit was higher."""
+    ours.topics["a"]["max.message.bytes"], ours.refused = "2000", {"max.message.bytes": _FORCED["max.message.bytes"]}
+    mirrors.ceiling = 2000
+    task = mirrors.task(theirs, ours)
+    assert await _round(task) == []
+    mirrors.writing = {0: topic_configs.Writing(5, 9, Code.MESSAGE_TOO_LARGE)}
+    (message,) = await _round(task)
+    assert "allows at most max.message.bytes=2000" in message
+
+
+@pytest.mark.parametrize("is_ignored", [True, False])
+@pytest.mark.parametrize(("name", "is_note"), [("segment.ms", True), ("delete.retention.ms", False)])
+async def test_a_setting_that_cannot_be_edited_is_not_written_in_each_round(
+    mirrors: _Mirrors, theirs: _Admin, ours: _Admin, name: str, *, is_note: bool, is_ignored: bool
+) -> None:
+    """It is an error only if records depend on it."""
+    theirs.topics["a"] |= {"cleanup.policy": "compact", name: "8"}
+    ours.topics["a"] |= {"cleanup.policy": "compact", name: "7"}
+    ours.refused = {} if is_ignored else {name: "8"}
+    task = mirrors.task(theirs, ours)
+    for _ in range(10):
+        await _round(task)
+        ours.topics["a"][name] = "7"
+    assert len(ours.altered) == (3 if is_ignored else 1)
+    task.run_now()
+    (error,) = await task.work()
+    assert (error.is_note, f"{name}=8" in error.message) == (is_note, True)
+    assert not task.restored
+
+
+async def test_notes_do_not_displace_errors(task: topic_configs.TopicConfigSync) -> None:
+    notes = [TaskError("LEFT_ALONE", str(number)) for number in range(50)]
+    task._report(notes)
+    assert all(error.is_note for error in task.errors)
+    task._report([*notes, TaskError("AN_ERROR", "")])
+    assert [error.code for error in task.errors if not error.is_note] == ["AN_ERROR"]
+
+
+async def test_only_a_tiered_mirror_follows_the_local_retention(
+    mirrors: _Mirrors, theirs: _Admin, ours: _Admin
+) -> None:
+    theirs.topics["a"] |= {"remote.storage.enable": "true", "local.retention.ms": "5000"}
+    ours.topics["a"] |= {"remote.storage.enable": "false", "local.retention.ms": "-2"}
+    task = mirrors.task(theirs, ours)
+    for _ in range(2):
+        (message,) = await _round(task)
+        assert "uses tiered storage, but the mirror does not" in message
+    assert not ours.altered
+    ours.topics["a"]["remote.storage.enable"] = "true"
+    assert await _round(task) == []
+    assert ours.altered == [{"local.retention.ms": "5000"}]
 
 
 async def test_a_setting_that_another_client_keeps_changing_is_named(

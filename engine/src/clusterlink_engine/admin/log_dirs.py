@@ -35,11 +35,13 @@ async def log_sizes(cluster: Cluster, node: int, topic: str, partitions: Collect
     """Return the log size of partitions on a broker in bytes. Logs that the broker does not have are omitted.
 
     Returns:
-        None if the engine has no DESCRIBE permission on the cluster.
+        None if the engine has no DESCRIBE permission on the cluster, or the broker does not offer the request.
 
     Raises:
         KafkaError: The request failed.
     """
+    if not await cluster.offers(node, DescribeLogDirsRequest.API_KEY):
+        return None
     topic_class = DescribeLogDirsRequest.DescribableLogDirTopic
     request = DescribeLogDirsRequest(topics=[topic_class(topic=topic, partitions=sorted(partitions))])
     response = await cluster.call(node, request, DescribeLogDirsResponse, _VERSIONS)

@@ -34,8 +34,17 @@ async def write_marker(cluster: Cluster, node: int, marker: Marker) -> None:
         raise broker_error(code, f"Writing a marker to {name}-{index}", cluster.side)
 
 
+async def offers_markers(cluster: Cluster, node: int = -1) -> bool:
+    """Return whether a broker offers WriteTxnMarkers to clients at all. The node id -1 means any broker.
+
+    Raises:
+        KafkaError: The broker could not be reached.
+    """
+    return await cluster.offers(node, WriteTxnMarkersRequest.API_KEY)
+
+
 async def may_write_markers(cluster: Cluster, topic: str) -> bool:
-    """Return whether a cluster allows the engine to write markers, without writing one.
+    """Return whether a cluster offers markers and allows the engine to write them, without writing one.
 
     Args:
         cluster: Cluster to test, through any broker.
@@ -44,6 +53,8 @@ async def may_write_markers(cluster: Cluster, topic: str) -> bool:
     Raises:
         KafkaError: No broker could be reached.
     """
+    if not await offers_markers(cluster):
+        return False
     marker_class = WriteTxnMarkersRequest.WritableTxnMarker
     nowhere = marker_class.WritableTxnMarkerTopic(name=topic, partition_indexes=[2**31 - 1])
     marker = marker_class(

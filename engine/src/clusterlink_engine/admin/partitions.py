@@ -407,6 +407,28 @@ async def create_topics(
         ProtocolViolationError: The response is not about these topics.
         KafkaError: The request failed. The topics may have been created.
     """
+    results = await _create_topics(cluster, topics, validate_only=validate_only)
+    return {
+        name: result if isinstance(result, BrokerRefusedError) else topic_id_of(result.topic_id)
+        for name, result in results.items()
+    }
+
+
+async def settings_of_new(cluster: Cluster, name: str, topic: NewTopic) -> dict[str, str]:
+    """Return all settings that a new topic would have, without creating it. Empty without DESCRIBE_CONFIGS (KIP-525).
+
+    Raises:
+        BrokerRefusedError: The cluster would not create the topic.
+        KafkaError: The request failed.
+    """
+    result = (await _create_topics(cluster, {name: topic}, validate_only=True))[name]
+    if isinstance(result, BrokerRefusedError):
+        raise result
+    return {entry.name: entry.value for entry in result.configs or () if entry.value is not None}
+
+
+async def _create_topics(cluster: Cluster, topics: Mapping[str, NewTopic], *, validate_only: bool) -> dict[str, Any]:
+    """Return the result of CreateTopics for each topic, or its error."""
     topic_class = CreateTopicsRequest.CreatableTopic
     config_class = topic_class.CreatableTopicConfig
     wanted = [
@@ -428,7 +450,7 @@ async def create_topics(
     return {
         name: broker_error(result.error_code, f'Creating the topic "{name}"', cluster.side, result.error_message)
         if result.error_code
-        else topic_id_of(result.topic_id)
+        else result
         for name, result in results.items()
     }
 

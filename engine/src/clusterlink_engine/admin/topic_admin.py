@@ -20,7 +20,7 @@ from clusterlink_engine.wire.last_result import LastResult
 INCREMENTAL_ALTER_CONFIGS = (0, 1)  # API key 44 (KIP-339)
 _CREATE_PARTITIONS = (1, 3)  # API key 37
 SET, DELETE = 0, 1  # Operations of IncrementalAlterConfigs (KIP-339).
-_OWN = 1  # Source of a setting that belongs to the topic itself: DYNAMIC_TOPIC_CONFIG.
+OWN = 1  # Source of a setting that belongs to the topic itself: DYNAMIC_TOPIC_CONFIG.
 _TIMEOUT_MS = 30_000
 
 # Settings by name. None stands for the default of the cluster.
@@ -164,7 +164,18 @@ class TopicAdmin:
             return
         await self._alterations.ask(topic, changes)
 
-    async def _alter(self, changes: Mapping[str, Changes]) -> dict[str, BrokerRefusedError | None]:
+    async def validate(self, topic: str, changes: Changes) -> None:
+        """Check that the cluster would accept a change of settings.
+
+        Raises:
+            KafkaError: See `alter`.
+        """
+        if error := (await self._alter({topic: changes}, validate_only=True))[topic]:
+            raise error
+
+    async def _alter(
+        self, changes: Mapping[str, Changes], *, validate_only: bool = False
+    ) -> dict[str, BrokerRefusedError | None]:
         """Change settings of topics, and return the error of each one, if there is any."""
         resource_class = IncrementalAlterConfigsRequest.AlterConfigsResource
         entry = resource_class.AlterableConfig
@@ -179,7 +190,7 @@ class TopicAdmin:
             )
             for topic, values in changes.items()
         ]
-        request = IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
+        request = IncrementalAlterConfigsRequest(resources=resources, validate_only=validate_only)
         response = await self._cluster.call(-1, request, IncrementalAlterConfigsResponse, INCREMENTAL_ALTER_CONFIGS)
         return {
             topic: broker_error(
@@ -255,9 +266,9 @@ def _settings_of(response: Any) -> Sequence[_Described]:
     found = []
     for result in response.results:
         values = [entry for entry in result.configs if entry.value is not None]
-        key = tuple((entry.name, entry.value, entry.config_source == _OWN) for entry in values)
+        key = tuple((entry.name, entry.value, entry.config_source == OWN) for entry in values)
         if key not in shared:
-            own = {entry.name: entry.value for entry in values if entry.config_source == _OWN}
+            own = {entry.name: entry.value for entry in values if entry.config_source == OWN}
             shared[key] = TopicSettings({entry.name: entry.value for entry in values}, own)
         found.append(_Described(result.resource_name, result.error_code, result.error_message, shared[key]))
     return found

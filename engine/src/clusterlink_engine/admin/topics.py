@@ -1,6 +1,7 @@
 """Find, create and delete topics for the lifecycle of mirror topics."""
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -13,6 +14,7 @@ from clusterlink_engine.admin.partitions import NewTopic
 from clusterlink_engine.admin.reassignments import after_moves
 from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.admin.topic_admin import Changes, TopicAdmin, apply_allowed
+from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.errors import (
     AlreadyExistsError,
     BrokerRefusedError,
@@ -21,12 +23,15 @@ from clusterlink_engine.errors import (
     is_retriable,
 )
 from clusterlink_engine.model.resources import MirrorTopic
-from clusterlink_engine.model.topic_settings import COMMON
+from clusterlink_engine.model.setting_limits import MAX_BYTES
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, COMMON
 from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error, is_about_settings
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.protocol.types import TopicPartition
+
+log = logging.getLogger(__name__)
 
 # Time limit until all brokers know a new topic. They learn of it after the controller.
 _VISIBLE_SECONDS = 30.0
@@ -56,6 +61,7 @@ class Topics:
 
     Attributes:
         cluster: Cluster that has the topics.
+        limits: What the cluster allows for their settings.
     """
 
     def __init__(self, cluster: Cluster, admin: TopicAdmin, example: str = "") -> None:
@@ -68,6 +74,7 @@ class Topics:
                 any topic is used.
         """
         self.cluster = cluster
+        self.limits = TopicLimits(cluster, admin)
         self._admin = admin
         self._example = example
         self._known: frozenset[str] = frozenset()
@@ -182,7 +189,8 @@ class Topics:
             name: Name of the topic.
             replication_factor: Number of replicas. Below 1 it is three, or the number of brokers if there
                 are fewer.
-            settings: Topic settings by name.
+            settings: Topic settings by name. Only `cleanup.policy` is essential. Others are omitted if the
+                cluster rejects them.
 
         Raises:
             KafkaError: The request failed.
@@ -190,9 +198,17 @@ class Topics:
         replicas = replication_factor
         if replicas < 1:
             replicas = min(_REPLICAS, len((await self.cluster.metadata([])).brokers))
+        topic = NewTopic(1, replicas, {**settings, "min.insync.replicas": "2" if replicas >= _REPLICAS else "1"})
         try:
-            in_sync = "2" if replicas >= _REPLICAS else "1"
-            await self._creations.ask(name, NewTopic(1, replicas, {**settings, "min.insync.replicas": in_sync}))
+            try:
+                await self._creations.ask(name, topic)
+            except BrokerRefusedError as error:
+                if not is_about_settings(error.code):
+                    raise
+                allowed = await self._accepted(name, topic, required=[CLEANUP_POLICY])
+                await self._creations.ask(name, topic._replace(settings=allowed))
+                omitted = ", ".join(sorted(topic.settings.keys() - allowed.keys()))
+                log.warning("the topic %s has the cluster's defaults for settings that it rejects: %s", name, omitted)
         except BrokerRefusedError as error:
             if error.code != Code.TOPIC_ALREADY_EXISTS:
                 raise
@@ -222,17 +238,25 @@ class Topics:
                 for it.
             KafkaError: The request failed.
         """
+        allowed = await self._accepted(mirror.name, _new(mirror, settings), required=mirror.overrides)
+        new = Candidate(mirror.name, mirror.partition_count, mirror.replication_factor)
+        if MAX_BYTES in settings.keys() - allowed.keys() and (size := await self.limits.max_bytes_of_new(new)):
+            allowed[MAX_BYTES] = str(size)
+        return allowed
+
+    async def _accepted(self, name: str, topic: NewTopic, *, required: Collection[str]) -> dict[str, str]:
+        """Return the settings of a new topic that the cluster accepts. Raise its error if it rejects a required one."""
         allowed: dict[str, str] = {}
 
         async def ask(part: Changes) -> None:
-            wanted = {**allowed, **{name: settings[name] for name in part}}
-            await self._checks.ask(mirror.name, _new(mirror, wanted))
+            wanted = {**allowed, **{key: topic.settings[key] for key in part}}
+            await self._checks.ask(name, topic._replace(settings=wanted))
             allowed.update(wanted)
 
         await ask({})
-        refusals = await apply_allowed(settings, ask)
-        for name in refusals.keys() & mirror.overrides.keys():
-            raise refusals[name]
+        refusals = await apply_allowed(topic.settings, ask)
+        for key in refusals.keys() & set(required):
+            raise refusals[key]
         return allowed
 
     async def delete(self, mirror: MirrorTopic) -> None:

@@ -6,12 +6,13 @@ status is UNKNOWN and the row contains the reason.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from time import time
 
 from clusterlink_engine.address import bootstrap_addresses, format_address, parse_address
 from clusterlink_engine.admin.acls import describe_acls
 from clusterlink_engine.admin.brokers import broker_settings, controller_time
-from clusterlink_engine.admin.markers import may_write_markers
+from clusterlink_engine.admin.markers import may_write_markers, offers_markers
 from clusterlink_engine.admin.permission_probe import attempt, cluster_operations, verdict
 from clusterlink_engine.errors import (
     AuthenticationFailedError,
@@ -53,6 +54,9 @@ _USES = {
     Side.LOCAL: {Feature.OFFSETS: Use.DESTINATION_OF_OFFSETS, Feature.ACLS: Use.DESTINATION_OF_ACLS},
 }
 _VERSION = "Kafka version"
+
+_WITH_MARKERS = (Feature.MARKERS, Feature.FAILBACK)
+_NO_MARKERS = "the cluster does not offer WriteTxnMarkers"
 
 
 class ClusterCheck:
@@ -135,6 +139,9 @@ class ClusterCheck:
 
         async def look(row: Check) -> Check:
             if right.scope is Scope.CLUSTER:
+                if right.feature in _WITH_MARKERS and not await offers_markers(self._connected):
+                    # No permission helps, so there is no command.
+                    return replace(self._judged(row, right, False, _NO_MARKERS), command="")
                 return self._judged(row, right, *await self._cluster_right(right))
             if not subject.names:
                 return row.found(Status.UNKNOWN, subject.note)
@@ -177,7 +184,7 @@ class ClusterCheck:
         return row.found(status, text, self._grantee.command(right, names))
 
     async def _cluster_right(self, right: Permission) -> tuple[bool, str]:
-        if right.feature in (Feature.MARKERS, Feature.FAILBACK):
+        if right.feature in _WITH_MARKERS:
             # CLUSTER_ACTION is sufficient too, so the attempt itself is more reliable than the list
             # of permitted operations.
             return await may_write_markers(self._connected, "clusterlink-check"), ""

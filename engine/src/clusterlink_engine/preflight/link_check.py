@@ -18,6 +18,7 @@ from clusterlink_engine.preflight.cluster_identity import HOW_TO_TELL, is_local_
 from clusterlink_engine.preflight.permissions import Feature, Permission, Scope, needed
 from clusterlink_engine.preflight.report import Check, Status
 from clusterlink_engine.preflight.resources import ResourceNames, Subjects, subjects_of
+from clusterlink_engine.preflight.topic_limits_check import check_topic_limits
 from clusterlink_engine.security.connection import Security
 
 DEFAULT_SECONDS = 10.0
@@ -96,6 +97,8 @@ class LinkCheck:
             )
             found = [await rows for rows in [asyncio.gather(*looks) for looks in sides]]
             identity = await _identity(link, local, remote, engine.state_topic)
+            # Last, because it can take many requests, and other rows must not run out of time for that.
+            found[1] += await check_topic_limits(link, sources, engine.events_topic, local, remote)
         finally:
             remote.close()
             local.close()

@@ -1,7 +1,7 @@
 """Choose how the gaps of mirror topics on a cluster are filled.
 
-Gaps are filled with transaction markers. If the local cluster refuses them because of a missing
-permission, they are filled with empty transactions there.
+Gaps are filled with transaction markers. If the local cluster does not offer them, or refuses them
+because of a missing permission, they are filled with empty transactions there.
 """
 
 import asyncio

@@ -167,6 +167,7 @@ class LinkRuntime:
             listeners.topics.warn,
             listeners.leader.writing,
             destination.topics.replicas_now,
+            destination.topics.limits.max_bytes,
         )
         synced = Mirrors(
             all=mirrors,

@@ -87,7 +87,7 @@ class StateTopicProvisioner:
                 await self._admin.alter(self.topic, {_POLICY: _SETTINGS[_POLICY]})
                 log.warning("changed cleanup.policy of the state topic %s from %s to compact", self.topic, policy)
             if whole_number(present.get(_SEGMENT)) > _SEGMENT_BYTES:
-                await self._admin.alter(self.topic, {_SEGMENT: _SETTINGS[_SEGMENT]})
+                await self._admin.alter_what_is_allowed(self.topic, {_SEGMENT: _SETTINGS[_SEGMENT]})
         except KafkaError as error:
             log.warning(
                 "cannot check that the state topic %s has cleanup.policy=compact; without it, the state expires: %s",

@@ -198,9 +198,12 @@ class SyncTask(ABC):
 
     def _report(self, errors: list[TaskError]) -> None:
         errors = [replace(error, message=printable(error.message)) for error in dict.fromkeys(errors)]
-        more = len(errors) - _MAX_ERRORS
+        # Notes must not displace errors, and many of them are not an error.
+        more = sum(not error.is_note for error in errors) - _MAX_ERRORS
+        if len(errors) > _MAX_ERRORS:
+            errors = sorted(errors, key=lambda error: error.is_note)[:_MAX_ERRORS]
         if more > 0:
-            errors = [*errors[:_MAX_ERRORS], TaskError(SUPPRESSED_ERRORS, f"{more} further errors are not shown.")]
+            errors.append(TaskError(SUPPRESSED_ERRORS, f"{more} further errors are not shown."))
         for error in errors:
             if error not in self.errors:
                 level = logging.INFO if error.is_note else logging.WARNING

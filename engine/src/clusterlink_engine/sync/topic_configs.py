@@ -3,14 +3,16 @@
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from clusterlink_engine.admin.topic_admin import LastSettings, Settings, TopicAdmin
 from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.resources import Link, MirrorTopic
 from clusterlink_engine.model.setting_damage import damage_of
+from clusterlink_engine.model.setting_limits import MAX_BYTES, TIERED, TUNING, is_harmless, is_tiered, tiering
 from clusterlink_engine.model.topic_settings import (
     ALLOWING,
     BLOCK,
@@ -25,6 +27,7 @@ from clusterlink_engine.model.topic_settings import (
 )
 from clusterlink_engine.sync.contested import Contested
 from clusterlink_engine.sync.task import (
+    LEFT_ALONE,
     MISCONFIGURATION_ERROR,
     NO_EFFECT,
     POLICY_VIOLATION_ERROR,
@@ -37,9 +40,13 @@ from clusterlink_engine.wire.error_codes import Code, settings_behind
 
 log = logging.getLogger(__name__)
 
-# Delay before a rejected setting is tried again, because the policy of the destination may have
-# changed.
+# Delay before a rejected or ignored setting is tried again, because the policy of the destination may have
+# changed. It is longer if no record depends on the setting.
 _REFUSED_SECONDS = 30.0
+_HARMLESS_SECONDS = 600.0
+
+# Error codes that mean a limit of the cluster, and not a fault.
+_LIMITS = (Code.POLICY_VIOLATION, Code.INVALID_CONFIG)
 
 # If a source topic is compacted for a shorter time than this, it was a mistake, and its mirror
 # keeps all records.
@@ -78,6 +85,7 @@ class MirrorAccess:
         writing: Returns the write progress of the partitions of a mirror topic, without failed
             partitions.
         replicas: Returns the current number of replicas of a mirror topic, or 0 if unknown.
+        max_bytes: Returns the highest `max.message.bytes` that a mirror topic can get, or 0 if it cannot be changed.
     """
 
     mirrors: Callable[[], Sequence[MirrorTopic]]
@@ -86,6 +94,7 @@ class MirrorAccess:
     warn: Callable[[MirrorTopic, str], Awaitable[None]]
     writing: Callable[[str], Mapping[int, Writing]]
     replicas: Callable[[str], Awaitable[int]]
+    max_bytes: Callable[[str], Awaitable[int]]
 
 
 class _Refused(NamedTuple):
@@ -94,6 +103,7 @@ class _Refused(NamedTuple):
     value: str
     error: BrokerRefusedError
     again_at: float
+    is_harmless: bool
 
 
 class _Concession(NamedTuple):
@@ -122,7 +132,9 @@ class _Memory:
     Attributes:
         applied: Settings that were applied.
         ignored: Those of them that the topic has not shown since.
+        ignored_until: Time before which an ignored setting is not applied again, on the event loop's clock.
         refused: Settings that the destination rejected.
+        ceiling: Highest `max.message.bytes` that the destination allows, or 0 if it has rejected none.
         contested: Settings that another client keeps changing.
         concession: See `_Concession`.
         changed_at: Time of the last change by the engine, or of its first look at the topic, on the
@@ -135,7 +147,9 @@ class _Memory:
 
     applied: dict[str, str] = field(default_factory=dict)
     ignored: set[str] = field(default_factory=set)
+    ignored_until: dict[str, float] = field(default_factory=dict)
     refused: dict[str, _Refused] = field(default_factory=dict)
+    ceiling: int = 0
     contested: Contested = field(default_factory=Contested)
     concession: _Concession = _NOTHING
     changed_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
@@ -218,14 +232,16 @@ class TopicConfigSync(MirrorSyncTask):
         theirs, not_theirs = await self._source.settings_of_each(names, self._theirs)
         read_at = asyncio.get_running_loop().time()
         ours, not_ours = await self._destination.settings_of_each([mirror.name for mirror in mirrors], self._ours)
-        mirrors = [
-            mirror
-            for mirror in mirrors
-            if mirror.source_topic in theirs
-            and mirror.name in ours
-            and not self._is_settled(mirror, theirs[mirror.source_topic], ours[mirror.name])
-        ]
+        mirrors = [mirror for mirror in mirrors if mirror.source_topic in theirs and mirror.name in ours]
         errors = [task_error(error) for error in [*not_theirs, *not_ours]]
+        errors += [
+            _not_tiered(mirror)
+            for mirror in mirrors
+            if tiering(theirs[mirror.source_topic], mirror.overrides) and not is_tiered(ours[mirror.name])
+        ]
+        mirrors = [
+            mirror for mirror in mirrors if not self._is_settled(mirror, theirs[mirror.source_topic], ours[mirror.name])
+        ]
         # A topic that was deleted by mistake is often re-created within seconds, with the default settings. After a
         # failover, its retention would delete the only copy of the old records.
         sources = theirs.keys() & await self._source.unchanged(
@@ -293,6 +309,10 @@ class TopicConfigSync(MirrorSyncTask):
             # An operator may just have changed it together with the number of replicas.
             replicas = await self._access.replicas(mirror.name) or mirror.replication_factor
             wanted = self._wanted(mirror.model_copy(update={"replication_factor": replicas}), source, present)
+        if is_tiered(present):  # Only a new topic becomes tiered, because that cannot be undone without losing records.
+            wanted |= tiering(source, mirror.overrides)
+        if MAX_BYTES in wanted and memory.ceiling and whole_number(source.get(MAX_BYTES)) <= memory.ceiling:
+            wanted[MAX_BYTES] = str(memory.ceiling)
         wanted |= self._wait_to_compact(memory, wanted, present)
         wanted |= self._concede(mirror.name, memory, wanted)
         memory.outdated = {name: present[name] for name in differing(wanted, present) if name in present}
@@ -365,6 +385,8 @@ class TopicConfigSync(MirrorSyncTask):
         memory.ignored = (memory.ignored & set(drifted)) | (changes.keys() - drifted)
         for name in drifted:
             memory.contested.changed(name, now)
+        for name in self._resting(memory, memory.ignored.intersection(drifted), now):
+            del changes[name]
         drifted = [name for name in drifted if name not in memory.ignored]
         held = {
             name: refused
@@ -374,19 +396,56 @@ class TopicConfigSync(MirrorSyncTask):
         changes = {name: value for name, value in changes.items() if name not in held}
         memory.changed_at = now if changes else memory.changed_at
         refusals = await self._destination.alter_what_is_allowed(mirror.name, changes) if changes else {}
-        # A policy may reject a setting that mirroring needs. The value of the source is the next
-        # best one.
-        others = {name: source[name] for name in refusals if name in FORCED and name in source}
-        if differing(others, present):
-            await self._destination.alter_what_is_allowed(mirror.name, others)
-        again_at = now + _REFUSED_SECONDS
-        memory.refused = held | {name: _Refused(wanted[name], error, again_at) for name, error in refusals.items()}
+        if refusals:
+            wanted = {**wanted, **await self._substitute(mirror, memory, refusals, source, present)}
+        memory.refused = held
+        for name, error in refusals.items():
+            is_demanded = name in mirror.overrides or name in memory.concession.settings
+            harmless = error.code in _LIMITS and not is_demanded and is_harmless(name, wanted[name], present)
+            again_at = now + (_HARMLESS_SECONDS if harmless else _REFUSED_SECONDS)
+            memory.refused[name] = _Refused(wanted[name], error, again_at, harmless)
         memory.applied = {name: value for name, value in wanted.items() if name not in memory.refused}
         if drifted:
             self.restored += len(drifted)
             log.warning("another client changed %s of %s, which follow %s", drifted, mirror.name, mirror.source_topic)
         if changes:
             log.info("settings of %s follow %s: %s", mirror.name, mirror.source_topic, changes)
+
+    @staticmethod
+    def _resting(memory: _Memory, ignored: Collection[str], now: float) -> set[str]:
+        """Return the settings that the destination has ignored repeatedly, and that are not due for another attempt."""
+        resting = {name: until for name, until in memory.ignored_until.items() if name in ignored and now < until}
+        due = memory.contested.now(now).keys() & set(ignored) - resting.keys()
+        memory.ignored_until = resting | {
+            name: now + (_HARMLESS_SECONDS if name in TUNING else _REFUSED_SECONDS) for name in due
+        }
+        return set(resting)
+
+    async def _substitute(
+        self,
+        mirror: MirrorTopic,
+        memory: _Memory,
+        refusals: dict[str, BrokerRefusedError],
+        source: Settings,
+        present: Settings,
+    ) -> dict[str, str]:
+        """Apply the next best values of rejected settings that mirroring needs.
+
+        Returns:
+            The values that are good enough. Their errors are removed from `refusals`.
+        """
+        others = {name: source[name] for name in refusals if name in FORCED and name in source}
+        if MAX_BYTES in others:
+            memory.ceiling = await self._access.max_bytes(mirror.name) or whole_number(present.get(MAX_BYTES))
+            others[MAX_BYTES] = str(memory.ceiling)
+        changes = differing(others, present)
+        rejected = await self._destination.alter_what_is_allowed(mirror.name, changes) if changes else {}
+        # A concession means that the source has a larger batch than its present limit allows.
+        is_usable = MAX_BYTES in others.keys() - rejected.keys() - memory.concession.settings.keys()
+        if is_usable and whole_number(source[MAX_BYTES]) <= memory.ceiling:
+            del refusals[MAX_BYTES]
+            return {MAX_BYTES: others[MAX_BYTES]}
+        return {}
 
     def _errors(
         self,
@@ -398,8 +457,17 @@ class TopicConfigSync(MirrorSyncTask):
     ) -> Iterator[TaskError]:
         """Yield the problems with the settings of a mirror topic."""
         for name, refused in memory.refused.items():
+            if refused.is_harmless and is_harmless(name, refused.value, present):
+                yield _left_alone(mirror, name, refused.value, "does not allow")
+                continue
             code = POLICY_VIOLATION_ERROR if refused.error.code == Code.POLICY_VIOLATION else MISCONFIGURATION_ERROR
             text = f'Cannot set {name}={refused.value} on the mirror topic "{mirror.name}": {refused.error}'
+            if name == MAX_BYTES and memory.ceiling:
+                text = (
+                    f'The cluster allows at most {name}={memory.ceiling} for the mirror topic "{mirror.name}", and its '
+                    f"source has {source.get(name)}. Mirroring stops at a larger batch. Raise the cluster's limit, or "
+                    "lower the setting at the source."
+                )
             yield TaskError(code, text, ends_with_mirroring=name in FORCED)
         for name, value in raised_to_legal(source, present).items():
             if wanted.get(name) == value:
@@ -411,6 +479,9 @@ class TopicConfigSync(MirrorSyncTask):
                 )
                 yield TaskError(VALUE_ADJUSTED, text, is_retriable=False, ends_with_mirroring=True)
         for name, times in memory.contested.now(asyncio.get_running_loop().time()).items():
+            if name in memory.ignored and name in TUNING and name not in mirror.overrides:
+                yield _left_alone(mirror, name, wanted.get(name, ""), "ignores")
+                continue
             if name in memory.ignored:
                 text = (
                     f'The cluster ignores {name}={wanted.get(name)} on the mirror topic "{mirror.name}": '
@@ -424,3 +495,19 @@ class TopicConfigSync(MirrorSyncTask):
                 "mirror topics from the tool that manages topics there."
             )
             yield TaskError(MISCONFIGURATION_ERROR, text, ends_with_mirroring=True)
+
+
+def _left_alone(mirror: MirrorTopic, name: str, value: str, verb: str) -> TaskError:
+    text = (
+        f'The cluster {verb} {name}={value} on the mirror topic "{mirror.name}". No records are lost because of that.'
+    )
+    return TaskError(LEFT_ALONE, text, is_retriable=False)
+
+
+def _not_tiered(mirror: MirrorTopic) -> TaskError:
+    text = (
+        f'The source of the mirror topic "{mirror.name}" uses tiered storage, but the mirror does not, so its brokers need '
+        f"disks for all records. Set {TIERED} in the config of the mirror topic: true if the cluster allows it, or false "
+        "to accept this."
+    )
+    return TaskError(LEFT_ALONE, text, is_retriable=False)

@@ -19,12 +19,13 @@ from clusterlink_engine.errors import (
     Side,
     is_retriable,
 )
-from clusterlink_engine.lifecycle.steps.seeding import Seeding
+from clusterlink_engine.lifecycle.steps.seeding import Seeding, hasten_deletion
 from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_gone
 from clusterlink_engine.lifecycle.steps.storing import Change, link_of, store_step, undo_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.resources import MirrorTopic, Phase, Replacement, Seed
+from clusterlink_engine.model.setting_limits import tiering
 from clusterlink_engine.model.topic_settings import desired_settings, mirror_settings
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.state.records import key_of
@@ -125,7 +126,8 @@ class Creation:
         flow = self._local_worker.flow(mirror)
         try:
             source = (await flow.source.admin.settings([mirror.source_topic]))[mirror.source_topic]
-            await flow.destination.topics.check(mirror, await self._settings(mirror, flow, source))
+            settings = await self._settings(mirror, flow, source)
+            await flow.destination.topics.check(mirror, {**settings, **tiering(source, mirror.overrides)})
         except BrokerRefusedError as error:
             if is_retriable(error):
                 raise
@@ -148,11 +150,13 @@ class Creation:
         # settings that depend on it.
         settings = await self._settings(mirror, flow, source)
         link = link_of(self._state, mirror.link)
-        is_compacted = "compact" in settings.get("cleanup.policy", "")
         start = mirror.origin.start or link.mirror_start_offset
-        begin = await plan_start(flow.source.topics, mirror, start, is_compacted=is_compacted)
         topics = flow.destination.topics
-        topic = await topics.create(mirror, {**settings, **begin.settings}, first=is_new)
+        begin = await plan_start(flow.source.topics, topics.limits, mirror, start, settings)
+        initial = {**settings, **begin.settings, **tiering(source, mirror.overrides)}
+        topic = await topics.create(mirror, initial, first=is_new)
+        if begin.first_offsets:
+            await hasten_deletion(flow.destination.admin, mirror.name, initial)
         seed = Seed(has_head=bool(begin.first_offsets), seed_until=begin.seed_until, seeded_settings=settings)
         return partial(
             transitions.created,

@@ -14,7 +14,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from clusterlink_engine.admin import partitions
-from clusterlink_engine.admin.markers import write_marker
+from clusterlink_engine.admin.markers import offers_markers, write_marker
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -113,7 +113,8 @@ class LateSeals:
         first = mirror.origin.start_offsets.get(at.index, 0)
         mirrored_until = await _end_of_writers(cluster, at, mirror.topic_id, writers, first, end.offset)
         try:
-            await write_marker(cluster, at.leader, Marker(producer_id, epoch, generation, (key,)))
+            if await offers_markers(cluster, at.leader):
+                await write_marker(cluster, at.leader, Marker(producer_id, epoch, generation, (key,)))
         except BrokerRefusedError as error:
             # The engine may not write markers, so it fills gaps with empty transactions. These need no seal.
             if error.code != Code.CLUSTER_AUTHORIZATION_FAILED:

@@ -24,8 +24,9 @@ from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorWarning
-from clusterlink_engine.model.topic_settings import FORCED, own_settings
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, own_settings
 from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
@@ -164,7 +165,14 @@ class Sealing:
         following = {name: value for name, value in mirror.seed.seeded_settings.items() if name not in FORCED}
         wanted = own_settings({**following, **mirror.desired}, present)
         changes = {name: value for name, value in wanted.items() if explicit.get(name) != value}
-        return await admin.alter_what_is_allowed(mirror.name, changes)
+        refusals = await admin.alter_what_is_allowed(mirror.name, changes)
+        # A cluster also rejects a setting that cannot be edited if the topic has the wanted value already.
+        after = {**present, **{name: value for name, value in changes.items() if value and name not in refusals}}
+        return {
+            name: error
+            for name, error in refusals.items()
+            if name == CLEANUP_POLICY or not is_harmless(name, changes.get(name) or "", after)
+        }
 
     async def _store_ends(self, mirror: MirrorTopic) -> None:
         """Store the ends of the partitions that are sealed, while others are not.

@@ -5,9 +5,10 @@ ACTIVE. There are two kinds.
 
 **Head.** If the log of the source does not start at offset 0, fillers take the offsets before its start.
 Deleting records only moves the log start, which brokers write to disk once a minute. After a crash, the
-fillers would be back. So the engine copies nothing before the files of the head are deleted. For that,
-fillers have the timestamp 0, and the topic has a retention that is longer than the age of any record.
-Brokers then delete the segments of the head as a whole. They check compacted topics every 15 seconds
+fillers would be back. So the engine copies nothing before that time has passed, or the files of the head are
+deleted. Deleting the files is faster, if the cluster allows the settings for it: fillers have the
+timestamp 0, and the topic has a retention that is longer than the age of any record. Brokers then delete
+the segments of the head as a whole. They check compacted topics every 15 seconds
 (`log.cleaner.backoff.ms`), but others only every 5 minutes. So the cleanup policy is `compact,delete`.
 
 **Gaps of a compacted topic.** Here fillers are tombstones with one reserved key. The log cleaner of the
@@ -25,17 +26,31 @@ in small portions until the last filler is removed. See `tail_release`.
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.brokers import TOPIC, described
-from clusterlink_engine.admin.log_dirs import log_sizes
-from clusterlink_engine.admin.topic_admin import TopicAdmin
+from clusterlink_engine.admin.log_dirs import log_sizes, log_start_interval
+from clusterlink_engine.admin.topic_admin import OWN, TopicAdmin
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT
-from clusterlink_engine.errors import ClusterlinkError, ClusterTimeoutError, KafkaError
+from clusterlink_engine.errors import (
+    BrokerRefusedError,
+    ClusterlinkError,
+    ClusterTimeoutError,
+    KafkaError,
+    is_retriable,
+)
 from clusterlink_engine.lifecycle.steps.tail_release import TailRelease
 from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.seeding_settings import (
+    COMPACTED_SETTINGS,
+    HEAD_SETTINGS,
+    NEEDED_FOR_GAPS,
+    NO_RETENTION,
+    ROLL_AT_ONCE,
+    trimmable,
+)
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, differing
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.replication.write_queue import FILLER_KEY
@@ -43,6 +58,7 @@ from clusterlink_engine.retries import Backoff, Delays, Trouble
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.metadata import PartitionInfo
 from clusterlink_engine.wire.records.batch import TornBatchError
 
 log = logging.getLogger(__name__)
@@ -59,43 +75,22 @@ _SETTING_SECONDS = 1.0
 # Time limit until all brokers know a changed setting. They usually need milliseconds.
 _KNOWN_SECONDS = 10.0
 
-# Time after which the log cleaner of a broker is considered to be disabled or very busy.
-_CLEANER_SECONDS = 60.0
+# A broker writes log starts to disk for the first time 30 seconds after its start, however short the interval is.
+_FIRST_CHECKPOINT_SECONDS = 32.0
 
-# Time after which a new log start is on disk. Brokers write it every minute
-# (log.flush.start.offset.checkpoint.interval.ms).
-_CHECKPOINT_SECONDS = 75.0
 
-_NO_LIMIT = "-1"
+async def hasten_deletion(admin: TopicAdmin, topic: str, present: Mapping[str, str]) -> None:
+    """Give a new topic the settings with which brokers delete the files of its head, as far as the cluster allows.
 
-# Settings with which brokers delete no records by themselves.
-_KEEP: Mapping[str, str] = {
-    "cleanup.policy": "delete",
-    "retention.ms": _NO_LIMIT,
-    "retention.bytes": _NO_LIMIT,
-}
-
-# Settings while a topic contains only the fillers of its head. These are at least 50 years old, and need no compaction.
-HEAD_SETTINGS: Mapping[str, str] = {
-    "cleanup.policy": "compact,delete",
-    "retention.ms": str(50 * 365 * 24 * 3600 * 1000),
-    "retention.bytes": _NO_LIMIT,
-    "min.cleanable.dirty.ratio": "1",
-}
-
-# Settings while a compacted topic has fillers in its gaps.
-COMPACTED_SETTINGS: Mapping[str, str] = {
-    **_KEEP,
-    "cleanup.policy": "compact,delete",
-    "delete.retention.ms": "0",
-    "min.compaction.lag.ms": "0",
-    "min.cleanable.dirty.ratio": "0",
-    "segment.ms": "3600000",
-    "segment.jitter.ms": "0",
-}
-
-# Close segments as early as possible. 1 MiB is the minimum that Kafka 4 allows.
-_ROLL_AT_ONCE: Mapping[str, str] = {"segment.ms": "1", "segment.bytes": str(1 << 20)}
+    Raises:
+        KafkaError: The cluster does not respond.
+    """
+    try:
+        await admin.alter_what_is_allowed(topic, differing(HEAD_SETTINGS, present))
+    except BrokerRefusedError as error:
+        if is_retriable(error):
+            raise
+        log.warning("seeding of %s: %s", topic, error)
 
 
 class Seeding:
@@ -128,6 +123,8 @@ class Seeding:
         self._coordinator = coordinator
         self._releases: defaultdict[int, TailRelease] = defaultdict(TailRelease)  # By partition.
         self._allows_keyless = False  # Whether the topic currently accepts records without keys.
+        self._leaders: Mapping[int, PartitionInfo] = {}  # Of the partitions with a head, when they were last seen.
+        self._on_disk_at = 0.0  # Time at which their log starts are on disk, on the clock of the event loop.
 
     async def run(self) -> None:
         """Run until all fillers are removed permanently. Errors of the cluster are retried."""
@@ -139,7 +136,7 @@ class Seeding:
             await asyncio.sleep(_POLL_SECONDS)
         fillers = self._fillers()
         if fillers:
-            await self._alter(_ROLL_AT_ONCE)
+            await self._alter(ROLL_AT_ONCE)
             remaining = dict.fromkeys(fillers, False)
             while remaining := await self._remaining(fillers, remaining):
                 await self._allow_keyless(self._is_keyless_rejected())
@@ -153,59 +150,64 @@ class Seeding:
         Raises:
             KafkaError: The cluster rejects the request, or does not respond.
         """
-        changed = HEAD_SETTINGS.keys() | COMPACTED_SETTINGS.keys() | _ROLL_AT_ONCE.keys()
-        await self._admin.reset(self._name, changed - _KEEP.keys() - settings.keys())
-        refused = await self._admin.alter_what_is_allowed(
-            self._name, settings
-        )  # Topic config sync reports rejected settings.
-        await self._wait_until_known({name: settings[name] for name in changed & settings.keys() - refused.keys()})
+        changed = HEAD_SETTINGS.keys() | NEEDED_FOR_GAPS.keys()
+        defaults = dict.fromkeys(changed - settings.keys() - {CLEANUP_POLICY, *NO_RETENTION})
+        # Topic config sync reports the settings that the cluster rejects or ignores.
+        refused = await self._admin.alter_what_is_allowed(self._name, {**defaults, **settings})
+        restored = {name: settings[name] for name in changed & settings.keys() - refused.keys()}
+        await self._wait_until_known(restored, may_be_ignored=True)
 
     # Heads.
 
     async def _remove_heads(self) -> None:
-        """Wait until the files with the fillers of all heads are deleted, then start copying."""
+        """Wait until a crash of a broker cannot restore the fillers of any head, then start copying."""
         await self._wait_until(self._has_heads)
-        loop = asyncio.get_running_loop()
-        written_at, is_slow = loop.time(), False
         backoff = Delays(0.5, 4.0)
-        while not await self._are_heads_gone(loop.time() - written_at):
-            if not is_slow and loop.time() - written_at > _CLEANER_SECONDS:
-                is_slow = True
-                await self._alter({"cleanup.policy": "delete"})
-                self.waits_for = (
-                    "seeding: a log cleaner of the mirror's cluster is disabled or busy, so its brokers delete fillers only "
-                    "at their next retention check (log.retention.check.interval.ms, 5 minutes by default)"
-                )
+        while not await self._are_heads_gone():
             await backoff.wait()
-        settings = COMPACTED_SETTINGS if self._mirror.seed.seed_until else _KEEP
+        seed = self._mirror.seed
+        settings = COMPACTED_SETTINGS if seed.seed_until else {**NO_RETENTION, **trimmable(seed.seeded_settings)}
         await self._retry(lambda: self._alter_and_wait(settings))
         await self._retry(lambda: self._state.change(self._state.mirrors, self._name, _without_head))
-        self.waits_for = ""
 
     def _has_heads(self) -> bool:
         """Return whether the head of each partition is written, except for failed partitions."""
         statuses = self._working()
         return statuses is not None and all(map(_has_head, statuses.values()))
 
-    async def _are_heads_gone(self, seconds: float) -> bool:
-        """Return whether no replica has files of a head any more. The heads were written `seconds` ago."""
+    async def _are_heads_gone(self) -> bool:
+        """Return whether no replica has files of a head any more, or all have written the new log start to disk."""
         name, heads = self._name, self._mirror.origin.first_offsets.keys()
         try:
             metadata = await self._cluster.metadata([name])
-            partitions = metadata.topics[name].partitions
-            replicas = {replica for index in heads for replica in partitions[index].replicas}
+            leaders = {index: metadata.topics[name].partitions[index] for index in heads}
             # A broker that is down gets the new log start when it comes back, before it can become a leader.
-            for replica in replicas & metadata.brokers.keys():
-                sizes = await log_sizes(self._cluster, replica, name, heads)
-                if sizes is None:  # The engine may not read log sizes. The new log start is on disk after this time.
-                    return seconds > _CHECKPOINT_SECONDS
-                if any(sizes.values()):
-                    return False
+            replicas = {replica for each in leaders.values() for replica in each.replicas} & metadata.brokers.keys()
+            if not await self._have_files(replicas):
+                return True
+            return await self._is_start_on_disk(leaders, replicas)
         except (KafkaError, KeyError) as error:
             log.warning("seeding of %s: %s", name, error)
             self._trouble.failed(error)
+            self._leaders = {}  # A broker may have crashed.
             return False
-        return True
+
+    async def _have_files(self, replicas: Collection[int]) -> bool:
+        """Return whether a replica may have files of a head. The engine may have no permission to find that out."""
+        for replica in replicas:
+            sizes = await log_sizes(self._cluster, replica, self._name, self._mirror.origin.first_offsets.keys())
+            if sizes is None or any(sizes.values()):
+                return True
+        return False
+
+    async def _is_start_on_disk(self, leaders: Mapping[int, PartitionInfo], replicas: Collection[int]) -> bool:
+        """Return whether the heads have been deleted for so long that each replica has stored its log start."""
+        clock = asyncio.get_running_loop().time
+        # A leader that comes back after a crash has a new epoch, and may have the fillers again.
+        if leaders != self._leaders or not self._has_heads():
+            intervals = [await log_start_interval(self._cluster, replica) for replica in replicas]
+            self._leaders, self._on_disk_at = leaders, clock() + max(_FIRST_CHECKPOINT_SECONDS, *intervals)
+        return clock() > self._on_disk_at
 
     # Gaps of a compacted topic.
 
@@ -312,26 +314,35 @@ class Seeding:
         await asyncio.sleep(_SETTING_SECONDS)
 
     async def _alter_and_wait(self, settings: Mapping[str, str]) -> None:
-        await self._admin.alter(self._name, settings)
-        await self._wait_until_known(settings)
+        """Apply settings. The cluster may reject those that the topic has anyway, and unlimited retention."""
+        refused = await self._admin.alter_what_is_allowed(self._name, settings)
+        needed = {name: settings[name] for name in refused.keys() - NO_RETENTION.keys()}
+        if needed:
+            for name in differing(needed, (await self._admin.settings([self._name]))[self._name]):
+                raise refused[name]
+        await self._wait_until_known({name: value for name, value in settings.items() if name not in refused})
 
-    async def _wait_until_known(self, settings: Mapping[str, str]) -> None:
+    async def _wait_until_known(self, settings: Mapping[str, str], *, may_be_ignored: bool = False) -> None:
         """Wait until each broker with a replica uses these settings.
+
+        With `may_be_ignored`, a default of the cluster is accepted too, because it is not a value of the seeding.
 
         Raises:
             ClusterTimeoutError: A broker does not use them. Another client may have changed them.
         """
+        if not settings:
+            return
         backoff = Delays(_POLL_SECONDS, 1.0)
         try:
             async with asyncio.timeout(_KNOWN_SECONDS):
-                while not await self._is_known(settings):
+                while not await self._is_known(settings, may_be_ignored=may_be_ignored):
                     await backoff.wait()
         except TimeoutError:
             message = f'Some brokers do not use the new settings of the topic "{self._name}" yet; the engine retries.'
             raise ClusterTimeoutError(message, side=self._cluster.side) from None
         await asyncio.sleep(_SETTING_SECONDS)
 
-    async def _is_known(self, settings: Mapping[str, str]) -> bool:
+    async def _is_known(self, settings: Mapping[str, str], *, may_be_ignored: bool) -> bool:
         """Return whether each available broker with a replica knows these settings of the topic."""
         try:
             metadata = await self._cluster.metadata([self._name])
@@ -342,7 +353,9 @@ class Seeding:
             for node in (-1, *replicas & metadata.brokers.keys()):
                 for result in await described(self._cluster, node, TOPIC, [self._name], settings.keys()):
                     found = {entry.name: entry.value for entry in result.configs if entry.value is not None}
-                    if result.error_code or differing(settings, found):
+                    own = {entry.name for entry in result.configs if entry.config_source == OWN}
+                    wrong = differing(settings, found).keys()
+                    if result.error_code or (wrong & own if may_be_ignored else wrong):
                         return False
         except (KafkaError, KeyError) as error:
             log.warning("seeding of %s: %s", self._name, error)
@@ -357,8 +370,10 @@ class Seeding:
                 await change()
             except ClusterlinkError as error:
                 log.warning("seeding of %s: %s", self._name, error)
+                self.waits_for = f"seeding: {error}"
                 await backoff.wait()
             else:
+                self.waits_for = ""
                 return
 
 

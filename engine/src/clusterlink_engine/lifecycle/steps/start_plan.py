@@ -5,11 +5,14 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.admin.topics import Topics, read_offsets
-from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.lifecycle.steps.seeding import COMPACTED_SETTINGS, HEAD_SETTINGS
+from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError
 from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL
 from clusterlink_engine.model.resources import EARLIEST, LATEST, MirrorTopic
+from clusterlink_engine.model.seeding_settings import COMPACTED_SETTINGS, NEEDED_FOR_GAPS, trimmable
+from clusterlink_engine.model.topic_settings import has_policy
+from clusterlink_engine.wire.error_codes import Code
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +22,7 @@ class StartPlan:
     Attributes:
         first_offsets: First offset of each partition that does not start at 0.
         seed_until: Offset by partition below which gaps are filled with records.
-        settings: Settings of the topic while it is seeded. Empty if no seeding is necessary.
+        settings: Settings with which the topic is created for its seeding. Empty if no seeding is necessary.
     """
 
     first_offsets: dict[int, int] = field(default_factory=dict)
@@ -36,23 +39,26 @@ def source_is_gone(mirror: MirrorTopic) -> FailedPreconditionError:
     )
 
 
-async def plan_start(source: Topics, mirror: MirrorTopic, start: str, *, is_compacted: bool) -> StartPlan:
+async def plan_start(
+    source: Topics, limits: TopicLimits, mirror: MirrorTopic, start: str, settings: Mapping[str, str]
+) -> StartPlan:
     """Return the plan for a new mirror topic, after reading the log offsets of its source topic.
 
     Args:
         source: Topics of the source cluster.
+        limits: Limits of the destination.
         mirror: New mirror topic.
         start: Where mirroring starts, in the format of `Link.mirror_start_offset`.
-        is_compacted: Whether the source topic is compacted.
+        settings: Settings of the mirror topic after its seeding.
 
     Raises:
         FailedPreconditionError: The source topic was re-created in the meantime.
-        KafkaError: The source cluster does not respond, or rejects a request.
+        KafkaError: A cluster does not respond, or rejects a request.
     """
     topic = await source.described(mirror.source_topic)
     if topic is None or topic.topic_id != mirror.source_topic_id:
         raise source_is_gone(mirror)
-    cluster = source.cluster
+    cluster, is_compacted = source.cluster, has_policy(settings, "compact")
     led = {index: partition for index, partition in topic.partitions.items() if partition.leader >= 0}
     if led and start == EARLIEST:
         # The others start at offset 0, like partitions that are added later. They follow the log start of their source
@@ -75,6 +81,21 @@ async def plan_start(source: Topics, mirror: MirrorTopic, start: str, *, is_comp
     bulk: dict[int, int] = {}
     if is_compacted:
         bulk = {index: end - LIVE_TAIL for index, end in ends.items() if end - first.get(index, 0) > 2 * LIVE_TAIL}
+    if bulk and not await _removes_fillers(limits, mirror):
+        bulk = {}  # All gaps are filled like those of a topic that is already mirrored.
     if first:
-        return StartPlan(first, bulk, HEAD_SETTINGS)
+        # Some clusters never change the policy of a topic, and tiered storage allows only `delete`.
+        return StartPlan(first, bulk, trimmable(settings))
     return StartPlan({}, bulk, COMPACTED_SETTINGS) if bulk else StartPlan()
+
+
+async def _removes_fillers(limits: TopicLimits, mirror: MirrorTopic) -> bool:
+    """Return whether the destination allows the settings with which it removes fillers from gaps."""
+    new = Candidate(mirror.name, mirror.partition_count, mirror.replication_factor)
+    try:
+        return await limits.allows(new, NEEDED_FOR_GAPS)
+    except BrokerRefusedError as error:
+        if error.code != Code.TOPIC_ALREADY_EXISTS:
+            raise
+    # An earlier attempt has created the topic.
+    return await limits.allows_change(mirror.name, NEEDED_FOR_GAPS)

@@ -1,0 +1,107 @@
+"""Find out which topic settings a cluster allows, with requests that only validate."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from typing import NamedTuple
+
+from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin.topic_admin import Changes, Settings, TopicAdmin, apply_allowed
+from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.model.setting_limits import MAX_BYTES
+from clusterlink_engine.model.topic_settings import differing
+from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.error_codes import is_about_settings
+
+NO_CEILING = 2**31 - 1
+"""Highest value that Kafka itself accepts for `max.message.bytes`."""
+
+# A cluster that rejects even this size does not allow to change the setting.
+_MIN_CEILING = 1 << 16
+
+
+class Candidate(NamedTuple):
+    """Topic that does not exist, and for which settings are tried."""
+
+    name: str
+    partitions: int = 1
+    replication_factor: int = -1
+
+
+class TopicLimits:
+    """Limits of one cluster for the settings of topics.
+
+    A policy of the cluster can depend on the topic, so each method takes one. All methods raise `KafkaError` if a
+    request fails for another reason than a setting, for example because a permission is missing.
+    """
+
+    def __init__(self, cluster: Cluster, admin: TopicAdmin) -> None:
+        self._cluster = cluster
+        self._admin = admin
+        self._ceiling = NO_CEILING  # Result of the last search.
+        self._searching = asyncio.Lock()
+
+    async def defaults(self, new: Candidate) -> Settings:
+        """Return the settings that a new topic would have. Empty if the cluster does not show them."""
+        return await self._shown(new, {})
+
+    async def allows(self, new: Candidate, settings: Settings) -> bool:
+        """Return whether the cluster would create a topic with these settings, and would ignore none of them."""
+        try:
+            return not await self._ignored(new, settings)
+        except BrokerRefusedError as error:
+            if not is_about_settings(error.code):
+                raise
+            return False
+
+    async def not_allowed(self, new: Candidate, settings: Settings) -> set[str]:
+        """Return the settings of a new topic that the cluster would reject or ignore."""
+        accepted: dict[str, str] = {}
+        ignored: set[str] = set()
+
+        async def ask(part: Changes) -> None:
+            wanted = {**accepted, **{key: settings[key] for key in part}}
+            ignored.update(await self._ignored(new, wanted))
+            accepted.update(wanted)
+
+        return (await apply_allowed(settings, ask)).keys() | ignored
+
+    async def allows_change(self, topic: str, settings: Settings) -> bool:
+        """Return whether the cluster would accept these settings for an existing topic."""
+        try:
+            await self._admin.validate(topic, settings)
+        except BrokerRefusedError as error:
+            if not is_about_settings(error.code):
+                raise
+            return False
+        return True
+
+    async def max_bytes_of_new(self, new: Candidate) -> int:
+        """Return the highest `max.message.bytes` that a new topic can have, or 0 if it cannot be set."""
+        return await self._search(lambda size: self.allows(new, {MAX_BYTES: str(size)}))
+
+    async def max_bytes(self, topic: str) -> int:
+        """Return the highest `max.message.bytes` that an existing topic can get, or 0 if it cannot be changed."""
+        return await self._search(lambda size: self.allows_change(topic, {MAX_BYTES: str(size)}))
+
+    async def _search(self, is_allowed: Callable[[int], Awaitable[bool]]) -> int:
+        """Return the highest allowed size. Most topics have the same one, so the last result is tried first."""
+        async with self._searching:
+            last = self._ceiling
+            if await is_allowed(last) and (last == NO_CEILING or not await is_allowed(last + 1)):
+                return last
+            if not await is_allowed(_MIN_CEILING):
+                return 0
+            allowed, rejected = _MIN_CEILING, NO_CEILING + 1
+            while rejected - allowed > 1:
+                middle = (allowed + rejected) // 2
+                allowed, rejected = (middle, rejected) if await is_allowed(middle) else (allowed, middle)
+            self._ceiling = allowed
+            return allowed
+
+    async def _ignored(self, new: Candidate, settings: Settings) -> Mapping[str, str]:
+        shown = await self._shown(new, settings)
+        return differing({key: value for key, value in settings.items() if key in shown}, shown)
+
+    async def _shown(self, new: Candidate, settings: Settings) -> Settings:
+        topic = logs.NewTopic(new.partitions, new.replication_factor, settings)
+        return await logs.settings_of_new(self._cluster, new.name, topic)

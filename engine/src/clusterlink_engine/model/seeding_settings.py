@@ -1,0 +1,43 @@
+"""Settings that a mirror topic has while it contains fillers. `lifecycle.steps.seeding` explains them."""
+
+from collections.abc import Mapping
+
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, has_policy
+
+_NO_LIMIT = "-1"
+
+# Brokers delete records on request only if the policy contains `delete`.
+_BOTH = "compact,delete"
+
+# Settings with which brokers delete no records because of their age or size.
+NO_RETENTION: Mapping[str, str] = {"retention.ms": _NO_LIMIT, "retention.bytes": _NO_LIMIT}
+
+# Settings with which brokers delete the files of a head soon. Its fillers are at least 50 years old, and need no
+# compaction. Seeding also works without them.
+HEAD_SETTINGS: Mapping[str, str] = {
+    CLEANUP_POLICY: _BOTH,
+    "retention.ms": str(50 * 365 * 24 * 3600 * 1000),
+    "min.cleanable.dirty.ratio": "1",
+}
+
+# Settings while a compacted topic has fillers in its gaps.
+COMPACTED_SETTINGS: Mapping[str, str] = {
+    **NO_RETENTION,
+    CLEANUP_POLICY: _BOTH,
+    "delete.retention.ms": "0",
+    "min.compaction.lag.ms": "0",
+    "min.cleanable.dirty.ratio": "0",
+    "segment.ms": "3600000",
+    "segment.jitter.ms": "0",
+}
+
+# Close segments as early as possible. 1 MiB is the minimum that Kafka 4 allows.
+ROLL_AT_ONCE: Mapping[str, str] = {"segment.ms": "1", "segment.bytes": str(1 << 20)}
+
+# A cluster that does not allow these settings would never remove fillers from gaps.
+NEEDED_FOR_GAPS: Mapping[str, str] = {**COMPACTED_SETTINGS, **ROLL_AT_ONCE}
+
+
+def trimmable(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the `cleanup.policy` that is closest to that of these settings, and with which a head can be deleted."""
+    return {CLEANUP_POLICY: _BOTH if has_policy(settings, "compact") else "delete"}
