@@ -254,6 +254,38 @@ def test_the_example_with_tokens(
 
 
 @pytest.mark.slow
+def test_the_example_with_a_proxy(terraform: Terraform, secured: KafkaCluster, engine: RealEngine) -> None:
+    """The example is applied, gets another proxy, and fails over without one."""
+    name = "by-proxy"
+    topics.create(secured.bootstrap_servers, name)
+    engine.source_topics.append(name)
+    produce.write(secured.bootstrap_servers, name, produce.varied(100))
+    for file in (Path(__file__).parents[2] / "examples" / "terraform" / "hybrid-cloud").glob("*.tf"):
+        shutil.copy(file, terraform.directory)
+    terraform.run("init", "-no-color")
+    terraform.environment["TF_VAR_password"] = RIGHT
+    values = {
+        "engine_endpoint": engine.endpoint,
+        "source_bootstrap_servers": json.dumps([secured.servers("SASL_SSL")]),
+        "source_ca_pem": ways.AUTHORITY.pem,
+        "topics": json.dumps([name]),
+    }
+    given = [f"-var={key}={value}" for key, value in values.items()]
+    port = secured.nodes[0].ports["SASL_SSL"]
+    with TunnelProxy({("127.0.0.1", port): port}) as proxy:
+        terraform.apply(*given, f"-var=proxy_url={proxy.url('socks5')}")
+        _wait_until_caught_up(secured, engine, name)
+        given.append(f"-var=proxy_url={proxy.url('http')}")
+        assert terraform.apply(*given).actions == {"clusterlink_link.data_center": "update"}
+        assert terraform.plan(*given).code == 0
+        assert proxy.asked
+    given.append("-var=data_center_is_lost=true")
+    terraform.apply(*given)
+    assert terraform.state[f'clusterlink_mirror_topic.mirrored["{name}"]']["observed_status"] == "STOPPED"
+    terraform.run("destroy", "-json", "-auto-approve", "-input=false", *given)
+
+
+@pytest.mark.slow
 def test_a_proxy_with_a_login_is_added_and_removed(terraform: Terraform, secured: KafkaCluster) -> None:
     terraform.environment["TF_VAR_password"] = OTHER
     port = secured.nodes[0].port

@@ -15,6 +15,7 @@ from clusterlink_proto import v1
 from tests.support import produce, topics, ways
 from tests.support.engine import EngineProcess
 from tests.support.kdc import REALM, Kdc, needs_kerberos
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.kafka, needs_kerberos]
 
@@ -77,6 +78,17 @@ def test_both_clusters_are_used_beyond_the_end_of_a_ticket(
         engine.start()
         produce.write(cluster.bootstrap_servers, "orders", produce.random_bytes(100))
         engine.wait_until_caught_up("mirror.orders", cluster)
+
+        kdc.stop()
+        time.sleep(_TICKET_SECONDS + 5)
+        kdc.start()
+        produce.write(cluster.bootstrap_servers, "orders", produce.random_bytes(100))
+
+        def has_recovered() -> bool:
+            engine.start_again_if_dropped()  # Without a ticket for the local cluster, it can lose its session.
+            return engine.is_caught_up("mirror.orders", cluster)
+
+        wait_until(has_recovered, 60, "mirroring to continue")
         shown = engine.run("link", "describe", "link", "-o", "json").stdout
         assert b64encode(remote.read_bytes()).decode()[:60] not in shown + engine.log()
 
