@@ -140,7 +140,17 @@ def _topic_settings() -> tuple[str, list[str]]:
         [manage the settings of mirror topics](../how-to/manage-topic-settings.md).
         """
     )
-    lines += ["## Forced while mirroring", "", *paragraph("A promote or failover restores the source's values.")]
+    lines += [
+        "## Forced while mirroring",
+        "",
+        *paragraph(
+            """
+        A promote or failover restores the source's values. The three limits of timestamps are a little lower than shown:
+        they carry the retention of the source, so that a mirror of this mirror gets it, too. `retention.ms` differs if the
+        mirror has [its own retention](../how-to/manage-topic-settings.md#keep-records-longer-or-shorter).
+        """
+        ),
+    ]
     lines += [
         *table_head("setting", "value"),
         *(table_row(f"`{k}`", f"`{v}`") for k, v in topic_settings.FORCED.items()),

@@ -17,7 +17,14 @@ from clusterlink_proto import v1
 def add_failure(topic) -> None:
     """Give a FAILED mirror topic its problem."""
     entered = Entered(MirrorTopicState.FAILED, datetime(2027, 1, 15, 8, tzinfo=UTC))
-    now = TopicNow(SimpleNamespace(phase=Phase.ACTIVE), entered, None, False, None, {MirrorError(topic.error)})
+    now = TopicNow(
+        SimpleNamespace(phase=Phase.ACTIVE, own_retention_ms=topic.retention_ms),
+        entered,
+        None,
+        False,
+        None,
+        {MirrorError(topic.error)},
+    )
     topic.allowed_actions[:] = ["PAUSE", "FAILOVER", "REBUILD", "DELETE"]
     topic.problem.CopyFrom(problem_of(diagnose(now, 0, is_source_down=False), topic))
 

@@ -455,6 +455,22 @@ async def _create_topics(cluster: Cluster, topics: Mapping[str, NewTopic], *, va
     }
 
 
+async def default_replication_factor(cluster: Cluster, name: str) -> int:
+    """Return the replicas that a new topic would get by default, or 0 if the cluster would not create it so.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    topic = CreateTopicsRequest.CreatableTopic(
+        name=name, num_partitions=1, replication_factor=-1, assignments=[], configs=[]
+    )
+    request = CreateTopicsRequest(topics=[topic], timeout_ms=_TOPIC_TIMEOUT_MS, validate_only=True)
+    response = await cluster.call_controller(
+        request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (one.error_code for one in reply.topics)
+    )
+    return max((int(result.replication_factor) for result in response.topics if not result.error_code), default=0)
+
+
 async def delete_topic(cluster: Cluster, topic_id: str) -> None:
     """Delete a topic by its id, so that a new topic of the same name is not affected.
 

@@ -79,6 +79,7 @@ class Topics:
         self._example = example
         self._known: frozenset[str] = frozenset()
         self._descriptions = JointRequests(self._describe)
+        self._defaults = JointRequests(self._default_replicas)
         self._second_descriptions = JointRequests(self._describe_again)
         self._creations = JointRequests(self._create_all)
         self._checks = JointRequests(partial(self._create_all, validate_only=True))
@@ -179,6 +180,20 @@ class Topics:
                 if error.code != Code.TOPIC_ALREADY_EXISTS or clock() > give_up_at or await self.find(name):
                     raise
                 await backoff.wait()
+
+    async def replicas_like(self, source: TopicInfo, name: str) -> int:
+        """Return the replication factor for a new mirror of a source. -1 if the default of the cluster is enough.
+
+        Raises:
+            KafkaError: The cluster does not respond.
+        """
+        floor = min(source.replication_factor, _REPLICAS)
+        if floor > 1:
+            floor = min(floor, len((await self.cluster.metadata([])).brokers))
+        return floor if floor > 1 and await self._defaults.ask(name, None) < floor else -1
+
+    async def _default_replicas(self, names: Mapping[str, None]) -> dict[str, int]:
+        return dict.fromkeys(names, await logs.default_replication_factor(self.cluster, next(iter(names))))
 
     async def create_own(self, name: str, replication_factor: int, settings: Mapping[str, str]) -> bool:
         """Create a topic of the engine itself, with one partition. Return False if it already exists.

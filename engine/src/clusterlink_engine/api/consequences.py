@@ -42,7 +42,11 @@ def of_change(change: Change, mirrors: Mirrors, links: Links) -> list[v1.Consequ
 
 def of_rebuild(mirror: v1.MirrorTopic, *, is_source_replaced: bool = False) -> list[v1.Consequence]:
     """Return what the rebuild of a FAILED or DEGRADED mirror topic would cause."""
-    only_copy = [_severe("MAY_BE_ONLY_COPY", ONLY_COPY)] if is_source_replaced else list(_only_copies([mirror]))
+    only_copy = (
+        [_severe("MAY_BE_ONLY_COPY", ONLY_COPY)]
+        if is_source_replaced or _retains(mirror)
+        else list(_only_copies([mirror]))
+    )
     then = ", and get only what its source has now" if only_copy else " and copied again from the start"
     text = f"{_topic_of(mirror)} will be deleted with its data{then}. Consumer groups lose their offsets on it."
     return [_severe("TOPIC_DELETED", text), *only_copy]
@@ -50,7 +54,7 @@ def of_rebuild(mirror: v1.MirrorTopic, *, is_source_replaced: bool = False) -> l
 
 def of_detach(mirrors: Mirrors) -> list[v1.Consequence]:
     """Return what remains on the topics of mirror topics that are deleted without them."""
-    kept = [mirror for mirror in mirrors if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED]
+    kept = [mirror for mirror in mirrors if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED and not _retains(mirror)]
     if not kept:
         return []
     what = f"{_topic_of(kept[0])} keeps its data" if len(kept) == 1 else f"{len(kept):,} topics keep their data"
@@ -79,8 +83,12 @@ def _is_remote(mirror: v1.MirrorTopic) -> bool:
     return mirror.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
 
 
+def _retains(mirror: v1.MirrorTopic) -> bool:
+    return bool(mirror.retention_ms) and not _is_remote(mirror) and mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED
+
+
 def _only_copies(mirrors: Mirrors) -> Iterator[v1.Consequence]:
-    if names := [mirror.name for mirror in mirrors if mirror.problem.code == "MAY_BE_ONLY_COPY"]:
+    if names := [mirror.name for mirror in mirrors if mirror.problem.code == "MAY_BE_ONLY_COPY" or _retains(mirror)]:
         yield _severe("MAY_BE_ONLY_COPY", ONLY_COPY if len(mirrors) == 1 else f"{some_of(names)}: {ONLY_COPY}")
 
 

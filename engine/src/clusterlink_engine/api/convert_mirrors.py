@@ -49,6 +49,7 @@ def mirror_spec(message: v1.MirrorTopic) -> MirrorTopicSpec:
         replication_factor=message.replication_factor,
         config=dict(message.config),
         paused=message.paused,
+        retention_ms=message.retention_ms,
     )
 
 
@@ -196,6 +197,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         partition_count=stored.partition_count,
         replication_factor=max(stored.replication_factor, 0),
         config=stored.config,
+        retention_ms=stored.retention_ms,
         paused=stored.paused,
         stop=_STOPS[stored.stop],
         automatic=stored.automatic,

@@ -144,6 +144,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
             dict(wanted.config),
             list(request.update_mask.paths),
             replication_factor=wanted.replication_factor,
+            retention_ms=wanted.retention_ms,
             validate_only=request.validate_only,
         )
         return done(outcome)

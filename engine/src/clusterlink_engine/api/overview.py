@@ -141,7 +141,11 @@ async def findings(
 
 
 def _warnings(leader: Leader) -> list[str]:
-    return [text for text in (leader.state.problem, leader.coordinator.problem, leader.events.problem) if text]
+    return [
+        text
+        for text in (leader.state.problem, leader.coordinator.problem, leader.events.problem, leader.guard.problem)
+        if text
+    ]
 
 
 async def _groups_on(

@@ -25,7 +25,7 @@ _NEXT_PROPERTY = re.compile(r",(?=[a-z][a-z0-9._-]*=)")
 # Anything else before an equals sign may be a part of a secret, so errors must not repeat it.
 PROPERTY_NAME = re.compile(r"[\w.-]+")
 
-_UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000}
+_UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 _DURATION = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?) ?({'|'.join(_UNITS)})?")
 
 

@@ -38,6 +38,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink mirror truncate-and-restore orders",
         "clusterlink mirror truncate-and-restore --link dr --all --save-to discarded",
     ),
+    "mirror update": ("clusterlink mirror update orders --retention 90d",),
     "mirror rebuild": ("clusterlink mirror rebuild orders",),
     "mirror clear-warnings": ("clusterlink mirror clear-warnings orders",),
     "mirror delete": (

@@ -12,6 +12,7 @@ from clusterlink_engine.cli.common import (
     add_properties,
     add_question,
     is_confirmed,
+    milliseconds,
     mirrors,
     properties,
     require_link,
@@ -20,10 +21,12 @@ from clusterlink_engine.cli.common import (
 from clusterlink_engine.cli.former_source import former_source
 from clusterlink_engine.cli.lag import behind, missing_records, short_lag, time_of
 from clusterlink_engine.cli.output import is_for_scripts, name_of, number, print_dry_run, show, table
-from clusterlink_engine.printable import command_line
+from clusterlink_engine.printable import command_line, duration
 from clusterlink_proto import v1
 
 EXIT_FAILURE = 1
+
+_RETENTIONS = {"forever": -1, "source": 0}
 
 
 def add(mirror: Any) -> None:
@@ -43,10 +46,15 @@ def add(mirror: Any) -> None:
         type=int,
         default=0,
         metavar="N",
-        help="replication factor; default: that of the cluster",
+        help="replication factor; default: that of the cluster, but at least that of the source, up to 3",
     )
+    _add_retention(create, default=0)
     add_properties(create, "topic settings that the link does not synchronize")
     create.add_argument("--dry-run", action="store_true", help="only validate, change nothing")
+    update = verb(mirror, "update", "change for how long a mirror topic keeps records", _update)
+    add_name(update)
+    _add_retention(update, required=True)
+    add_question(update)
     rebuild = verb(
         mirror, "rebuild", "delete a FAILED or DEGRADED mirror topic and copy it again; asks for confirmation", _rebuild
     )
@@ -54,6 +62,19 @@ def add(mirror: Any) -> None:
     add_question(rebuild)
     text = "remove the warnings of a mirror topic after `clusterlink verify` found no differences"
     add_name(verb(mirror, "clear-warnings", text, _clear_warnings))
+
+
+def _add_retention(parser: argparse.ArgumentParser, **options: Any) -> None:
+    text = "keep records for this time, such as 12h or 90d, or `forever`; `source` deletes them when the source does"
+    parser.add_argument("--retention", type=_retention, metavar="DURATION", help=text, **options)
+
+
+def _retention(text: str) -> int:
+    if text in _RETENTIONS:
+        return _RETENTIONS[text]
+    if text.strip().isdigit() or not (found := milliseconds(text)):
+        raise argparse.ArgumentTypeError(f'"{text}" is not a retention; write it like 12h, 90d, forever or source')
+    return found
 
 
 def add_name(parser: argparse.ArgumentParser) -> None:
@@ -86,6 +107,7 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("lag", short_lag(mirror.lag) if mirror.HasField("lag") else ""),
         ("at failover", missing_records(mirror.missing_at_failover) if mirror.HasField("missing_at_failover") else ""),
         ("former source", former_source(mirror)),
+        ("retention", {0: "", -1: "forever"}.get(mirror.retention_ms, duration(mirror.retention_ms / 1000))),
         ("last write", time_of(mirror.last_write_at) if mirror.HasField("last_write_at") else ""),
         ("producers", "blocked at the source" if mirror.producers_blocked else ""),
         ("unchanged", mirror.note),
@@ -152,13 +174,28 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
         name=options.name if options.source_topic else "",
         replication_factor=options.replication_factor,
         config=properties(options.config),
+        retention_ms=options.retention,
     )
+    if "retention.ms" in mirror.config and not mirror.retention_ms:
+        print("retention.ms has no effect until a promote or failover; --retention has one now.", file=sys.stderr)
     request = v1.CreateMirrorTopicRequest(mirror_topic=mirror, validate_only=options.dry_run)
     show_mirror(options, mirrors(channel).CreateMirrorTopic(request, timeout=CALL_SECONDS))
     if options.dry_run:
         check = command_line("link check", [mirror.link], topic=mirror.source_topic)
         print_dry_run(f"The source topic was found. Permissions were not checked; `{check}` checks them.")
     return 0
+
+
+def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    before, after = get(channel, options).retention_ms, options.retention
+    is_longer = after in (-1, before) or 0 < before < after
+    if not is_longer and not is_confirmed(options, f"{options.name} may delete old records at once."):
+        return EXIT_FAILURE
+    request = v1.UpdateMirrorTopicRequest(
+        mirror_topic=v1.MirrorTopic(name=options.name, link=options.link, retention_ms=after)
+    )
+    request.update_mask.paths.append("retention_ms")
+    return show_mirror(options, mirrors(channel).UpdateMirrorTopic(request, timeout=CALL_SECONDS))
 
 
 def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:

@@ -20,6 +20,7 @@ class LogStart:
         fillers: See `memory.Memory`.
         trimmed_to: See `memory.Memory`.
         lacks_records: Whether there is a warning that the mirror starts later than its source.
+        has_own_retention: Whether only the retention of the mirror deletes records. Fillers are still deleted.
         is_moving: Whether the mirror's cluster is deleting records.
     """
 
@@ -31,6 +32,7 @@ class LogStart:
         self.fillers = memory.fillers if memory.fillers[1] >= first_offset else (0, first_offset)
         self.trimmed_to = memory.trimmed_to
         self.lacks_records = lacks_records
+        self.has_own_retention = False
         self.is_moving = False
         self._first_offset = first_offset
         self._store_request = store_request
@@ -54,7 +56,7 @@ class LogStart:
     @property
     def is_right(self) -> bool:
         """Whether no records have to be deleted."""
-        return self.at >= self.source and self.at >= self.fillers[1]
+        return (self.at >= self.source or self.has_own_retention) and self.at >= self.fillers[1]
 
     def target(self, log_end: int, *, is_sealing: bool) -> int:
         """Return the offset at which the log should start. 0 means that no change is needed.
@@ -66,7 +68,8 @@ class LogStart:
         first, end = self.fillers
         if is_sealing:
             return min(end if log_end > first else self.trimmed_to if self.is_overtaken else 0, log_end)
-        target = max(min(self._due, self.source) if self._delay_ms else self.source, end)
+        followed = min(self._due, self.source) if self._delay_ms else self.source
+        target = end if self.has_own_retention else max(followed, end)
         return target if target <= log_end else 0
 
     def source_seen(self, offset: int, now: int) -> None:
@@ -187,7 +190,7 @@ class LogStart:
             self.lacks_records = False
             self._store_request.make()
             return Warn(MirrorWarning.RECORDS_MAY_BE_MISSING, "")
-        if self.source < 0 or self.at <= max(self.source, self.trimmed_to):
+        if self.has_own_retention or self.source < 0 or self.at <= max(self.source, self.trimmed_to):
             return None
         self.trimmed_to = self.at
         self.lacks_records = True

@@ -134,6 +134,10 @@ class Partition:
             f"{self.fetch_offset} in flight {len(self._window.flights)}{fill}{', held' if self.is_held else ''}>"
         )
 
+    def retain(self, *, by_itself: bool) -> None:
+        """Set whether the retention of the mirror deletes its records. Otherwise its log start follows the source."""
+        self._log_start.has_own_retention = by_itself
+
     def fill_by(self, filling: MarkerFilling) -> None:
         """Set how gaps are filled from now on."""
         self._ownership.filling = filling
@@ -338,6 +342,11 @@ class Partition:
             # Records wait behind fillers that are not complete. The source has deleted them, too, so fillers replace them.
             return self._probe()
         lost = self._log_start.count_without_fillers(self.fetch_offset, log_start) if self.fetch_offset > 0 else 0
+        if self._log_start.has_own_retention and not self.is_empty:
+            # Fillers could only be deleted together with all older records. Markers take longer, but can stay.
+            gap = Gap(self.fetch_offset, log_start)
+            self._source.skip(log_start)
+            return Step(plan=[gap], lost=lost, must_store=self.unstored)
         return self._seed(log_start, lost=lost)
 
     def _seed(self, end: int, *, lost: int) -> Step:

@@ -31,6 +31,7 @@ class Property:
 MAX_BYTES_PER_SECOND = "cluster.link.io.max.bytes.per.second"
 GROUP_WAIT_MS = "promote.group.wait.ms"
 OFFSET_WAIT_MS = "consumer.offset.sync.max.wait.ms"
+REPLICATION_FACTOR = "mirror.topic.replication.factor"
 
 _INT32 = 2**31 - 1
 _MAX_DIGITS = 19
@@ -90,6 +91,15 @@ PROPERTIES: Mapping[str, Property] = {
             0,
             _INT32,
             "limit for the bytes of records read per second by all processes; 0 means no limit",
+            is_live=True,
+        ),
+        Property(
+            REPLICATION_FACTOR,
+            0,
+            0,
+            32_767,
+            "replicas of new mirror topics that have no number of their own, such as automatic ones; 0 means the default "
+            "of the local cluster, but at least as many as the source has, up to three and the number of brokers",
             is_live=True,
         ),
         Property(

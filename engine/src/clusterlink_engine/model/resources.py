@@ -328,6 +328,7 @@ class MirrorTopicChanges(TypedDict, total=False):
     partition_count: int
     replication_factor: int
     config: dict[str, str]
+    retention_ms: int
     desired: dict[str, str]
     warnings: dict[MirrorWarning, str]
     end_offsets: dict[int, int]
@@ -376,6 +377,8 @@ class MirrorTopic(Named):
     remote_config: dict[str, str] = Field(default_factory=dict)
     """Same as `config` for the topic on the remote cluster. Set to its own settings when the
     direction is reversed."""
+    retention_ms: int = 0
+    """Retention of the topic on the local cluster, -1 for no limit. 0 if its log start follows the source."""
     desired: dict[str, str] = Field(default_factory=dict)
     """Values that the topic gets when it is STOPPED, for settings that mirroring overrides.
     Overridden settings without a value here get the default of the cluster."""
@@ -409,7 +412,14 @@ class MirrorTopic(Named):
     @property
     def overrides(self) -> dict[str, str]:
         """Settings of the mirror topic that the link does not synchronize."""
-        return self.config if self.direction is Direction.REMOTE_TO_LOCAL else self.remote_config
+        if self.direction is Direction.LOCAL_TO_REMOTE:
+            return self.remote_config
+        return {"retention.ms": str(self.retention_ms), **self.config} if self.retention_ms else self.config
+
+    @property
+    def own_retention_ms(self) -> int:
+        """Retention of the topic that is the mirror now. 0 if its log start follows the source."""
+        return self.retention_ms if self.direction is Direction.REMOTE_TO_LOCAL else 0
 
     @property
     def stop(self) -> Stop | None:
@@ -540,6 +550,8 @@ class FormerMirror(Named):
 class DetachedMirror(Named):
     """Position of a detached mirror topic, so that a later create request can continue from there."""
 
+    retention_ms: int = 0
+    """See `MirrorTopic`."""
     source_topic: str
     source_topic_id: str
     topic_id: str

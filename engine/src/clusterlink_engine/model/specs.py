@@ -228,7 +228,7 @@ class MirrorTopicSpec:
     """Mirror topic as requested by a caller.
 
     An empty `name` means the link's prefix followed by the name of the source topic. A
-    `replication_factor` of 0 means the default of the cluster.
+    `replication_factor` of 0 lets the engine choose.
     """
 
     link: str
@@ -238,6 +238,7 @@ class MirrorTopicSpec:
     config: dict[str, str] = field(default_factory=dict)
     paused: bool = False
     automatic: bool = False
+    retention_ms: int = 0
 
     def mirror_name(self, prefix: str) -> str:
         """Return the name of the mirror topic on a link with this prefix.
@@ -268,5 +269,11 @@ class MirrorTopicSpec:
                 f"The replication factor {self.replication_factor} is invalid; use a number from 1 to 32767, or 0 "
                 "for the default.",
                 field="mirror_topic.replication_factor",
+            )
+        if self.retention_ms < -1:
+            raise InvalidArgumentError(
+                f"The retention of {self.retention_ms} ms is invalid; use a positive number, -1 for no limit, or 0 to "
+                "follow the source.",
+                field="mirror_topic.retention_ms",
             )
         topic_settings.check_overrides(self.config, include, "mirror_topic.config")

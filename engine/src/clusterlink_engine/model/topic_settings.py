@@ -81,6 +81,15 @@ FORCED: Mapping[str, str] = {
 # some forced settings, and Kafka versions support different ones.
 _MARKS = frozenset(name for name, value in FORCED.items() if value == _UNLIMITED)
 
+# The marks also carry the retention that the topic would have as a normal topic: each is lower by that value plus one.
+# Kafka has no other place for it, and an engine that mirrors this mirror sees nothing but its settings.
+_CARRIED: Mapping[str, str] = {
+    "message.timestamp.difference.max.ms": "retention.ms",
+    "message.timestamp.after.max.ms": "retention.ms",
+    "message.timestamp.before.max.ms": "retention.bytes",
+}
+_MARK_VALUES = range(2**62, int(_UNLIMITED) + 1)
+
 # Engines that wrote version 6 of the state did not set `_MARKS`. They set these on each mirror
 # topic, and no other topic has this combination. Retention is left out, because other tools tend to
 # change it.
@@ -161,7 +170,9 @@ def allows(settings: Mapping[str, str], names: Collection[str]) -> bool:
 
 
 def _allows(name: str, value: str) -> bool:
-    if name == "segment.bytes" or name in _MARKS:
+    if name in _MARKS:
+        return whole_number(value) >= _MARK_VALUES.start
+    if name == "segment.bytes":
         return whole_number(value) >= int(ALLOWING[name])
     return same_value(value, ALLOWING[name])
 
@@ -202,7 +213,21 @@ def is_mirror(own: Mapping[str, str]) -> bool:
 
 
 def _is_marked(settings: Mapping[str, str]) -> bool:
-    return any(settings.get(name) == _UNLIMITED for name in _MARKS)
+    return bool(_carried(settings))
+
+
+def _carried(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the retention in the marks of a mirror topic. Empty for a normal topic."""
+    values = [(limit, whole_number(settings.get(mark))) for mark, limit in _CARRIED.items()]
+    return {limit: str(int(_UNLIMITED) - value - 1) for limit, value in values if value in _MARK_VALUES}
+
+
+def _marks(desired: Mapping[str, str]) -> dict[str, str]:
+    """Return the marks of a mirror topic that gets these settings when it becomes a normal topic."""
+    values = {
+        mark: int(_UNLIMITED) - max(whole_number(desired.get(limit), -1), -1) - 1 for mark, limit in _CARRIED.items()
+    }
+    return {mark: str(value) if value in _MARK_VALUES else _UNLIMITED for mark, value in values.items()}
 
 
 def check_include(include: Collection[str], field: str) -> None:
@@ -246,6 +271,8 @@ def desired_settings(
         # The source is a mirror topic itself. If its marks were copied, the topic would be treated
         # as a mirror topic forever.
         wanted = {name: value for name, value in wanted.items() if name not in _OF_MIRRORS}
+        # One that has a retention of its own shows it.
+        wanted |= {name: value for name, value in _carried(source).items() if wanted.get(name) == FORCED[name]}
     return {name: value for name, value in sorted({**wanted, **overrides}.items()) if name in _REMEMBERED}
 
 
@@ -261,6 +288,7 @@ def mirror_settings(
     include: Collection[str],
     overrides: Mapping[str, str],
     replication_factor: int,
+    retention_ms: int = 0,
 ) -> dict[str, str]:
     """Return the settings that a mirror topic must have while it is mirrored.
 
@@ -272,11 +300,15 @@ def mirror_settings(
         overrides: Settings of the mirror topic itself.
         replication_factor: Replication factor of the mirror topic, at least 1. It limits
             `min.insync.replicas`, which the topic could never satisfy otherwise.
+        retention_ms: Own retention of the mirror topic, or 0.
     """
     wanted = _synced(source, include)
     wanted.update(raised_to_legal(wanted, known))
     wanted.update(overrides)
     wanted.update(FORCED)
+    wanted.update(_marks(desired_settings(source, include=include, overrides=overrides)))
+    if retention_ms:
+        wanted["retention.ms"] = str(retention_ms)
     replicas = whole_number(wanted.get("min.insync.replicas"), 1)
     # With three or more replicas, an acknowledged batch must survive the loss of one broker.
     wanted["min.insync.replicas"] = str(min(max(replicas, 2 if replication_factor >= 3 else 1), replication_factor))

@@ -377,9 +377,9 @@ def _without_history(mirror: MirrorTopic) -> MirrorTopic:
 # Commands. Each one raises FailedPreconditionError if it is not possible now.
 
 
-def update(mirror: MirrorTopic, config: Mapping[str, str]) -> MirrorTopic | Unchanged:
-    """Change the settings that the link does not synchronize."""
-    found = _next(mirror, Command.UPDATE, config=dict(sorted(config.items())))
+def update(mirror: MirrorTopic, config: Mapping[str, str], retention_ms: int = 0) -> MirrorTopic | Unchanged:
+    """Change the settings that the link does not synchronize, and the own retention."""
+    found = _next(mirror, Command.UPDATE, config=dict(sorted(config.items())), retention_ms=retention_ms)
     return Unchanged("it had these settings already") if found == mirror else found
 
 

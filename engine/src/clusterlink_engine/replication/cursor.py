@@ -150,7 +150,7 @@ class Cursor:
         self._watcher = watcher
         self._splitter = splitter
         self._merging = Merging(is_wanted=merges)
-        self._stopping = False
+        self._stopping = self._retains = False
         self._drained = asyncio.Event()
         self._queue = WriteQueue()
         # Whether batches of the last fetch are still being queued. Nothing is fetched meanwhile, because large
@@ -520,6 +520,13 @@ class Cursor:
         """Discard the queue and fetch again, because the gaps have to be filled in a different way."""
         self._carry_out(self.core.refetch())
 
+    def retain(self, *, by_itself: bool) -> None:
+        """See `Partition.retain`."""
+        if by_itself != self._retains:
+            self._retains = by_itself
+            self.core.retain(by_itself=by_itself)
+            self.ask_again()
+
     def hold_until(self, offset: int | None) -> None:
         """Write no batch that ends above this offset, and fill gaps only up to it. None removes the limit."""
         self.core.hold_at = offset
@@ -563,7 +570,7 @@ class Cursor:
         if step is None:
             return
         for piece in step.plan:
-            if isinstance(piece, Filler):  # Only fetches plan other items, and `fetched` adds them.
+            if isinstance(piece, Filler | Gap):  # Only fetches plan other items, and `fetched` adds them.
                 self._queue.add_gap(piece)
         self._follow_up(step)
         if step.plan:

@@ -163,6 +163,8 @@ class Replicator:
             if cursor.core.is_overtaken:  # It is unknown how long ago, so assume that it just happened.
                 self._watch_fillers(cursor)
             self.watch.watch(mirror.source_topic)
+        for cursor in self.cursors(mirror.name):
+            cursor.retain(by_itself=bool(mirror.own_retention_ms))
 
     def _core(self, mirror: MirrorTopic, index: int, grant: WriteGrant) -> Partition:
         progress = self._progress(mirror.name, mirror.topic_id, index)

@@ -136,6 +136,7 @@ class LinkRuntime:
             self._store_acls,
             self._stopped_topics,
             listeners.may_write,
+            listeners.leader.is_above_acls,
         )
         self.discovery = AutoCreateMirror(
             cluster, admin, self._now, self._known_sources, listeners.leader.create_mirror

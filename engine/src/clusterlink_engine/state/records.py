@@ -17,7 +17,7 @@ from typing import Any
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from clusterlink_engine.errors import StateError, StateTooNewError
-from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS
+from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR
 from clusterlink_engine.model.resources import (
     DetachedMirror,
     FormerMirror,
@@ -50,9 +50,15 @@ PLAIN_VERSION = 9
 _GROUPS: Mapping[str, type[Stored]] = {"origin": Origin, "seed": Seed, "stopping": Stopping, "replacement": Replacement}
 
 # What version 10 has added: fields of a mirror topic with their defaults, warnings, and properties of a link.
-_NEW_FIELDS = {"terms": Terms().model_dump(), "cohort": None, "saved_ends": {}, "acknowledged_ends": {}}
+_NEW_FIELDS = {
+    "terms": Terms().model_dump(),
+    "cohort": None,
+    "saved_ends": {},
+    "retention_ms": 0,
+    "acknowledged_ends": {},
+}
 _NEW_WARNINGS = {MirrorWarning.GROUPS_STILL_ACTIVE}
-_NEW_PROPERTIES = {GROUP_WAIT_MS, OFFSET_WAIT_MS}
+_NEW_PROPERTIES = {GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR}
 
 # From this version on, the progress of a partition shows where gaps without a leader epoch start.
 _HOLES_SINCE = 7
@@ -129,6 +135,8 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
     content = value.model_dump(mode="json", by_alias=True)
     if isinstance(value, MirrorTopic):
         content = _flat(content)
+    elif isinstance(value, DetachedMirror) and not value.retention_ms:
+        del content["retention_ms"]
     version = VERSION if _is_new(content) else PLAIN_VERSION
     if keyring.current:
         use = _use(type(value), content)

@@ -339,6 +339,7 @@ class TopicConfigSync(MirrorSyncTask):
             include=self._link().topic_config_sync.include,
             overrides=mirror.overrides,
             replication_factor=mirror.replication_factor,
+            retention_ms=mirror.own_retention_ms,
         )
 
     @staticmethod

@@ -124,6 +124,7 @@ def compare(
     *,
     own_until: int = 0,
     keeps_purged: bool = False,
+    has_own_retention: bool = False,
     compacted: bool,
     options: Options,
     progress: Progress,
@@ -137,6 +138,7 @@ def compare(
         first_offset: Configured start offset of the mirror. 0 for the start of the source.
         own_until: Offset below which the mirror has its own records, because it was the source when
             they were written. `read_uncommitted` consumers also see aborted records there.
+        has_own_retention: Whether the mirror may start at any offset.
         keeps_purged: Whether the mirror keeps records for some minutes after the source has deleted them.
         compacted: Whether one of the topics is compacted.
         options: Options of the verification.
@@ -151,7 +153,7 @@ def compare(
         theirs, ours = _wait(source, mirror, partition, lambda theirs, ours: ours.start >= theirs.start)
     report = PartitionReport(partition, theirs, ours)
     work = _Verification(source, mirror, report, options, progress)
-    work.compare_bounds(first_offset, keeps_purged=keeps_purged)
+    work.compare_bounds(first_offset, keeps_purged=keeps_purged, has_own_retention=has_own_retention)
     start = max(theirs.start, ours.start, options.first)
     end = min(theirs.end, ours.end, options.end if options.end is not None else theirs.end)
     report.ranges = _ranges(start, end, options)
@@ -203,10 +205,11 @@ class _Verification:
         self._gone = 0  # Offset below which one side has deleted its records.
         self._is_full = False  # Whether further differences are only counted.
 
-    def compare_bounds(self, first_offset: int, *, keeps_purged: bool) -> None:
+    def compare_bounds(self, first_offset: int, *, keeps_purged: bool, has_own_retention: bool) -> None:
         theirs, ours = self._report.source, self._report.mirror
         start = max(theirs.start, first_offset)
-        if ours.start > start or (self._options.at_rest and ours.start != start and not keeps_purged):
+        is_other = ours.start > start or (self._options.at_rest and ours.start != start and not keeps_purged)
+        if is_other and not has_own_retention:
             self._differs("log start", ours.start, "", str(start), str(ours.start))
         if ours.end > theirs.end or (self._options.at_rest and ours.end != theirs.end):
             self._differs("log end", min(ours.end, theirs.end), "", str(theirs.end), str(ours.end))

@@ -28,6 +28,7 @@ from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, 
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model import transitions
+from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
 from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, Stored, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.topic_settings import desired_settings
@@ -132,6 +133,7 @@ class MirrorTopics:
         fields: Collection[str],
         *,
         replication_factor: int = 0,
+        retention_ms: int = 0,
         validate_only: bool,
     ) -> Outcome:
         """Change the settings of a mirror topic.
@@ -140,19 +142,20 @@ class MirrorTopics:
             name: Name of the mirror topic.
             link: Name of its link. If it is empty, any link is accepted.
             config: All settings that the link does not synchronize.
-            fields: Fields to change. Only "config" can be changed. With "replication_factor", the
+            fields: Fields to change. Only "config" and "retention_ms" can be changed. With "replication_factor", the
                 request is rejected unless the topic already has that number of replicas, because
                 only a reassignment in Kafka can change it. The error has the command for that.
             replication_factor: Requested number of replicas, or 0 for any.
+            retention_ms: See `MirrorTopic`.
             validate_only: Only check the request.
 
         Raises:
             RequestError: The request is invalid.
         """
         for field in fields:
-            if field not in ("config", "replication_factor"):
+            if field not in ("config", "retention_ms", "replication_factor"):
                 raise InvalidArgumentError(
-                    f'The field "{field}" of a mirror topic cannot be changed. Only "config" can.',
+                    f'The field "{field}" of a mirror topic cannot be changed. Only "config" and "retention_ms" can.',
                     field=f"mirror_topic.{field}",
                     reason="IMMUTABLE_FIELD",
                 )
@@ -162,7 +165,11 @@ class MirrorTopics:
             owner = link_of(self._state, mirror.link)
             wanted = dict(config) if "config" in fields else mirror.config
             spec = MirrorTopicSpec(
-                mirror.link, mirror.source_topic, config=wanted, replication_factor=replication_factor
+                mirror.link,
+                mirror.source_topic,
+                config=wanted,
+                replication_factor=replication_factor,
+                retention_ms=retention_ms if "retention_ms" in fields else mirror.retention_ms,
             )
             spec.check(owner.topic_config_sync.include)
             if "replication_factor" in fields and mirror.direction is Direction.REMOTE_TO_LOCAL:
@@ -170,8 +177,8 @@ class MirrorTopics:
                 if replicas != mirror.replication_factor and not validate_only:
                     # The topic watcher has not seen it yet. For example, it ignores paused mirror topics.
                     mirror = await self._state.change_mirror(name, replication_factor=replicas)
-            update = partial(transitions.update, config=spec.config)
-            if validate_only or spec.config == mirror.config:
+            update = partial(transitions.update, config=spec.config, retention_ms=spec.retention_ms)
+            if validate_only or (spec.config, spec.retention_ms) == (mirror.config, mirror.retention_ms):
                 return await apply_one(self._state, name, link, update, validate_only=True)
             await self._check_settings(spec.config)
             if mirror.direction is Direction.REMOTE_TO_LOCAL:
@@ -304,6 +311,7 @@ class MirrorTopics:
             partition_count=len(source.partitions),
             replication_factor=spec.replication_factor or -1,
             config=dict(sorted(spec.config.items())),
+            retention_ms=spec.retention_ms,
             paused=spec.paused,
             client_token=client_token,
             automatic=spec.automatic,
@@ -311,7 +319,8 @@ class MirrorTopics:
         )
         present = await self._topics.find(name)
         if present is None:
-            return mirror, False
+            wanted = spec.replication_factor or value_of(link.config, REPLICATION_FACTOR)
+            return mirror.changed(replication_factor=wanted or await self._topics.replicas_like(source, name)), False
         detached = self._state.detached.get(name)
         if detached is None:
             raise AlreadyExistsError(
@@ -319,6 +328,13 @@ class MirrorTopics:
                 "topic prefix, or delete the topic if no application needs it.",
                 field=SOURCE_FIELD,
                 reason="TOPIC_EXISTS",
+            )
+        if detached.retention_ms and not spec.retention_ms:
+            raise FailedPreconditionError(
+                f'The topic "{name}" had its own retention, and would now delete all records that its source no longer has. '
+                f"Create it with retention_ms {detached.retention_ms}, and change that afterwards if you want to.",
+                field="mirror_topic.retention_ms",
+                reason="RETENTION_NEEDED",
             )
         log_ends = await continued_ends(self._topics, detached, present, mirror, link)
         # Terraform may grant a missing permission in the same run, so an error is left to the topic config sync.

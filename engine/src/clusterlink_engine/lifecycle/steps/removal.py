@@ -99,6 +99,7 @@ class Removal:
             source_topic_id=mirror.source_topic_id,
             topic_id=mirror.topic_id,
             remote_cluster_id=link.remote.cluster_id,
+            retention_ms=mirror.retention_ms,
             log_ends=log_ends,
             unread=unread,
             producer_ids=(link.producer_id, *(assignment.gap_producer_ids if assignment is not None else ()))

@@ -52,6 +52,7 @@ def to_message(state: Object) -> v1.MirrorTopic:
         name=name if isinstance(name, str) else "",
         replication_factor=factor if isinstance(factor, int) else 0,
         config=state.get("config") or {},
+        retention_ms=retention if isinstance(retention := state.get("retention_ms"), int) else 0,
         paused=state["status"] == "PAUSED",
     )
 
@@ -76,6 +77,7 @@ def from_message(topic: v1.MirrorTopic, base: Object) -> Object:
         "status": status(topic),
         "replication_factor": own_factor or topic.replication_factor or None,
         "config": config,
+        "retention_ms": base.get("retention_ms") if status(topic) in FINAL else topic.retention_ms or None,
         "partitions": topic.partition_count,
         "source_topic_id": topic.source_topic_id or None,
         "observed_status": state_of(topic),

@@ -64,7 +64,7 @@ def _check_kept_topic(context: PlanContext[Session], prior: Object, topic: str) 
             f"{prior['id']} is {convert.state_of(found)}, so its topic is not yet a copy of its source. Destroy deletes such a "
             'topic, although on_destroy = "KEEP_TOPIC". To keep it, wait until it is ACTIVE.',
         )
-    else:
+    elif not found.retention_ms:
         context.diagnostics.warning(
             "Topic keeps unlimited retention",
             f"Destroy ends the mirroring of {prior['id']}, and keeps {topic} with its data and with the settings of a mirror, "

@@ -19,6 +19,7 @@ from clusterlink_provider.resources.mirror_topic import (
     destroy_plan,
     failure,
     last_applied,
+    retention,
     source_wait,
     stop_history,
     stop_plan,
@@ -50,6 +51,8 @@ def plan(context: PlanContext[Session]) -> None:
         return
     prior = context.prior
     _plan_status(context, planned)
+    if planned["status"] not in FINAL:
+        retention.check(context.diagnostics, prior or {}, planned)
     if session is None or context.replace or context.diagnostics.has_errors:
         return
     if prior is None:

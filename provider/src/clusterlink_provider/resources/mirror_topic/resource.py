@@ -137,6 +137,10 @@ class MirrorTopicResource:
             topic = self._change(
                 context, lambda: session.client.update_mirror_topic(message, ["config"], seconds=seconds)
             )
+        if not is_stopped and message.retention_ms != topic.retention_ms:
+            topic = self._change(
+                context, lambda: session.client.update_mirror_topic(message, ["retention_ms"], seconds=seconds)
+            )
         if is_stopped or planned["status"] in FINAL:
             stopping.stop(context, session, topic)
             return

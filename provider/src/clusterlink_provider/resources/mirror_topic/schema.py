@@ -6,6 +6,7 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.schema import Attribute, Schema
 from clusterlink_provider.resources import state_upgrades, stop_options, validators
 from clusterlink_provider.resources.durations import timeouts_attribute
+from clusterlink_provider.resources.mirror_topic import retention
 
 STATUSES = ("ACTIVE", "PAUSED", "PROMOTED", "FAILED_OVER", "FAILED")
 
@@ -93,6 +94,14 @@ SCHEMA = Schema(
             computed=True,
             default=None,
             validators=(validators.no_null_values,),
+        ),
+        "retention_ms": Attribute(
+            description="Time in milliseconds for which the mirror keeps records, longer or shorter than its source; `-1` for "
+            "no limit. It also applies after a promote or failover. Default: none, so the mirror deletes records when its "
+            "source does. A change is made in place, and can delete old records at once.",
+            type=cty.NUMBER,
+            optional=True,
+            validators=(retention.valid,),
         ),
         "on_destroy": Attribute(
             description="Effect of destroy on the topic. `KEEP_TOPIC` stops mirroring and keeps the topic with its data, "

@@ -1569,6 +1569,7 @@ class MirrorTopic(google.protobuf.message.Message):
     ALLOWED_ACTIONS_FIELD_NUMBER: builtins.int
     PROBLEM_FIELD_NUMBER: builtins.int
     CONSEQUENCES_FIELD_NUMBER: builtins.int
+    RETENTION_MS_FIELD_NUMBER: builtins.int
     FORMER_SOURCE_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
@@ -1578,8 +1579,8 @@ class MirrorTopic(google.protobuf.message.Message):
     topic_id: builtins.str
     partition_count: builtins.int
     replication_factor: builtins.int
-    """Lowest current number of replicas of any partition. In a create, 0 means the default of the
-    local cluster.
+    """Lowest current number of replicas of any partition. In a create, 0 means the link's property
+    mirror.topic.replication.factor.
     """
     state: global___MirrorTopicState.ValueType
     error: builtins.str
@@ -1605,6 +1606,10 @@ class MirrorTopic(google.protobuf.message.Message):
     """Whether the engine has blocked the producers of the source topic, or is doing so. Output only."""
     note: builtins.str
     """Only in the response to a command that succeeded without a change: why there was nothing to do."""
+    retention_ms: builtins.int
+    """Time in milliseconds for which the topic on the local cluster keeps records, whatever its source
+    does; -1 for no limit. 0 means that it deletes records when its source does.
+    """
     @property
     def config(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
         """Settings that the link does not copy from the source. Contains only settings that were set."""
@@ -1697,10 +1702,11 @@ class MirrorTopic(google.protobuf.message.Message):
         allowed_actions: collections.abc.Iterable[builtins.str] | None = ...,
         problem: global___Problem | None = ...,
         consequences: collections.abc.Iterable[global___Consequence] | None = ...,
+        retention_ms: builtins.int = ...,
         former_source: global___FormerSource | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["former_source", b"former_source", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
 
 global___MirrorTopic = MirrorTopic
 
@@ -1915,7 +1921,7 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     """Only validates the request: reads the source topic, but creates and stores nothing."""
     @property
     def mirror_topic(self) -> global___MirrorTopic:
-        """May contain link, source_topic, replication_factor, config, paused and name. The name must
+        """May contain link, source_topic, replication_factor, config, retention_ms, paused and name. The name must
         match the link's prefix.
         """
 
@@ -2000,7 +2006,7 @@ class UpdateMirrorTopicRequest(google.protobuf.message.Message):
     def mirror_topic(self) -> global___MirrorTopic: ...
     @property
     def update_mask(self) -> google.protobuf.field_mask_pb2.FieldMask:
-        """May contain `config` and `replication_factor`. The latter is refused unless it is the current
+        """May contain `config`, `retention_ms` and `replication_factor`. The latter is refused unless it is the current
         number of replicas, because only a partition reassignment in Kafka can change that. The error
         explains the steps.
         """

@@ -1,0 +1,32 @@
+"""What the plan says about the retention of a mirror topic."""
+
+from clusterlink_provider.framework.cty import Value
+from clusterlink_provider.framework.diagnostics import Diagnostics
+from clusterlink_provider.framework.paths import Path
+from clusterlink_provider.framework.planning import Object
+
+
+def valid(value: Value, path: Path, diagnostics: Diagnostics) -> None:
+    """Check the attribute `retention_ms`."""
+    if not isinstance(value, int) or not (value == -1 or 0 < value < 2**63):
+        text = f"Expected a positive whole number, or -1 for no limit, got {value}. Omit it to follow the source."
+        diagnostics.error("Invalid retention", text, path)
+
+
+def check(diagnostics: Diagnostics, prior: Object, planned: Object) -> None:
+    """Warn of a retention that has no effect yet, and of a change that deletes records. `prior` is empty for a new one."""
+    config, before, after = planned.get("config"), prior.get("retention_ms"), planned.get("retention_ms")
+    if isinstance(config, dict) and "retention.ms" in config and after is None:
+        diagnostics.warning(
+            "Retention has no effect yet",
+            f"{planned['source_topic']} gets retention.ms only when it is promoted or failed over. Until then, the mirror "
+            "deletes records when its source does. To keep them longer or shorter now, set retention_ms.",
+            ("config",),
+        )
+    is_longer = after in (-1, before) or (isinstance(before, int) and isinstance(after, int) and 0 < before < after)
+    if prior and not is_longer:
+        diagnostics.warning(
+            "Old records may be deleted",
+            f"With another retention_ms, {prior['id']} may delete old records at once, also if its source no longer has them.",
+            ("retention_ms",),
+        )

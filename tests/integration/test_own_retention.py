@@ -1,0 +1,123 @@
+"""A mirror keeps what its owner expects: its own retention, its replicas, and the retention of the first source of a chain."""
+
+import pytest
+
+from tests.support import compare, reading, topics
+from tests.support.cutover import RECORDS, add_records, linked, wait_for_state
+from tests.support.mirrored import refused
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+
+def _offsets(cluster, topic):
+    return [offset for _, offset in reading.visible(cluster.bootstrap_servers, topic)]
+
+
+def _with_retention(source, engine, topic, retention):
+    linked(source, engine, topic, [])
+    topics.create(source.bootstrap_servers, topic)
+    add_records(source, topic, RECORDS)
+    engine.run("mirror", "create", topic, "--link", "link", "--retention", retention)
+    engine.wait_until_caught_up(topic, source)
+    return engine
+
+
+def test_an_archive_keeps_what_its_source_deletes(source_cluster, destination_cluster, start_engine, topic_name):
+    here, there = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
+    engine = _with_retention(source_cluster, start_engine(), topic_name, "90d")
+    topics.delete_records(here, topic_name, {0: 60})
+    add_records(source_cluster, topic_name, 10)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    engine.verify("link", "--at-rest")
+    engine.run("status")
+
+    # The source overtakes the mirror, and the engine dies in between.
+    engine.kill()
+    add_records(source_cluster, topic_name, 500)
+    topics.delete_records(here, topic_name, {0: 600})
+    engine.start()
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    kept = [*range(110), *range(600, 610)]
+    assert _offsets(destination_cluster, topic_name) == kept
+    assert engine.mirror(topic_name).partitions[0].offsets_lost == 490
+    engine.verify("link")
+
+    engine.delete_mirror(topic_name, keep=True)
+    with refused("RETENTION_NEEDED"):
+        engine.create_mirror("link", topic_name)
+    engine.create_mirror("link", topic_name, retention_ms=90 * 86_400_000)
+    engine.run("mirror", "promote", topic_name)
+    assert _offsets(destination_cluster, topic_name) == kept
+    assert topics.settings(there, topic_name)["retention.ms"] == str(90 * 86_400_000)
+
+
+def test_an_archive_that_follows_its_source_again(source_cluster, destination_cluster, start_engine, topic_name):
+    there = destination_cluster.bootstrap_servers
+    engine = _with_retention(source_cluster, start_engine(), topic_name, "forever")
+    topics.delete_records(source_cluster.bootstrap_servers, topic_name, {0: 60})
+    assert (
+        "may delete old records" in engine.run("mirror", "update", topic_name, "--retention", "source", code=2).stderr
+    )
+    assert topics.log_starts(there, topic_name) == {0: 0}
+    engine.run("mirror", "update", topic_name, "--retention", "source", "--yes")
+    wait_until(lambda: topics.log_starts(there, topic_name) == {0: 60}, 60, "the log start of the source")
+
+
+def test_a_shorter_retention_is_no_damage(source_cluster, start_cluster, start_engine, topic_name):
+    destination = start_cluster(settings={"log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 500})
+    engine = _with_retention(source_cluster, start_engine(destination.bootstrap_servers), topic_name, "2s")
+    for end in (RECORDS, 2 * RECORDS):
+        wait_until(
+            lambda end=end: topics.log_starts(destination.bootstrap_servers, topic_name) == {0: end}, 60, "retention"
+        )
+        add_records(source_cluster, topic_name, RECORDS)
+        engine.wait_until_caught_up(topic_name, source_cluster)
+    engine.verify("link")
+    engine.run("status")
+    engine.run("mirror", "update", topic_name, "--retention", "forever")
+    wait_until(
+        lambda: topics.settings(destination.bootstrap_servers, topic_name)["retention.ms"] == "-1", 60, "no limit"
+    )
+
+
+def test_a_mirror_has_at_least_the_replicas_of_its_source(start_cluster, start_engine, topic_name):
+    cluster = start_cluster(nodes=3, settings={"default.replication.factor": 1})
+    servers = cluster.bootstrap_servers
+    engine = start_engine(servers)
+    engine.create_link("like", servers, topic_prefix="like.")
+    engine.create_link("three", servers, topic_prefix="three.", config={"mirror.topic.replication.factor": "3"})
+    for replicas in (1, 2):
+        name = f"{topic_name}-{replicas}"
+        topics.create(servers, name, replicas=replicas)
+        assert engine.create_mirror("like", name).replication_factor == replicas
+        assert engine.create_mirror("three", name).replication_factor == 3
+
+
+def test_a_chain_and_a_fan_out(source_cluster, destination_cluster, start_cluster, start_engine, topic_name):
+    third = start_cluster()
+    a, b, c = (cluster.bootstrap_servers for cluster in (source_cluster, destination_cluster, third))
+    limits = {"retention.ms": "3600000", "retention.bytes": "5000000000"}
+    topics.create(a, topic_name, config=limits)
+    at_b = linked(source_cluster, start_engine(), topic_name, [topic_name])
+    at_c = start_engine(c)
+    at_c.create_link("chain", b)
+    at_c.create_link("direct", a, topic_prefix="a.")
+    names = [at_c.create_mirror(link, topic_name).name for link in ("chain", "direct")]
+    add_records(source_cluster, topic_name, 50)
+    limits["retention.ms"] = "7200000"
+    topics.alter(a, topic_name, limits)
+    mark = "message.timestamp.after.max.ms"
+    wait_until(
+        lambda: topics.settings(b, topic_name)[mark] == topics.settings(c, names[1])[mark] == str(2**63 - 7200003),
+        60,
+        "the change",
+    )
+    at_b.wait_until_caught_up(topic_name, source_cluster)
+    at_c.run("mirror", "promote", *names)
+    wait_for_state(at_c, names, "STOPPED")
+    for name in names:
+        assert _offsets(third, name) == list(range(RECORDS + 50))
+        assert topics.settings(c, name).items() >= limits.items()
+        assert int(topics.settings(c, name)[mark]) not in range(2**62, 2**63 - 1)
+    compare.assert_mirrors(a, b, topic_name)
