@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from clusterlink_engine.admin.open_resources import first_acls
 from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model.acls import Acl, AclFilter, denial, make_acl_filter
 from clusterlink_engine.model.resources import AclSync as SyncSettings
@@ -96,6 +97,7 @@ async def test_an_acl_that_is_replaced_at_the_source_stays(monkeypatch: pytest.M
         created.clear()
         created.update(known)
 
+    monkeypatch.setattr("clusterlink_engine.sync.acls.is_open", AsyncMock(return_value=False))
     for function in (describe, create, delete):
         monkeypatch.setattr(f"clusterlink_engine.sync.acls.{function.__name__}_acls", function)
     link = LINK.model_copy(update={"acl_sync": SyncSettings(enable=True, filters=(EVERY,))})
@@ -199,3 +201,22 @@ def test_filters(fields: dict[str, str], matches: bool) -> None:
 def test_names_are_those_of_kafka(field: str) -> None:
     with pytest.raises(InvalidArgumentError, match=field):
         make_acl_filter({field: "NONE"}, "at")
+
+
+@pytest.mark.parametrize(
+    ("present", "wanted", "is_first"),
+    [
+        (("LITERAL", "a"), ("LITERAL", "a"), False),
+        (("LITERAL", "a"), ("PREFIXED", "a"), True),
+        (("PREFIXED", "a"), ("LITERAL", "ab"), False),
+        (("PREFIXED", "ab"), ("PREFIXED", "a"), True),
+        (("PREFIXED", "a"), ("LITERAL", "*"), True),
+        (("LITERAL", "*"), ("PREFIXED", "a"), False),
+    ],
+)
+def test_which_acl_is_the_first_of_a_resource(present, wanted, is_first):
+    there, new = (
+        A.model_copy(update={"pattern_type": kind, "resource_name": name}) for kind, name in (present, wanted)
+    )
+    assert first_acls([new], [there]) == [new] * is_first
+    assert first_acls([new], [there.model_copy(update={"resource_type": "GROUP"})]) == [new]

@@ -107,3 +107,20 @@ async def test_checks_that_viewers_may_have_keep_no_admin_waiting(monkeypatch: p
     assert begun.count("old") < 20
     ended.set()
     await running
+
+
+def test_advice_for_iam_names_its_actions():
+    grantee = Grantee(["b:9098"], "User:TOKEN-SUBJECT", uses_iam=True)
+    actions = {grantee.command(right, ["x"]).split()[2].removeprefix("kafka-cluster:") for right in RIGHTS}
+    assert actions == {
+        *("CreateTopic", "DeleteTopic", "AlterTopic", "ReadData", "WriteData"),
+        *("AlterTopicDynamicConfiguration", "DescribeTopicDynamicConfiguration"),
+        *(
+            "AlterGroup",
+            "DescribeGroup",
+            "AlterTransactionalId",
+            "DescribeTransactionalId",
+            "AlterCluster",
+            "DescribeCluster",
+        ),
+    }

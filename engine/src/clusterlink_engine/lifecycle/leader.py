@@ -128,7 +128,8 @@ class Leader:
             state,
             cluster,
             settings.state.topic,
-            is_on=settings.replication.write_guard == "auto",
+            # The cluster would accept the ACLs, but they have no effect on IAM identities.
+            is_on=settings.replication.write_guard == "auto" and not settings.local_cluster.uses_iam,
             may_write=membership.lease.confirmed,
         )
         engine_settings = EngineSettings(

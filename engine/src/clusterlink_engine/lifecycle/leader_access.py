@@ -7,6 +7,7 @@ from clusterlink_engine.errors import StateUnavailableError
 from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.model.resources import Link, Named, SyncedAcls
 from clusterlink_engine.model.specs import MirrorTopicSpec
+from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.group_offsets import LogRange
@@ -71,6 +72,13 @@ class LeaderAccess:
         if state is None:
             raise StateUnavailableError("This process does not lead, so it cannot write the state.")
         return state
+
+    def is_above_acls(self) -> bool | None:
+        """Return whether ACLs of the local cluster have no effect on the engine, or None while that is unknown."""
+        leader = self._leader()
+        if leader is None or leader.guard.method is None:
+            return None
+        return leader.guard.method is WriteGuardMethod.ACL or leader.local_cluster.uses_iam
 
     def logs(self, topic: str) -> dict[int, LogRange]:
         """Return log start and log end of the partitions of a mirror topic, without failed and unknown ones."""

@@ -40,6 +40,7 @@ from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.retries import Backoff, Trouble
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
+from clusterlink_engine.sync.contested import Contested
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 
@@ -137,6 +138,7 @@ class WriteGuard:
         self._seen: frozenset[Acl] = frozenset()
         # Whether a broker may apply ACLs. The cluster keeps them while it has no authorizer, so their records remain.
         self._has_authorizer = True
+        self._contested = Contested()
         self._logged = ""
         state.listeners.append(self._changed)
 
@@ -210,7 +212,8 @@ class WriteGuard:
             return True
         views = await self._read_brokers()
         known = [view for view in views.values() if view is not None]
-        self._seen = frozenset().union(*(view.denials for view in known))
+        before, self._seen = self._seen, frozenset().union(*(view.denials for view in known))
+        self._note_vanished(before - self._seen if len(known) == len(views) else ())
         if self._is_wanted:
             self._set_method(possible_method(self._canary.acl, views.values()), "the engine's user is not a super user")
         guardable = await self._guardable(is_open=any(view.is_open for view in known))
@@ -221,6 +224,20 @@ class WriteGuard:
         if self.method is WriteGuardMethod.ACL:
             await self._create([GuardAcl(name=name) for name in sorted(guardable) if self._is_mirrored(name)])
         return is_removed and self.method is not None
+
+    def _note_vanished(self, gone: Collection[Acl]) -> None:
+        if any(denial.acl in gone and denial.name not in self._deleted for denial in self._state.denials.values()):
+            self._contested.changed("", asyncio.get_running_loop().time())
+
+    @property
+    def problem(self) -> str:
+        """Sentence about another client that keeps deleting the ACLs of the guard. Empty if none does."""
+        if not (times := self._contested.now(asyncio.get_running_loop().time()).get("")):
+            return ""
+        return (
+            f"Another client has deleted the ACLs that protect mirror topics {times} times. Make it ignore the principal "
+            "User:*; for Strimzi's User Operator, set STRIMZI_IGNORED_USERS_PATTERN."
+        )
 
     @property
     def _is_wanted(self) -> bool:

@@ -86,6 +86,14 @@ class Acl(BaseModel):
             return topic.startswith(self.resource_name)
         return self.resource_name in ("*", topic)
 
+    def encloses(self, other: "Acl") -> bool:
+        """Return whether the ACL applies to all resources to which another one does."""
+        if self.resource_type != other.resource_type:
+            return False
+        if self.pattern_type == "PREFIXED":
+            return other.resource_name != "*" and other.resource_name.startswith(self.resource_name)
+        return self.resource_name == "*" or (other.pattern_type, other.resource_name) == ("LITERAL", self.resource_name)
+
     def key(self) -> tuple[str, ...]:
         """Return the sort key."""
         return (

@@ -13,6 +13,7 @@ from clusterlink_engine.address import bootstrap_addresses, format_address, pars
 from clusterlink_engine.admin.acls import describe_acls
 from clusterlink_engine.admin.brokers import broker_settings, controller_time
 from clusterlink_engine.admin.markers import may_write_markers, offers_markers
+from clusterlink_engine.admin.open_resources import is_open
 from clusterlink_engine.admin.permission_probe import attempt, cluster_operations, verdict
 from clusterlink_engine.errors import (
     AuthenticationFailedError,
@@ -21,7 +22,7 @@ from clusterlink_engine.errors import (
     Side,
     UnsupportedClusterError,
 )
-from clusterlink_engine.model.acls import AclFilter
+from clusterlink_engine.model.acls import AclFilter, AclOperation
 from clusterlink_engine.preflight.connectivity import HOW_TO_ADVERTISE, Address, advertised, reach_all, unreached
 from clusterlink_engine.preflight.permissions import Feature, Permission, Scope
 from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Grantee, Status, row_of
@@ -32,6 +33,7 @@ from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, name_of
 from clusterlink_engine.wire.metadata import Metadata
+from clusterlink_engine.wire.protocol import write_txn_markers
 
 # A larger difference is reported, because timestamps, retention and `mirror_start_offset` have
 # unexpected effects then.
@@ -142,7 +144,11 @@ class ClusterCheck:
                 if right.feature in _WITH_MARKERS and not await offers_markers(self._connected):
                     # No permission helps, so there is no command.
                     return replace(self._judged(row, right, False, _NO_MARKERS), command="")
-                return self._judged(row, right, *await self._cluster_right(right))
+                allowed, detail = await self._cluster_right(right)
+                if not allowed and right.feature in _WITH_MARKERS and await self._may_alter():
+                    right_now = replace(right, operation=AclOperation.CLUSTER_ACTION)
+                    return self._judged(row, right_now, False, "before Kafka 3.8, markers need CLUSTER_ACTION")
+                return self._judged(row, right, allowed, detail)
             if not subject.names:
                 return row.found(Status.UNKNOWN, subject.note)
             codes = await attempt(self._connected, right.scope.resource_type, right.operation, subject.names)
@@ -176,12 +182,35 @@ class ClusterCheck:
 
         return await self.bounded(self._row("an authorizer", Feature.ACLS), look)
 
+    async def closed_by_default(self) -> Check:
+        """Check whether the first ACL of a resource would close it for other clients."""
+
+        async def look(row: Check) -> Check:
+            if self._grantee.uses_iam:
+                return row.found(Status.WARNING, "copied ACLs have no effect on clients that log in with IAM")
+            try:
+                present = await describe_acls(self._connected)
+            except BrokerRefusedError:
+                return row.found(Status.PRESENT)  # Other rows show that there is no authorizer, or no permission.
+            if not await is_open(self._connected, present):
+                return row.found(Status.PRESENT)
+            return row.found(
+                Status.WARNING,
+                "resources without ACLs seem to be open to all (allow.everyone.if.no.acl.found), and the first copied ACL "
+                "closes one for the others; unless the engine is a super user, it waits until the resource has an ACL",
+            )
+
+        return await self.bounded(self._row("effect of ACLs", Feature.ACLS), look)
+
     def _judged(self, row: Check, right: Permission, allowed: bool, detail: str, names: Sequence[str] = ()) -> Check:
         if allowed:
             return row.found(Status.PRESENT, detail)
         text = "; ".join(filter(None, [detail, right.why]))
         status = Status.WARNING if right.has_substitute else Status.MISSING
         return row.found(status, text, self._grantee.command(right, names))
+
+    async def _may_alter(self) -> bool:
+        return AclOperation.ALTER in (await cluster_operations(self._connected) or ())
 
     async def _cluster_right(self, right: Permission) -> tuple[bool, str]:
         if right.feature in _WITH_MARKERS:

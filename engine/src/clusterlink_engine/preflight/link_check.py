@@ -102,7 +102,7 @@ class LinkCheck:
         finally:
             remote.close()
             local.close()
-        guard = [_write_guard(engine.write_guard())]
+        guard = [_write_guard(engine.write_guard(), uses_iam=engine.security.uses_iam)]
         return [*remote.connection, identity, *found[0], *local.connection, *found[1], *guard]
 
     async def _subjects(self, link: Link, topics: Collection[str], remote: ClusterCheck, seconds: float) -> Subjects:
@@ -120,7 +120,10 @@ class LinkCheck:
             for right in needed(link)
             if right.side is inspection.side and not self._is_moot(right)
         ]
-        return [*looks, inspection.authorizer()] if link.acl_sync.enable else looks
+        if link.acl_sync.enable:
+            looks.append(inspection.authorizer())
+            looks += [inspection.closed_by_default()] if inspection.side is Side.LOCAL else []
+        return looks
 
     def _as_set(self, right: Permission) -> Permission:
         """Return a permission, without its substitute if the settings rule that out."""
@@ -201,8 +204,14 @@ def _settings(local: ClusterCheck, remote: ClusterCheck, sources: Collection[str
     ]
 
 
-def _write_guard(way: WriteGuardMethod | None) -> Check:
+def _write_guard(way: WriteGuardMethod | None, *, uses_iam: bool) -> Check:
     row = Check("super user", Side.LOCAL, "write guard")
+    if uses_iam:
+        return row.found(
+            Status.WARNING,
+            "foreign writes to mirror topics are detected, not prevented, because ACLs have no effect on IAM identities; "
+            "to prevent them, deny kafka-cluster:WriteData on these topics in the policies of other clients",
+        )
     if way is WriteGuardMethod.ACL:
         return row.found(Status.PRESENT, "an ACL denies foreign writes to mirror topics")
     if way is None:

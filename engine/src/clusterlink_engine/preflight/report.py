@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from clusterlink_engine.errors import Side
 from clusterlink_engine.preflight.permissions import Permission, Scope
+from clusterlink_engine.printable import printable
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.mechanisms import GSSAPI, PASSWORD_MECHANISMS
 
@@ -16,6 +17,17 @@ _GRANTED = 50
 # Prefix of the engine's consumer groups and transactional ids, so that one ACL can cover all of
 # them.
 ENGINE_PREFIX = "clusterlink-"
+
+# IAM actions whose names are not those of the operation and the type of resource.
+_IAM_ACTIONS = {
+    ("TOPIC", "READ"): "ReadData",
+    ("TOPIC", "WRITE"): "WriteData",
+    ("TOPIC", "ALTER_CONFIGS"): "AlterTopicDynamicConfiguration",
+    ("TOPIC", "DESCRIBE_CONFIGS"): "DescribeTopicDynamicConfiguration",
+    ("GROUP", "READ"): "AlterGroup",
+    ("TRANSACTIONAL_ID", "WRITE"): "AlterTransactionalId",
+    ("CLUSTER", "CLUSTER_ACTION"): "AlterCluster",
+}
 
 AUTHENTICATION = "authentication"
 """Name of the row that says whether a cluster accepts the credentials."""
@@ -72,10 +84,12 @@ class Grantee:
     Attributes:
         bootstrap_servers: Bootstrap servers of the cluster.
         principal: Principal as in ACLs.
+        uses_iam: Whether policies of AWS grant its permissions instead.
     """
 
     bootstrap_servers: Sequence[str]
     principal: str
+    uses_iam: bool = False
 
     @classmethod
     def of(cls, bootstrap_servers: Sequence[str], security: Security) -> "Grantee":
@@ -89,16 +103,29 @@ class Grantee:
             name = security.sasl.username if security.sasl.mechanism in PASSWORD_MECHANISMS else "TOKEN-SUBJECT"
             if security.sasl.mechanism == GSSAPI:  # The default of sasl.kerberos.principal.to.local.rules.
                 name = security.sasl.username.partition("@")[0].partition("/")[0]
-            return cls(bootstrap_servers, f"User:{name}")
+            return cls(bootstrap_servers, f"User:{name}", security.uses_iam)
         has_certificate = security.tls is not None and security.tls.has_certificate
         return cls(bootstrap_servers, "User:CERTIFICATE-SUBJECT" if has_certificate else "User:ANONYMOUS")
 
     def command(self, right: Permission, names: Collection[str]) -> str:
         """Return the command that grants a permission on the resources with these names."""
+        if self.uses_iam:
+            return _iam_advice(right, sorted(names)[:_GRANTED])
         operation = right.operation.name.title().replace("_", "")
         parts = ["kafka-acls.sh", "--bootstrap-server", ",".join(self.bootstrap_servers), "--add"]
         parts += ["--allow-principal", self.principal, "--operation", operation]
         return shlex.join([*parts, *_resource(right.scope, sorted(names)[:_GRANTED])])
+
+
+def _iam_advice(right: Permission, names: Sequence[str]) -> str:
+    """Return a comment for a shell that names the IAM action of a permission."""
+    kind, operation = right.scope.resource_type.name, right.operation.name
+    noun = kind.title().replace("_", "")
+    action = _IAM_ACTIONS.get((kind, operation)) or operation.title() + noun
+    if right.scope in (Scope.ENGINE_GROUP, Scope.ENGINE_TRANSACTIONS):
+        names = [f"{ENGINE_PREFIX}*"]
+    where = "the cluster" if right.scope is Scope.CLUSTER else f"{kind.lower().replace('_', '-')} {', '.join(names)}"
+    return printable(f"# Allow kafka-cluster:{action} on {where} in the IAM policy.")
 
 
 def _resource(scope: Scope, names: Sequence[str]) -> list[str]:

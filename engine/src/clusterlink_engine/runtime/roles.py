@@ -43,6 +43,9 @@ class LeaderFunctions(Protocol):
     async def forget_groups(self, names: Sequence[str]) -> None:
         """Delete stored consumer groups (`SyncedGroup`) by name."""
 
+    def is_above_acls(self) -> bool | None:
+        """Return whether ACLs of the local cluster have no effect on the engine, or None while that is unknown."""
+
     def logs(self, topic: str) -> Mapping[int, LogRange]:
         """Return log start and log end of the partitions of a mirror topic, without failed and unknown ones."""
 

@@ -141,6 +141,11 @@ class Security(Section):
     and presents no client certificate."""
 
     @property
+    def uses_iam(self) -> bool:
+        """Whether policies of AWS grant the permissions, and not ACLs."""
+        return self.sasl is not None and self.sasl.mechanism == "AWS_MSK_IAM"
+
+    @property
     def uses_tls(self) -> bool:
         """Whether connections are encrypted."""
         return self.security_protocol.endswith("SSL")

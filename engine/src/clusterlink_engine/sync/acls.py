@@ -13,19 +13,23 @@ not changed any more (`is_left_alone`).
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
+from shlex import join
 
 from clusterlink_engine.admin.acls import chunks, create_acls, delete_acls, describe_acls
+from clusterlink_engine.admin.open_resources import first_acls, is_open
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.acls import Acl, AclFilter, denial
 from clusterlink_engine.model.resources import Link
 from clusterlink_engine.printable import counted
 from clusterlink_engine.sync.contested import Contested
 from clusterlink_engine.sync.task import (
+    CLOSES_RESOURCES,
     LEFT_ALONE,
     NO_EFFECT,
     NOTHING_SELECTED,
     SECURITY_DISABLED_ERROR,
     TOO_MANY,
+    WOULD_LOCK_OUT,
     SyncTask,
     TaskError,
     task_error,
@@ -125,6 +129,7 @@ class AclSync(SyncTask):
         store: Callable[[Collection[Acl]], Awaitable[None]],
         stopped: Callable[[], Collection[str]],
         may_write: Callable[[], Awaitable[bool]],
+        is_above_acls: Callable[[], bool | None] = lambda: True,
     ) -> None:
         """Configure the task.
 
@@ -137,8 +142,10 @@ class AclSync(SyncTask):
             stopped: Returns the local topics that were mirror topics of the link and are normal
                 topics now.
             may_write: Returns whether this process is still the leader. Called directly before each request that writes.
+            is_above_acls: Returns whether ACLs have no effect on the engine, or None while that is unknown.
         """
         super().__init__(link)
+        self._is_above_acls = is_above_acls
         self._stopped = stopped
         self._remote = remote
         self._local = local
@@ -188,7 +195,8 @@ class AclSync(SyncTask):
         now = asyncio.get_running_loop().time()
         self._refused = {acl: self._refused[acl] for acl in todo.create if self._refused.get(acl, (0.0,))[0] > now}
         errors.extend(error for _, error in self._refused.values())
-        for some in chunks([acl for acl in todo.create if acl not in self._refused]):
+        held = await self._closing(todo.create, present, errors)
+        for some in chunks([acl for acl in todo.create if acl not in self._refused and acl not in held]):
             await self._store(created | set(some))  # Stored first, so that no created ACL is forgotten.
             created |= set(some)
             if not await self._may_write():
@@ -217,6 +225,21 @@ class AclSync(SyncTask):
             await self._store(created - deleted)
         return [*errors, *self._undone(set(source), created - deleted, now)]
 
+    async def _closing(self, wanted: Collection[Acl], present: Collection[Acl], errors: list[TaskError]) -> set[Acl]:
+        """Return the ACLs that must wait because they could lock the engine out, and add the reason to the errors."""
+        first = await asyncio.to_thread(first_acls, wanted, present)
+        if not first or not await is_open(self._local, present):
+            return set()
+        what = f"{counted(len(first), 'ACL')}, for example {first[0]}"
+        why = "The local cluster seems to allow everything on resources without ACLs, so a first ACL locks others out."
+        if self._is_above_acls():
+            errors.append(TaskError(CLOSES_RESOURCES, f"{why} This applies to {what}.", is_retriable=False))
+            return set()
+        if self._is_above_acls() is not None:
+            text = f"{why} That could be the engine, so it has not copied {what}. Give the engine's user an ACL there: "
+            errors.append(TaskError(WOULD_LOCK_OUT, text + _grant(first[0], self._local.bootstrap_servers)))
+        return set(first)
+
     def _count(self, request: str, acls: Collection[Acl], now: float) -> None:
         for acl in acls:
             self._changed[f"{request} of {acl}"] = acl
@@ -236,7 +259,8 @@ class AclSync(SyncTask):
             return []
         text = (
             f"{counted(len(undone), 'change')} of ACLs had to be made again and again, for example {undone[0]}. The cluster "
-            "ignores them, or another client undoes them, such as Strimzi's User Operator. Make it ignore these principals."
+            "ignores them, or another client undoes them, such as Strimzi's User Operator. Make it ignore these principals "
+            "(STRIMZI_IGNORED_USERS_PATTERN)."
         )
         return [TaskError(NO_EFFECT, text)]
 
@@ -265,6 +289,16 @@ class AclSync(SyncTask):
             task_error(broker_error(code, f"{what} the ACL {acl}", self._local.side, text))
             for acl, (code, text) in refusals.items()
         ]
+
+
+def _grant(acl: Acl, servers: Collection[str]) -> str:
+    """Return the command that allows a user everything on the resources of an ACL."""
+    resource = ["--cluster"]
+    if acl.resource_type != "CLUSTER":
+        option = f"--{acl.resource_type.lower().replace('_', '-')}"
+        resource = [option, acl.resource_name, "--resource-pattern-type", acl.pattern_type.lower()]
+    user = ["--allow-principal", "User:ENGINE", "--operation", "All"]
+    return join(["kafka-acls.sh", "--bootstrap-server", ",".join(servers), "--add", *user, *resource])
 
 
 def _ordered(acls: Collection[Acl]) -> tuple[Acl, ...]:

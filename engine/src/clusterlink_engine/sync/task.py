@@ -23,6 +23,10 @@ _LONGEST_RUN_SECONDS = 45.0
 
 AUTHORIZATION_ERROR = "AUTHORIZATION_ERROR"
 """A permission is missing. `clusterlink link check` prints the command that gives it."""
+CLOSES_RESOURCES = "CLOSES_RESOURCES"
+"""The task works, but has created the first ACLs of resources that were open to all clients."""
+WOULD_LOCK_OUT = "WOULD_LOCK_OUT"
+"""ACLs are not copied, because they would close resources for the engine itself. The message has the command that helps."""
 CONSUMER_GROUP_IN_USE_ERROR = "CONSUMER_GROUP_IN_USE_ERROR"
 """A consumer group works on the mirror already, so its offsets are not overwritten."""
 MISCONFIGURATION_ERROR = "MISCONFIGURATION_ERROR"
@@ -81,7 +85,7 @@ class TaskError:
     @property
     def is_note(self) -> bool:
         """Whether this is a note about a task that works."""
-        return self.code in (LEFT_ALONE, NOTHING_SELECTED, VALUE_ADJUSTED)
+        return self.code in (CLOSES_RESOURCES, LEFT_ALONE, NOTHING_SELECTED, VALUE_ADJUSTED)
 
 
 class SyncTask(ABC):
