@@ -239,7 +239,7 @@ def test_failed_mirror_topic_is_replaced(applied: Terraform, engine: Engine) -> 
     """
     engine.fail_mirror_topic("orders")
     applied.write(link(engine) + mirror('on_destroy = "DELETE_TOPIC"'))
-    assert 'set on_failed = "REBUILD"' in applied.apply(check=False).error("has failed")["detail"]
+    assert 'on_failed = "REBUILD" deletes' in applied.apply(check=False).error("has failed")["detail"]
     assert applied.state[ORDERS]["on_destroy"] == "DELETE_TOPIC"
     applied.apply(f"-replace={ORDERS}")
     assert applied.state[ORDERS]["status"] == "ACTIVE"
@@ -400,10 +400,12 @@ def test_other_bootstrap_servers_in_place(applied: Terraform, engine: Engine) ->
     applied.step(changed + mirror(), {LINK: "update"})
 
 
-def test_another_cluster_id_replaces_the_link(applied: Terraform, engine: Engine) -> None:
+def test_another_cluster_id_would_replace_the_link_and_must_be_true(applied: Terraform, engine: Engine) -> None:
     changed = link(engine).replace('"]', '"], cluster_id = "another"')
     applied.write(changed + mirror())
-    assert applied.replace_paths(LINK) == [["remote_cluster", "cluster_id"]]
+    planned = applied.plan()
+    assert "Replaced link has live mirror topics" in [one["summary"] for one in planned.diagnostics("warning")]
+    assert planned.error("Wrong remote cluster", "another")["address"] == LINK
 
 
 def test_a_source_topic_can_be_paused_from_the_start(

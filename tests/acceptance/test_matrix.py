@@ -99,6 +99,7 @@ SECURITY_UPDATES_APART = {
 MIRROR_UPDATES: Values = {
     "status": "PAUSED",
     "config": {"min.insync.replicas": "1"},
+    "retention_ms": 86_400_000,
     "on_destroy": "DELETE_TOPIC",
     "on_failed": "REBUILD",
     "timeouts.create": "3m",
@@ -107,7 +108,7 @@ MIRROR_UPDATES: Values = {
 }
 LINK_REPLACEMENTS: Values = {
     "name": "y",
-    "mode": "BIDIRECTIONAL",
+    "mode": "DESTINATION",  # From BIDIRECTIONAL. The other way is a change in place.
     "topic_prefix": "p.",
     "mirror_start_offset": "latest",
     "remote_cluster.cluster_id": "another",
@@ -115,6 +116,8 @@ LINK_REPLACEMENTS: Values = {
 MIRROR_REPLACEMENTS = ("link", "source_topic", "name")
 # Only an operator can change it, on the cluster; see `test_replicas_are_moved_by_an_operator`.
 MIRROR_ELSEWHERE = {"replication_factor"}
+# They act only during a promote; see test_cutover.py.
+MIRROR_ELSEWHERE |= {"promote.quiet_for", "promote.block_producers", "promote.ignore_groups"}
 # Attributes that only Terraform knows, because the engine does not return them.
 NOT_IMPORTED = {"on_destroy", "on_failed", "timeouts"}
 
@@ -134,7 +137,7 @@ def test_tables_contain_every_attribute() -> None:
     assert updates | set(LINK_REPLACEMENTS) == set(link)
     assert set(MIRROR_UPDATES) | set(MIRROR_REPLACEMENTS) | MIRROR_ELSEWHERE == set(mirror)
     # Plan detects another cluster, but may not know its id yet.
-    replacing = {path for path, attribute in link.items() if attribute.replace} | {"remote_cluster.cluster_id"}
+    replacing = {path for path, attribute in link.items() if attribute.replace} | {"remote_cluster.cluster_id", "mode"}
     assert set(LINK_REPLACEMENTS) == replacing
     assert set(MIRROR_REPLACEMENTS) == {path for path, attribute in mirror.items() if attribute.replace}
 
@@ -294,14 +297,16 @@ def _expect_generated(terraform: Terraform, place: Path, ids: Mapping[str, str])
 
 @pytest.mark.parametrize("path", LINK_REPLACEMENTS)
 def test_changes_that_replace_a_link(terraform: Terraform, engine: Engine, client: EngineClient, path: str) -> None:
-    base = _link(engine.remote_bootstrap)
+    base = _link(engine.remote_bootstrap) | ({"mode": "BIDIRECTIONAL"} if path == "mode" else {})
     _write(terraform, base)
     terraform.apply()
     before = terraform.state[LINK]["link_id"]
     _write(terraform, _put(base, path, LINK_REPLACEMENTS[path]))
-    assert terraform.replace_paths(LINK) == [path.split(".")]
     if path == "remote_cluster.cluster_id":
-        return  # this cluster does not exist
+        # Only a new link is checked like this. Its cluster does not exist, so the old link must stay.
+        assert terraform.plan().error("Wrong remote cluster")["address"] == LINK
+        return
+    assert terraform.replace_paths(LINK) == [path.split(".")]
     assert terraform.apply().actions == {LINK: "replace"}
     terraform.expect_no_changes()
     assert terraform.state[LINK]["link_id"] != before

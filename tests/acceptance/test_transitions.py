@@ -88,7 +88,9 @@ def test_rebuild_mirrors_the_current_source(
     topics.create(engine.remote_bootstrap, "orders", 2)
     produce.write(engine.remote_bootstrap, "orders", produce.varied(20, partitions=2))
     wait_until(lambda: (found := client.get_mirror_topic("orders")) and found.error, 30, "the mirror topic to fail")
-    applied.step(link(engine, SOON) + mirror(REBUILD), {ORDERS: "update"})
+    applied.write(link(engine, SOON) + mirror(REBUILD))
+    assert applied.apply(check=False).error("has failed", "only copy")["address"] == ORDERS
+    applied.step(link(engine, SOON) + mirror('on_failed = "REBUILD_EVEN_IF_ONLY_COPY"'), {ORDERS: "update"})
     assert applied.state[ORDERS]["partitions"] == 2
     assert applied.state[ORDERS]["source_topic_id"] not in (None, before)
     has_everything("orders")
@@ -206,9 +208,9 @@ def test_destroying_a_link_fails_over_the_remaining_mirror_topics(
         wait_until(lambda name=name: client.get_mirror_topic(name), 60, f"{name} to be made")  # type: ignore[misc]
         has_everything(name)
     planned = terraform.plan("-destroy")
-    (warning,) = planned.diagnostics("warning")
-    assert warning["summary"] == "Mirror topics will be failed over"
-    assert "live mirror topics (3)" in warning["detail"]
+    warnings = {one["summary"]: one["detail"] for one in planned.diagnostics("warning")}
+    assert warnings.keys() == {"Mirror topics will be failed over", "Topic keeps unlimited retention"}
+    assert "live mirror topics (3)" in warnings["Mirror topics will be failed over"]
     terraform.destroy()
     assert list(client.list_links()) == []
     assert list(client.list_mirror_topics()) == []

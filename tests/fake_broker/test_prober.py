@@ -185,6 +185,6 @@ async def test_a_late_error_of_a_former_leader_does_not_discard_what_is_queued()
     made = cursor(0)
     made.seal()
     assert made.is_waiting
-    made.unreadable()
+    made.unreadable("not the leader")
     assert made.is_waiting
     assert made.probe.wanted is None

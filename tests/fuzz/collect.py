@@ -1,11 +1,12 @@
 """Write `responses.jsonl`: what a real broker sends in each scenario, in the newest versions and in the oldest that we take.
 
-.venv/bin/python -m tests.fuzz.collect
+.venv/bin/python -m tests.fuzz.collect [SCENARIO ...]
 """
 
 import asyncio
 import base64
 import json
+import sys
 import warnings
 from collections.abc import Sequence
 from typing import Any, ClassVar
@@ -114,9 +115,14 @@ def _lines(kafka: KafkaCluster, scenarios: Sequence[str]) -> list[str]:
 
 
 def main() -> None:
-    """Start brokers and record."""
-    lines = _lines(KafkaCluster(users=USERS), [scenario for scenario in SCENARIOS if scenario != "share groups"])
-    lines += _lines(KafkaCluster(groups.SHARE_VERSION, users=USERS, settings=groups.SHARE_GROUPS), ["share groups"])
+    """Start brokers and record the named scenarios, or all."""
+    wanted = sys.argv[1:] or list(SCENARIOS)
+    lines = [line for line in RECORDED.read_text().splitlines() if json.loads(line)["scenario"] not in wanted]
+    if plain := [scenario for scenario in wanted if scenario != "share groups"]:
+        lines += _lines(KafkaCluster(users=USERS), plain)
+    if "share groups" in wanted:
+        sharing = KafkaCluster(groups.SHARE_VERSION, users=USERS, settings=groups.SHARE_GROUPS)
+        lines += _lines(sharing, ["share groups"])
     RECORDED.write_text("\n".join(lines) + "\n")
 
 

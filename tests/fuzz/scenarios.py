@@ -7,6 +7,7 @@ from uuid import UUID
 from clusterlink_engine.admin import (
     acls,
     brokers,
+    clients,
     consumer_groups,
     group_membership,
     group_offsets,
@@ -191,6 +192,11 @@ async def _transactions(cluster: AskedCluster) -> None:
     await transactions.end_transaction(cluster, producer)
 
 
+async def _clients(cluster: AskedCluster) -> None:
+    await clients.scram_users(cluster)
+    await clients.quotas(cluster)
+
+
 async def _everything(cluster: AskedCluster) -> None:
     await cluster.topic_names()
 
@@ -219,5 +225,6 @@ SCENARIOS: Mapping[str, Scenario] = {
     "attempts": _attempts,
     "brokers": _brokers,
     "replicas": _replicas,
+    "clients": _clients,
     SCRAM: _scram,
 }

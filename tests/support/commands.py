@@ -2,6 +2,9 @@
 
 import io
 import sys
+import threading
+import time
+from collections.abc import Callable
 
 import pytest
 
@@ -25,3 +28,13 @@ def no_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def terminal(monkeypatch: pytest.MonkeyPatch, response: str) -> None:
     monkeypatch.setattr(sys, "stdin", Terminal(response))
+
+
+def on_sleep(monkeypatch: pytest.MonkeyPatch, act: Callable[[float], None]) -> None:
+    """Call `act` in place of each sleep of the test's thread. Threads that other tests have left sleep as usual."""
+    sleep, own = time.sleep, threading.current_thread()
+
+    def instead(seconds: float) -> None:
+        (act if threading.current_thread() is own else sleep)(seconds)
+
+    monkeypatch.setattr(time, "sleep", instead)

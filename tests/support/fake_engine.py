@@ -438,7 +438,7 @@ class FakeEngine:
     def _rebuild_mirror_topic(self, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._live(request)
         if request.validate_only:
-            return v1.MirrorTopic(name=topic.name, consequences=consequences.of_rebuild(topic))
+            return v1.MirrorTopic(name=topic.name, link=topic.link, consequences=consequences.of_rebuild(topic))
         if topic.state == v1.MIRROR_TOPIC_STATE_FAILED or topic.warnings:
             del topic.warnings[:]
             topic.ClearField("problem")

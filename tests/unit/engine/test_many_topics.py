@@ -11,7 +11,7 @@ from clusterlink_engine.admin.partitions import LogEnd, NewTopic
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import AlreadyExistsError, BrokerRefusedError, Side
 from clusterlink_engine.model.resources import MirrorTopic, Phase
-from clusterlink_engine.retries import Backoff
+from clusterlink_engine.retries import Delays
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
 from clusterlink_engine.wire.protocol.types import TopicPartition
@@ -75,7 +75,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> _Cluster:
     monkeypatch.setattr(partitions, "log_starts", _log_ends)
     monkeypatch.setattr(partitions, "log_ends", _log_ends)
     # The number of requests must not depend on how far apart a slow machine lets the timers of 1,000 tasks expire.
-    monkeypatch.setattr(Backoff, "next", lambda _: 0.0)
+    monkeypatch.setattr(Delays, "next", lambda _: 0.0)
     return _Cluster()
 
 

@@ -1,7 +1,6 @@
 """What `clusterlink status` prints, and its exit codes."""
 
 import json
-import time
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
@@ -13,6 +12,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from clusterlink_engine.api.advice import add_advice
 from clusterlink_engine.cli import main, status
 from clusterlink_proto import v1
+from tests.support.commands import on_sleep
 
 _TIME = Timestamp(seconds=1_800_000_000)
 _PROBLEM = v1.Problem(
@@ -129,7 +129,7 @@ def _stop_after(refreshes: int) -> Callable[[float], None]:
 def test_watching_refreshes_until_an_interrupt_and_returns_the_last_code(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(time, "sleep", _stop_after(3))
+    on_sleep(monkeypatch, _stop_after(3))
     with patch.object(status, "_read", side_effect=[_status(0), _status(0), _status(1)]):
         assert main.main(["status", "--watch"]) == 1
     printed = capsys.readouterr().out
@@ -140,7 +140,7 @@ def test_watching_refreshes_until_an_interrupt_and_returns_the_last_code(
 def test_watching_continues_while_the_engine_is_away(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(time, "sleep", _stop_after(2))
+    on_sleep(monkeypatch, _stop_after(2))
     assert main.main(["status", "--watch", "--engine", "127.0.0.1:1"]) == 2
     assert capsys.readouterr().out.count("The engine at 127.0.0.1:1 does not respond") == 2
     assert main.main(["status", "--watch", "-o", "json"]) == 2

@@ -1,7 +1,6 @@
 """Commands that change mirror topics: waiting, cancelling and asking for confirmation."""
 
 import json
-import time
 
 import grpc
 import pytest
@@ -9,7 +8,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.cli import mirror_changes
 from clusterlink_proto import v1
-from tests.support.commands import no_terminal, run, terminal
+from tests.support.commands import no_terminal, on_sleep, run, terminal
 from tests.support.fake_engine import FakeEngine
 
 
@@ -49,7 +48,7 @@ def test_what_is_waited_for_is_said_once_and_can_be_cancelled(
         if len(looks) == 3:
             assert run("mirror", "reverse-and-start", "orders", "--cancel") == 0
 
-    monkeypatch.setattr(time, "sleep", cancelled_by_another_operator)
+    on_sleep(monkeypatch, cancelled_by_another_operator)
     assert run("mirror", "reverse-and-start", "orders") == 1
     printed = capsys.readouterr()
     assert printed.err.splitlines() == [
@@ -84,7 +83,7 @@ def test_an_interrupt_leaves_it_to_the_engine(
     def interrupted(_seconds: float) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(time, "sleep", interrupted)
+    on_sleep(monkeypatch, interrupted)
     assert run("mirror", "promote", "orders") == 1
     assert "the engine continues the operation" in capsys.readouterr().err
     assert engine.topics["orders"].stop == v1.MIRROR_TOPIC_STOP_PROMOTE
