@@ -391,6 +391,27 @@ def _(s: Scene) -> None:
     s.show("plan")
 
 
+@scene("A mirror topic that has failed, and may be the only copy")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    config = link() + mirror('retention_ms = -1\n  on_failed = "REBUILD"', link_name="clusterlink_link.x.name")
+    s.make(config)
+    s.engine.fail_mirror_topic("orders")
+    s.show("apply")
+    s.engine.topics["orders"].ClearField("problem")
+    s.show("apply")
+
+
+@scene("The retention of a mirror topic")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    name = "clusterlink_link.x.name"
+    s.make(link() + mirror(link_name=name))
+    for attribute in ("retention_ms = 0", 'config = { "retention.ms" = "1000" }', "retention_ms = 3600000"):
+        s.write(link() + mirror(attribute, link_name=name))
+        s.show("plan")
+
+
 @scene("A mirror topic that an operator has failed over")
 def _(s: Scene) -> None:
     s.engine.create_source_topic("orders")

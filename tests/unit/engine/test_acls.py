@@ -118,6 +118,7 @@ async def test_a_refused_acl_does_not_fill_the_state_topic(
     monkeypatch.setattr(acls, "_REFUSED_SECONDS", pause)
     monkeypatch.setattr("clusterlink_engine.sync.acls.describe_acls", AsyncMock(side_effect=[{A}, set()] * 2))
     monkeypatch.setattr("clusterlink_engine.sync.acls.create_acls", create)
+    monkeypatch.setattr("clusterlink_engine.sync.acls.is_open", AsyncMock(return_value=False))
     link = LINK.model_copy(update={"acl_sync": SyncSettings(enable=True, filters=(EVERY,))})
     sync = AclSync(Mock(), Mock(side=Side.LOCAL), lambda: link, set, store, lambda: (), AsyncMock(return_value=True))
     errors = await sync.work()

@@ -133,9 +133,9 @@ def test_a_mirror_has_the_sources_settings_and_what_mirroring_needs() -> None:
         "cleanup.policy": "compact",
         "compression.type": "producer",
         "max.message.bytes": "2147483647",
-        "message.timestamp.after.max.ms": "9223372036854775806",
-        "message.timestamp.before.max.ms": "9223372036854775806",
-        "message.timestamp.difference.max.ms": "9223372036854775806",
+        "message.timestamp.after.max.ms": str(2**63 - 3 - 60_000),  # The marks carry the retention of the source.
+        "message.timestamp.before.max.ms": str(2**63 - 3 - 1),
+        "message.timestamp.difference.max.ms": str(2**63 - 3 - 60_000),
         "message.timestamp.type": "CreateTime",
         "min.insync.replicas": "2",
         "retention.bytes": "-1",

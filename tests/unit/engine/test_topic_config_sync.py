@@ -479,7 +479,7 @@ async def test_a_source_that_responds_after_a_failover_changes_nothing(
 async def test_values_are_compared_by_their_meaning(mirrors: _Mirrors, theirs: _Admin, ours: _Admin) -> None:
     config = {"min.cleanable.dirty.ratio": "0.50", "leader.replication.throttled.replicas": ""}
     mirrors.mirrors["a"] = mirrors.mirrors["a"].model_copy(update={"config": config})
-    theirs.topics["a"]["cleanup.policy"] = "delete, compact"
+    theirs.topics["a"] |= {"cleanup.policy": "delete, compact", "retention.ms": "-1"}
     ours.topics["a"] |= {
         "min.cleanable.dirty.ratio": "0.5",
         "leader.replication.throttled.replicas": "",
