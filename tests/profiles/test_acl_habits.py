@@ -2,6 +2,7 @@
 
 import asyncio
 import ssl
+import time
 from contextlib import suppress
 
 import pytest
@@ -140,7 +141,7 @@ def test_acls_that_keep_vanishing_are_reported(
     topic, _ = _mirror_with_acls(scenario)
     for _ in range(3):
         wait_until(lambda: len(rights.present(there, topic)) == 2, 60, "the copied ACL and that of the guard")
-        engine.run("link", "check", LINK)
+        time.sleep(6)  # The guard looks every five seconds, and the real operator every two minutes.
         for acl in rights.present(there, topic_name):
             rights.delete(there, acl)
     wait_until(lambda: _reasons(engine).count("STRIMZI_IGNORED_USERS_PATTERN") == 2, 60, "both reports")

@@ -38,6 +38,14 @@ def foreign_records(name: str, first: int, end: int) -> Refusal:
     )
 
 
+def or_marker_written_twice(foreign: Refusal) -> Refusal:
+    """Add the other possible cause of a foreign write on a link that fills gaps with empty transactions."""
+    return foreign._replace(
+        message=f"{foreign.message} This link has no markers of its own, so the other client can also be a transaction "
+        "coordinator that has moved to another broker. Pause the link before brokers restart."
+    )
+
+
 def foreign_writer(name: str, first_end: int, last_end: int) -> Refusal:
     """Return the reason for a log end that moves although this link writes nothing."""
     return Refusal(

@@ -609,6 +609,8 @@ class Partition:
         return Step(probe=Probe(settle=self.in_doubt, later=later))
 
     def _fail(self, refusal: Refusal) -> Step:
+        if refusal.error is MirrorError.FOREIGN_WRITE and self._ownership.filling.other_ids:
+            refusal = failures.or_marker_written_twice(refusal)
         self.log_state = LogState.FAILED
         self.failure = refusal
         return Step(failure=refusal)

@@ -33,7 +33,6 @@ from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, name_of
 from clusterlink_engine.wire.metadata import Metadata
-from clusterlink_engine.wire.protocol import write_txn_markers
 
 # A larger difference is reported, because timestamps, retention and `mirror_start_offset` have
 # unexpected effects then.
