@@ -52,7 +52,7 @@ def test_settings_of_a_mirror_topic_follow_the_source_except_for_what_mirroring_
         "retention.bytes": "-1",
         "compression.type": "producer",
         "message.timestamp.type": "CreateTime",
-        "message.timestamp.after.max.ms": str(2**63 - 3 - 3_600_000),  # It carries the retention of the source.
+        "message.timestamp.after.max.ms": str(2**63 - 2 - 1009 * 3_600_001),  # It carries the retention of the source.
     }
     settings = topics.settings(destination_cluster.bootstrap_servers, topic_name)
     assert {name: settings[name] for name in expected} == expected

@@ -52,6 +52,17 @@ def test_an_archive_keeps_what_its_source_deletes(source_cluster, destination_cl
     assert topics.settings(there, topic_name)["retention.ms"] == str(90 * 86_400_000)
 
 
+def test_an_archive_is_saved_after_its_source_is_lost(start_cluster, destination_cluster, start_engine, topic_name):
+    source, there = start_cluster(settings={"log.retention.bytes": 1 << 30}), destination_cluster.bootstrap_servers
+    engine = _with_retention(source, start_engine(), topic_name, "7d")
+    source.stop()
+    engine.run("mirror", "update", topic_name, "--retention", "forever")
+    wait_until(lambda: topics.settings(there, topic_name)["retention.ms"] == "-1", 10, "the longer retention")
+    engine.run("mirror", "failover", topic_name, "--yes")
+    settings = topics.settings(there, topic_name)
+    assert (settings["retention.ms"], settings["retention.bytes"]) == ("-1", "-1")
+
+
 def test_an_archive_that_follows_its_source_again(source_cluster, destination_cluster, start_engine, topic_name):
     there = destination_cluster.bootstrap_servers
     engine = _with_retention(source_cluster, start_engine(), topic_name, "forever")

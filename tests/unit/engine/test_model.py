@@ -128,14 +128,26 @@ def mirrored(replication_factor: int = 3, **changes: object) -> dict[str, str]:
     return topic_settings.mirror_settings(source, replication_factor=replication_factor, **arguments)  # type: ignore[arg-type]
 
 
+@pytest.mark.parametrize("value", [9223372036854775000, 9223372036854770000, 9 * 10**18, 2**63 - 1])
+def test_a_large_tolerance_of_timestamps_is_no_mark(value) -> None:
+    assert not topic_settings.is_mirror({"message.timestamp.after.max.ms": str(value)})
+
+
+def test_an_own_retention_never_expires_the_keys_of_a_compacted_topic() -> None:
+    assert mirrored(retention_ms=5)["retention.ms"] == "-1"
+    assert mirrored(retention_ms=5, source={**_SOURCE, "cleanup.policy": "compact,delete"})["retention.ms"] == "5"
+
+
 def test_a_mirror_has_the_sources_settings_and_what_mirroring_needs() -> None:
     assert mirrored() == {
         "cleanup.policy": "compact",
         "compression.type": "producer",
         "max.message.bytes": "2147483647",
-        "message.timestamp.after.max.ms": str(2**63 - 3 - 60_000),  # The marks carry the retention of the source.
-        "message.timestamp.before.max.ms": str(2**63 - 3 - 1),
-        "message.timestamp.difference.max.ms": str(2**63 - 3 - 60_000),
+        "message.timestamp.after.max.ms": str(
+            2**63 - 2 - 1009 * 60_001
+        ),  # The marks carry the retention of the source.
+        "message.timestamp.before.max.ms": str(2**63 - 2 - 1009 * 2),
+        "message.timestamp.difference.max.ms": str(2**63 - 2 - 1009 * 60_001),
         "message.timestamp.type": "CreateTime",
         "min.insync.replicas": "2",
         "retention.bytes": "-1",

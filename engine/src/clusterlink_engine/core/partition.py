@@ -45,6 +45,7 @@ from clusterlink_engine.core.lost_tombstones import LostTombstones
 from clusterlink_engine.core.memory import Epochs, Memory, StoreRequest
 from clusterlink_engine.core.send_window import Flight, SendWindow
 from clusterlink_engine.core.source_position import SourcePosition
+from clusterlink_engine.model.states import MirrorError
 
 
 class Partition:

@@ -414,7 +414,10 @@ class MirrorTopic(Named):
         """Settings of the mirror topic that the link does not synchronize."""
         if self.direction is Direction.LOCAL_TO_REMOTE:
             return self.remote_config
-        return {"retention.ms": str(self.retention_ms), **self.config} if self.retention_ms else self.config
+        if not self.retention_ms:
+            return self.config
+        # The size limit of the source would cut an archive down when it becomes a normal topic.
+        return {"retention.ms": str(self.retention_ms), "retention.bytes": "-1", **self.config}
 
     @property
     def own_retention_ms(self) -> int:

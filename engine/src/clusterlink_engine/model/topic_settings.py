@@ -81,14 +81,17 @@ FORCED: Mapping[str, str] = {
 # some forced settings, and Kafka versions support different ones.
 _MARKS = frozenset(name for name, value in FORCED.items() if value == _UNLIMITED)
 
-# The marks also carry the retention that the topic would have as a normal topic: each is lower by that value plus one.
+# The marks also carry the retention that the topic would have as a normal topic: each is lower by that value plus one,
+# times `_STEP`, which makes it unlikely that a large number of a user looks like a mark.
 # Kafka has no other place for it, and an engine that mirrors this mirror sees nothing but its settings.
 _CARRIED: Mapping[str, str] = {
     "message.timestamp.difference.max.ms": "retention.ms",
     "message.timestamp.after.max.ms": "retention.ms",
     "message.timestamp.before.max.ms": "retention.bytes",
 }
-_MARK_VALUES = range(2**62, int(_UNLIMITED) + 1)
+_STEP = 1009
+_LOWEST_MARK = 2**62
+_MARK_VALUES = range(int(_UNLIMITED), _LOWEST_MARK, -_STEP)
 
 # Engines that wrote version 6 of the state did not set `_MARKS`. They set these on each mirror
 # topic, and no other topic has this combination. Retention is left out, because other tools tend to
@@ -171,7 +174,7 @@ def allows(settings: Mapping[str, str], names: Collection[str]) -> bool:
 
 def _allows(name: str, value: str) -> bool:
     if name in _MARKS:
-        return whole_number(value) >= _MARK_VALUES.start
+        return whole_number(value) >= _LOWEST_MARK
     if name == "segment.bytes":
         return whole_number(value) >= int(ALLOWING[name])
     return same_value(value, ALLOWING[name])
@@ -219,15 +222,13 @@ def _is_marked(settings: Mapping[str, str]) -> bool:
 def _carried(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the retention in the marks of a mirror topic. Empty for a normal topic."""
     values = [(limit, whole_number(settings.get(mark))) for mark, limit in _CARRIED.items()]
-    return {limit: str(int(_UNLIMITED) - value - 1) for limit, value in values if value in _MARK_VALUES}
+    return {limit: str(_MARK_VALUES.index(value) - 1) for limit, value in values if value in _MARK_VALUES}
 
 
 def _marks(desired: Mapping[str, str]) -> dict[str, str]:
     """Return the marks of a mirror topic that gets these settings when it becomes a normal topic."""
-    values = {
-        mark: int(_UNLIMITED) - max(whole_number(desired.get(limit), -1), -1) - 1 for mark, limit in _CARRIED.items()
-    }
-    return {mark: str(value) if value in _MARK_VALUES else _UNLIMITED for mark, value in values.items()}
+    places = {mark: whole_number(desired.get(limit), -1) + 1 for mark, limit in _CARRIED.items()}
+    return {mark: str(_MARK_VALUES[at if 0 <= at < len(_MARK_VALUES) else 0]) for mark, at in places.items()}
 
 
 def check_include(include: Collection[str], field: str) -> None:
@@ -281,6 +282,15 @@ def _synced(source: Mapping[str, str], include: Collection[str]) -> dict[str, st
     return {name: source[name] for name in synced_names(include) if name in source and len(source[name]) <= _LONGEST}
 
 
+def retention_while_mirrored(retention_ms: int, own: Mapping[str, str]) -> str:
+    """Return `retention.ms` for a mirror with this own retention, or 0, and these settings of its own.
+
+    The mirror of a compacted topic may be `compact,delete` on a cluster that never changes a policy, and must keep its keys.
+    """
+    is_only_compacted = has_policy(own, "compact") and not has_policy(own, "delete")
+    return str(retention_ms) if retention_ms and not is_only_compacted else FORCED["retention.ms"]
+
+
 def mirror_settings(
     source: Mapping[str, str],
     *,
@@ -307,8 +317,7 @@ def mirror_settings(
     wanted.update(overrides)
     wanted.update(FORCED)
     wanted.update(_marks(desired_settings(source, include=include, overrides=overrides)))
-    if retention_ms:
-        wanted["retention.ms"] = str(retention_ms)
+    wanted["retention.ms"] = retention_while_mirrored(retention_ms, wanted)
     replicas = whole_number(wanted.get("min.insync.replicas"), 1)
     # With three or more replicas, an acknowledged batch must survive the loss of one broker.
     wanted["min.insync.replicas"] = str(min(max(replicas, 2 if replication_factor >= 3 else 1), replication_factor))

@@ -11,6 +11,7 @@ from clusterlink_engine.admin.topic_admin import LastSettings, Settings, TopicAd
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.resources import Link, MirrorTopic
+from clusterlink_engine.model.seeding_settings import NO_RETENTION
 from clusterlink_engine.model.setting_damage import damage_of
 from clusterlink_engine.model.setting_limits import MAX_BYTES, TIERED, TUNING, is_harmless, is_tiered, tiering
 from clusterlink_engine.model.topic_settings import (
@@ -436,6 +437,8 @@ class TopicConfigSync(MirrorSyncTask):
             The values that are good enough. Their errors are removed from `refusals`.
         """
         others = {name: source[name] for name in refusals if name in FORCED and name in source}
+        if mirror.own_retention_ms:  # That of the source could delete the only copy of records.
+            others = {name: value for name, value in others.items() if name not in NO_RETENTION}
         if MAX_BYTES in others:
             memory.ceiling = await self._access.max_bytes(mirror.name) or whole_number(present.get(MAX_BYTES))
             others[MAX_BYTES] = str(memory.ceiling)

@@ -31,7 +31,7 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
 from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, Stored, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
-from clusterlink_engine.model.topic_settings import desired_settings
+from clusterlink_engine.model.topic_settings import desired_settings, retention_while_mirrored
 from clusterlink_engine.model.transitions import Command, Unchanged
 from clusterlink_engine.printable import counted
 from clusterlink_engine.state.records import key_of
@@ -182,6 +182,7 @@ class MirrorTopics:
                 return await apply_one(self._state, name, link, update, validate_only=True)
             await self._check_settings(spec.config)
             if mirror.direction is Direction.REMOTE_TO_LOCAL:
+                await self._change_retention(mirror, spec.retention_ms)
                 await self._reset_removed(mirror, spec.config)
             changed = await apply_one(self._state, name, link, update)
             self._local_worker.flow(mirror).config_sync.run_now_for(mirror.name)
@@ -389,6 +390,13 @@ class MirrorTopics:
             reason="REASSIGNMENT_NEEDED",
             metadata={"command": reassignments.command(name, replicas, self._topics.cluster.bootstrap_servers)},
         )
+
+    async def _change_retention(self, mirror: MirrorTopic, retention_ms: int) -> None:
+        """Apply another own retention at once. Topic config sync would wait for a source that may be lost."""
+        is_seeded = mirror.phase is Phase.ACTIVE and not mirror.seed.seeded_settings
+        if retention_ms != mirror.retention_ms and is_seeded:
+            settings = {"retention.ms": retention_while_mirrored(retention_ms, mirror.desired)}
+            await self._local_worker.flow(mirror).destination.admin.alter(mirror.name, settings)
 
     async def _reset_removed(self, mirror: MirrorTopic, config: Mapping[str, str]) -> None:
         """Reset the settings to their defaults that the new `config` does not contain any more."""

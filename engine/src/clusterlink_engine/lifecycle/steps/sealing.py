@@ -163,7 +163,9 @@ class Sealing:
         admin = self._local_worker.flow(mirror).destination.admin
         present, explicit = await admin.settings_and_own(mirror.name)
         following = {name: value for name, value in mirror.seed.seeded_settings.items() if name not in FORCED}
-        wanted = own_settings({**following, **mirror.desired}, present)
+        # `desired` is only renewed while the source responds, and the user may have changed the mirror topic since.
+        latest = {name: value for name, value in mirror.overrides.items() if name in FORCED}
+        wanted = own_settings({**following, **mirror.desired, **latest}, present)
         changes = {name: value for name, value in wanted.items() if explicit.get(name) != value}
         refusals = await admin.alter_what_is_allowed(mirror.name, changes)
         # A cluster also rejects a setting that cannot be edited if the topic has the wanted value already.

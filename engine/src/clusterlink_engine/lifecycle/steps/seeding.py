@@ -51,7 +51,7 @@ from clusterlink_engine.model.seeding_settings import (
     ROLL_AT_ONCE,
     trimmable,
 )
-from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, differing
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, differing, has_policy
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.replication.write_queue import FILLER_KEY
 from clusterlink_engine.retries import Backoff, Delays, Trouble
@@ -314,9 +314,13 @@ class Seeding:
         await asyncio.sleep(_SETTING_SECONDS)
 
     async def _alter_and_wait(self, settings: Mapping[str, str]) -> None:
-        """Apply settings. The cluster may reject those that the topic has anyway, and unlimited retention."""
+        """Apply settings. The cluster may reject those that the topic has anyway.
+
+        It may also reject unlimited retention, unless that would delete keys which a compacted source keeps.
+        """
         refused = await self._admin.alter_what_is_allowed(self._name, settings)
-        needed = {name: settings[name] for name in refused.keys() - NO_RETENTION.keys()}
+        may_expire = has_policy(self._mirror.seed.seeded_settings, "delete")
+        needed = {name: settings[name] for name in refused if not (may_expire and name in NO_RETENTION)}
         if needed:
             for name in differing(needed, (await self._admin.settings([self._name]))[self._name]):
                 raise refused[name]

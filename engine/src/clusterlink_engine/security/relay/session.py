@@ -24,9 +24,11 @@ _LOGIN_SECONDS = 10.0
 _SECONDS = 120.0
 
 _MAX_LOGIN_BYTES = 64 * 1024
+_MAX_FIRST_BYTES = 8 * 1024 * 1024  # The first request after the login can be a record of the state topic.
 _MAX_BYTES = 256 * 1024 * 1024
 _PIECE_BYTES = 1024 * 1024
 _MAX_ROUNDS = 5
+_OF_LOGIN = (API_VERSIONS, SASL_HANDSHAKE, SASL_AUTHENTICATE)
 _AUTHENTICATION_FAILED = 58
 
 
@@ -56,7 +58,7 @@ class Session:
             password: Password of the relay. Empty if the client logs in at the broker.
             kerberos_login: Credentials with which the relay logs in at the broker, or None.
         """
-        self.is_logged_in = False
+        self.is_logged_in = self._may_be_logged_in = False
         self._client, self._broker, self._host = client, broker, host
         self._password, self._kerberos = password, kerberos_login
         client.settimeout(_LOGIN_SECONDS)
@@ -76,10 +78,11 @@ class Session:
             self._respond(messages.response_frame(header, SaslHandshakeResponse(error_code=0, mechanisms=["PLAIN"])))
         elif self._password and header.api_key == SASL_AUTHENTICATE:
             self._log_in(header, request[header.end :])
-        elif self.is_logged_in or header.api_key in (API_VERSIONS, SASL_HANDSHAKE, SASL_AUTHENTICATE):
+        elif self._may_be_logged_in or header.api_key in _OF_LOGIN:
             response = self._ask(request)
-            # A broker closes the connection at any other request until the login is complete.
-            self.is_logged_in |= header.api_key == SASL_AUTHENTICATE and response[4:6] == b"\0\0"
+            # A login can have more rounds. Until it is complete, a broker closes the connection at any other request.
+            self._may_be_logged_in |= header.api_key == SASL_AUTHENTICATE and response[4:6] == b"\0\0"
+            self.is_logged_in |= header.api_key not in _OF_LOGIN
             self._respond(messages.redirected(header, response, redirect))
         else:
             raise ClientGoneError
@@ -94,7 +97,8 @@ class Session:
                 # A broker sends nothing by itself, so it has closed the connection.
                 if self._broker.fileno() in dict(waiting.poll()):
                     raise ClientGoneError
-            return _receive(self._client, _MAX_BYTES if self.is_logged_in else _MAX_LOGIN_BYTES)
+                return _receive(self._client, _MAX_BYTES)
+            return _receive(self._client, _MAX_FIRST_BYTES if self._may_be_logged_in else _MAX_LOGIN_BYTES)
         except OSError as error:
             raise ClientGoneError from error
 
@@ -106,7 +110,7 @@ class Session:
 
     def _ask(self, request: bytes) -> bytes:
         _send(self._broker, request)
-        return _receive(self._broker, _MAX_BYTES if self.is_logged_in else _MAX_LOGIN_BYTES)
+        return _receive(self._broker, _MAX_BYTES if self._may_be_logged_in else _MAX_LOGIN_BYTES)
 
     def _log_in(self, header: Header, body: bytes) -> None:
         """Check the password of the client, and log in at the broker.
@@ -120,7 +124,7 @@ class Session:
             self._respond(messages.response_frame(header, refusal))
             raise ClientGoneError
         lifetime_ms = self._present_ticket(header, self._kerberos) if self._kerberos is not None else 0
-        self.is_logged_in = True
+        self.is_logged_in = self._may_be_logged_in = True
         accepted = SaslAuthenticateResponse(
             error_code=0, error_message=None, auth_bytes=b"", session_lifetime_ms=lifetime_ms
         )
