@@ -68,7 +68,7 @@ def refused(call: Callable[..., Any], *arguments: Any, **options: Any) -> Refuse
         ({"name": ""}, "link.name", "is empty"),
         ({"name": "a/b"}, "link.name", 'The link name "a/b" is invalid'),
         ({"name": "x" * 250}, "link.name", "250 characters; use at most 249"),
-        ({"topic_prefix": "much.too.long."}, "link.topic_prefix", "use at most 12"),
+        ({"topic_prefix": "x" * 249}, "link.topic_prefix", "use at most 248"),
         ({"config": {"no.such": "1"}}, 'link.config["no.such"]', "use one of replica.fetch.max.bytes"),
         (
             {"config": {"cluster.link.paused": "1"}},

@@ -37,7 +37,9 @@ def _said(name: str, pattern_type: str, *, of_topics: bool) -> str:
 )
 def test_a_pattern_is_refused_with_what_works(name: str, pattern_type: str, advice: str) -> None:
     for of_topics in (False, True):
-        assert advice in _said(name, pattern_type, of_topics=of_topics)
+        said = _said(name, pattern_type, of_topics=of_topics)
+        assert advice in said
+        assert ("use REGEX" in said) == ("looks like a pattern" in said)
 
 
 def test_what_no_topic_can_be_called_may_be_a_group() -> None:

@@ -53,10 +53,10 @@ def test_other_names_are_refused_at_their_field(check: Callable[[str, str], None
     assert caught.value.field == "there"
 
 
-def test_a_prefix_has_twelve_characters_at_most() -> None:
-    names.check_prefix("x" * 12, "there")
-    with pytest.raises(InvalidArgumentError, match="has 13 characters; use at most 12"):
-        names.check_prefix("x" * 13, "there")
+def test_a_prefix_leaves_room_for_a_name() -> None:
+    names.check_prefix("x" * 248, "there")
+    with pytest.raises(InvalidArgumentError, match="has 249 characters; use at most 248"):
+        names.check_prefix("x" * 249, "there")
 
 
 def test_a_mirror_topics_name_is_prefix_and_source_topic_and_not_too_long() -> None:
@@ -241,7 +241,7 @@ def sasl_link(**changes: Any) -> LinkSpec:
         (a_link("l", ("a:1",), security_protocol="SASL_PLAINTEXT"), "link.remote_cluster.sasl"),
         (a_link("l", ("a:1",), **SASL), "link.remote_cluster.sasl"),
         (a_link("l", ("a:1",), mirror_start_offset="yesterday"), "link.mirror_start_offset"),
-        (a_link("l", ("a:1",), topic_prefix="x" * 13), "link.topic_prefix"),
+        (a_link("l", ("a:1",), topic_prefix="x" * 249), "link.topic_prefix"),
         (
             a_link("l", ("a:1",), topic_config_sync=TopicConfigSync(interval_ms=999)),
             "link.topic_config_sync.interval_ms",

@@ -6,7 +6,10 @@ import pytest
 
 from clusterlink_engine.errors import StateError, StateTooNewError
 from clusterlink_engine.model.acls import Acl
+from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.resources import (
+    AutoCreateMirrorTopics,
+    ConsumerOffsetSync,
     DetachedMirror,
     Failure,
     FormerMirror,
@@ -198,6 +201,9 @@ def test_what_the_first_version_could_not_mirror_goes_on() -> None:
     assert decoded == mirror.model_copy(update={"failures": {1: failure}})
 
 
+_REGEX = (Filter(name="a.*", pattern_type="REGEX"),)
+
+
 @pytest.mark.parametrize(
     ("key", "value", "version"),
     [
@@ -208,6 +214,10 @@ def test_what_the_first_version_could_not_mirror_goes_on() -> None:
         ("mirror/t", MIRROR.model_copy(update={"before": mirror_topic(terms={"ignores_groups": True})}), 10),
         ("link/eu", LINK, 9),
         ("link/eu", LINK.model_copy(update={"config": {"promote.group.wait.ms": "5"}}), 10),
+        ("link/eu", LINK.model_copy(update={"topic_prefix": "x" * 12}), 9),
+        ("link/eu", LINK.model_copy(update={"topic_prefix": "x" * 13}), 10),
+        ("link/eu", LINK.model_copy(update={"consumer_offset_sync": ConsumerOffsetSync(group_filters=_REGEX)}), 10),
+        ("link/eu", LINK.model_copy(update={"auto_create_mirror_topics": AutoCreateMirrorTopics(filters=_REGEX)}), 10),
     ],
 )
 def test_only_what_is_new_prevents_a_rollback(key, value, version):

@@ -136,7 +136,7 @@ def _of_deletion(mirrors: Mirrors, links: Links) -> Iterator[v1.Consequence]:
             text += f" {some} are {states}, so they are not complete copies of their sources."
     yield _severe("TOPIC_DELETED", text)
     yield from _only_copies(mirrors)
-    if again := [mirror for mirror in mirrors if _is_selected(links[mirror.link], mirror)]:
+    if again := _selected(links, mirrors):
         link = again[0].link  # A command names one link, or mirror topics that rarely belong to several.
         topics = "topic" if len(again) == 1 else "topics"
         command = command_line("link update", [link], config="auto.create.mirror.topics.enable=false")
@@ -158,7 +158,12 @@ def _of_blocks(mirrors: Mirrors) -> Iterator[v1.Consequence]:
         yield v1.Consequence(code="PRODUCERS_STAY_BLOCKED", text=text)
 
 
-def _is_selected(link: Link, mirror: v1.MirrorTopic) -> bool:
-    """Return whether the link creates a mirror topic of this source topic automatically."""
-    automatic = link.auto_create_mirror_topics
-    return automatic.enable and not _is_remote(mirror) and bool(select(automatic.filters, [mirror.source_topic]))
+def _selected(links: Mapping[str, Link], mirrors: Mirrors) -> list[v1.MirrorTopic]:
+    """Return the mirror topics whose source topics their links mirror automatically."""
+    found: list[v1.MirrorTopic] = []
+    for name in sorted({mirror.link for mirror in mirrors}):
+        automatic = links[name].auto_create_mirror_topics
+        if automatic.enable:
+            own = {mirror.source_topic: mirror for mirror in mirrors if mirror.link == name and not _is_remote(mirror)}
+            found += [own[topic] for topic in select(automatic.filters, own)]
+    return found

@@ -1,26 +1,27 @@
-"""Filters for names, as in Cluster Linking: LITERAL or PREFIXED, INCLUDE or EXCLUDE. EXCLUDE takes precedence."""
+"""Filters for names: LITERAL, PREFIXED or REGEX, and INCLUDE or EXCLUDE. EXCLUDE takes precedence."""
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Literal, NamedTuple
 
 from pydantic import BaseModel, ConfigDict
 
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.model.patterns import matcher
 
-PATTERN_TYPES = ("LITERAL", "PREFIXED")
+PATTERN_TYPES = ("LITERAL", "PREFIXED", "REGEX")
 FILTER_TYPES = ("INCLUDE", "EXCLUDE")
 
 ANY = "*"
 
 
 class Filter(BaseModel):
-    """Filter for names. The name `*` with LITERAL matches every name."""
+    """Filter for names. The name `*` with LITERAL matches every name. A REGEX must match the whole name."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     name: str
-    pattern_type: Literal["LITERAL", "PREFIXED"] = "LITERAL"
+    pattern_type: Literal["LITERAL", "PREFIXED", "REGEX"] = "LITERAL"
     filter_type: Literal["INCLUDE", "EXCLUDE"] = "INCLUDE"
 
 
@@ -28,28 +29,29 @@ def select(filters: Collection[Filter], names: Iterable[str]) -> list[str]:
     """Return the names that a filter includes and no filter excludes, in the order of `names`.
 
     If a cluster determines the number of names, call this in a thread. It takes about a microsecond
-    for each name, regardless of the number of filters.
+    for each name, regardless of the number of filters. Patterns are compiled in each call, so pass all names at once.
     """
     includes, excludes = (_Names.of(entry for entry in filters if entry.filter_type == kind) for kind in FILTER_TYPES)
     return [name for name in names if includes.have(name) and not excludes.have(name)]
 
 
 class _Names(NamedTuple):
-    """Names and prefixes of all filters of one type."""
+    """Names, prefixes and patterns of all filters of one type."""
 
     literals: frozenset[str]
     prefixes: tuple[str, ...]
+    matches: Callable[[str], bool]
 
     @classmethod
     def of(cls, filters: Iterable[Filter]) -> "_Names":
         by_type: dict[str, set[str]] = {kind: set() for kind in PATTERN_TYPES}
         for entry in filters:
             by_type[entry.pattern_type].add(entry.name)
-        literals, prefixes = (by_type[kind] for kind in PATTERN_TYPES)
-        return cls(frozenset(literals), ("",) if ANY in literals else tuple(prefixes))
+        literals, prefixes, patterns = (by_type[kind] for kind in PATTERN_TYPES)
+        return cls(frozenset(literals), ("",) if ANY in literals else tuple(prefixes), matcher(patterns))
 
     def have(self, name: str) -> bool:
-        return name in self.literals or name.startswith(self.prefixes)
+        return name in self.literals or name.startswith(self.prefixes) or self.matches(name)
 
 
 def named(filters: Collection[Filter]) -> set[str]:
@@ -58,12 +60,17 @@ def named(filters: Collection[Filter]) -> set[str]:
     return set(select(filters, names))
 
 
+def patterns_of(filters: Iterable[Filter]) -> list[str]:
+    """Return the regular expressions of the filters."""
+    return [entry.name for entry in filters if entry.pattern_type == "REGEX"]
+
+
 def make_filter(name: str, pattern_type: str, filter_type: str, field: str, *, of_topics: bool = False) -> Filter:
     """Create a filter from the fields of a request. Empty types mean LITERAL and INCLUDE.
 
     Args:
-        name: Name, beginning of names, or `*`.
-        pattern_type: LITERAL, PREFIXED, or empty.
+        name: Name, beginning of names, `*`, or a regular expression, which `model.specs` checks.
+        pattern_type: LITERAL, PREFIXED, REGEX, or empty.
         filter_type: INCLUDE, EXCLUDE, or empty.
         field: Field of the request that an error refers to.
         of_topics: Whether the filter selects topics, whose names allow fewer characters than other
@@ -77,7 +84,7 @@ def make_filter(name: str, pattern_type: str, filter_type: str, field: str, *, o
     for value, known in ((pattern_type, PATTERN_TYPES), (filter_type, FILTER_TYPES)):
         if value and value not in known:
             raise InvalidArgumentError(
-                f'A filter has the unknown type "{value}"; use {" or ".join(known)}.', field=field
+                f'A filter has the unknown type "{value}"; use {", ".join(known[:-1])} or {known[-1]}.', field=field
             )
     made = Filter.model_validate(
         {"name": name, "pattern_type": pattern_type or "LITERAL", "filter_type": filter_type or "INCLUDE"}
@@ -93,11 +100,14 @@ def make_filter(name: str, pattern_type: str, filter_type: str, field: str, *, o
 _PATTERN = re.compile(r"\*|^\^|.\$$|\.\+|\||\\|\[[^\]]*-[^\]]*\]")
 _SPECIAL = re.compile(r"[*^$+?|()\[\]\\]")
 _NO_TOPIC = re.compile(r"[^a-zA-Z0-9._-]")
+_BRACKETS = re.compile(r"\{[^}]*\}|\[[^\]]*\]")
 
 
 def _mistake_in(entry: Filter, *, of_topics: bool) -> str:
     """Return why a filter cannot match what its author intended, or an empty text if it can."""
     name = entry.name
+    if entry.pattern_type == "REGEX":
+        return _mistake_in_pattern(name, of_topics=of_topics)
     if name == ANY:
         if entry.pattern_type == "LITERAL":
             return ""
@@ -114,7 +124,7 @@ def _mistake_in(entry: Filter, *, of_topics: bool) -> str:
         )
         return (
             f'The filter "{name}" looks like a pattern, but {entry.pattern_type} compares character by character, '
-            f"so it matches nothing. Use {advice}."
+            f"so it matches nothing. Use {advice}. For a regular expression, use REGEX."
         )
     if name != name.strip():
         return f'The name "{name}" of a filter begins or ends with a space. Remove it.'
@@ -122,6 +132,16 @@ def _mistake_in(entry: Filter, *, of_topics: bool) -> str:
         return (
             f'The filter "{name}" cannot match a topic, because topic names consist of letters, digits, ".", "_" '
             'and "-". Correct the name.'
+        )
+    return ""
+
+
+def _mistake_in_pattern(pattern: str, *, of_topics: bool) -> str:
+    """Return why a pattern cannot match a topic. Lists of MirrorMaker 2 are valid patterns, but match nothing."""
+    if of_topics and {",", " "}.intersection(_BRACKETS.sub("", pattern)):
+        return (
+            f'The filter "{pattern}" has a comma or a space, which no topic name has. Use one filter for each pattern, '
+            'or join them with "|".'
         )
     return ""
 

@@ -7,7 +7,7 @@ from clusterlink_engine.errors import InvalidArgumentError
 # Kafka's rule for topic names (Topic.validate): 1 to 249 of these characters, but not "." or "..".
 _LEGAL = re.compile(r"[a-zA-Z0-9._-]+")
 MAX_TOPIC_NAME = 249
-MAX_PREFIX = 12
+MAX_PREFIX = MAX_TOPIC_NAME - 1
 
 
 def _check(what: str, value: str, longest: int, field: str) -> None:
@@ -44,7 +44,7 @@ def is_topic_name(value: str) -> bool:
 
 
 def check_prefix(value: str, field: str) -> None:
-    """Raise InvalidArgumentError if `value` is not a valid topic prefix (Cluster Linking: at most 12 characters)."""
+    """Raise InvalidArgumentError if `value` is not a valid topic prefix. It must leave room for a name."""
     _check("topic prefix", value, MAX_PREFIX, field)
 
 

@@ -11,7 +11,8 @@ from clusterlink_engine.address import bootstrap_addresses
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model import names, properties, topic_settings
 from clusterlink_engine.model.acls import check_acl_filters
-from clusterlink_engine.model.filters import check_filters
+from clusterlink_engine.model.filters import check_filters, patterns_of
+from clusterlink_engine.model.patterns import check_patterns
 from clusterlink_engine.model.resources import (
     DEFAULT_ACL_SYNC_MS,
     DEFAULT_CONSUMER_OFFSET_SYNC_MS,
@@ -167,6 +168,7 @@ def _check_consumer_offset_sync(spec: LinkSpec) -> None:
             "`group_prefix` requires a topic prefix; set `topic_prefix` of the link or remove `group_prefix`.",
             field=f"{at}.group_prefix",
         )
+    check_patterns(patterns_of(sync.group_filters), f"{at}.group_filters")
     if sync.enable:
         check_filters(sync.group_filters, f"{at}.group_filters")
 
@@ -185,8 +187,9 @@ def _check_acl_sync(spec: LinkSpec) -> None:
 
 def _check_auto_create(auto: AutoCreateMirrorTopics) -> None:
     at = "link.auto_create_mirror_topics.filters"
+    check_patterns(patterns_of(auto.filters), at)
     for entry in auto.filters:
-        if entry.filter_type == "INCLUDE" and names.is_internal(entry.name):
+        if entry.filter_type == "INCLUDE" and entry.pattern_type != "REGEX" and names.is_internal(entry.name):
             raise InvalidArgumentError(
                 f'The filter includes "{entry.name}", but topics whose names begin with "_" are internal to '
                 "their cluster and are not mirrored automatically. Remove the filter.",

@@ -8,7 +8,7 @@ from clusterlink_engine.admin.consumer_groups import list_groups
 from clusterlink_engine.admin.group_offsets import fetch_offsets
 from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.filters import ANY, Filter, named, select
-from clusterlink_engine.model.names import is_internal
+from clusterlink_engine.model.names import is_internal, is_topic_name
 from clusterlink_engine.model.resources import Link
 from clusterlink_engine.preflight.permissions import Scope
 from clusterlink_engine.preflight.report import ENGINE_PREFIX
@@ -70,7 +70,7 @@ async def subjects_of(
         # This id is never used, so the check cannot disturb a transaction.
         (Side.LOCAL, Scope.ENGINE_TRANSACTIONS): ResourceNames((f"{group_name}-check",)),
         (Side.LOCAL, Scope.MIRROR_TOPICS): ResourceNames.of(
-            [link.topic_prefix + topic for topic in sources], no_topics
+            [name for topic in sources if is_topic_name(name := link.topic_prefix + topic)], no_topics
         ),
         (Side.REMOTE, Scope.SOURCE_TOPICS): ResourceNames.of(sources, no_topics),
         (Side.LOCAL, Scope.SYNCED_GROUPS): ResourceNames.of([prefix + group for group in groups], no_groups),

@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin
 from clusterlink_engine.admin.topic_limits import NO_CEILING, Candidate, TopicLimits
 from clusterlink_engine.errors import BrokerRefusedError, Side
+from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_topic_name
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.resources import Link
 from clusterlink_engine.model.seeding_settings import HEAD_SETTINGS, NEEDED_FOR_GAPS
@@ -51,10 +52,10 @@ async def check_topic_limits(
 
 async def _unused_name(cluster: Cluster, prefix: str, sources: Sequence[str]) -> str:
     """Return the name of a topic that does not exist, and that the engine is most likely allowed to create."""
-    names = [prefix + topic for topic in sources]
+    names = [name for topic in sources if is_topic_name(name := prefix + topic)]
     found = await cluster.topics(names) if names else {}
     unused = (name for name in names if name not in found or found[name].error == Code.UNKNOWN_TOPIC_OR_PARTITION)
-    return next(unused, f"{names[0][:200] + '-' if names else prefix}{ENGINE_PREFIX}check")
+    return next(unused, f"{names[0][:200] + '-' if names else prefix}{ENGINE_PREFIX}check"[:MAX_TOPIC_NAME])
 
 
 def _combinations(link: Link, theirs: Mapping[str, Settings], defaults: Settings) -> list[Settings]:

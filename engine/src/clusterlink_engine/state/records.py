@@ -60,6 +60,9 @@ _NEW_FIELDS = {
 _NEW_WARNINGS = {MirrorWarning.GROUPS_STILL_ACTIVE}
 _NEW_PROPERTIES = {GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR}
 
+# Longest topic prefix before version 10, which also added filters of the type REGEX.
+_MAX_PLAIN_PREFIX = 12
+
 # From this version on, the progress of a partition shows where gaps without a leader epoch start.
 _HOLES_SINCE = 7
 
@@ -207,8 +210,18 @@ def _is_new(content: Mapping[str, Any]) -> bool:
         or _NEW_PROPERTIES.intersection(content.get("config", ()))
         or "proxy" in content.get("remote", ())
         or LATER_FIELDS.intersection(content.get("remote", {}).get("sasl") or ())
+        or len(content.get("topic_prefix", "")) > _MAX_PLAIN_PREFIX
+        or any(entry["pattern_type"] == "REGEX" for entry in _name_filters(content))
         or (content.get("before") and _is_new(content["before"]))
     )
+
+
+def _name_filters(content: Mapping[str, Any]) -> list[Mapping[str, str]]:
+    """Return the filters for topics and groups if the record is a link."""
+    return [
+        *content.get("auto_create_mirror_topics", {}).get("filters", ()),
+        *content.get("consumer_offset_sync", {}).get("group_filters", ()),
+    ]
 
 
 def key_ids(key: str, data: bytes) -> set[str]:

@@ -1,6 +1,6 @@
 """Detection of filters that cannot match anything, at `terraform validate`.
 
-The engine has the same rules.
+The engine has the same rules. Only it checks regular expressions, because RE2 has no wheels for Alpine.
 """
 
 import re
@@ -22,6 +22,8 @@ def mistake_in(entry: Object, *, of_topics: bool) -> str:
     name, pattern_type = entry["name"], entry["pattern_type"]
     if not isinstance(name, str) or not isinstance(pattern_type, str) or (name, pattern_type) == ("*", "LITERAL"):
         return ""
+    if pattern_type == "REGEX":
+        return ""
     if name == "*":
         return 'The filter "*" with PREFIXED matches only names that begin with an asterisk. Use LITERAL to match every name.'
     if _PATTERN.search(name):
@@ -33,7 +35,7 @@ def mistake_in(entry: Object, *, of_topics: bool) -> str:
         )
         return (
             f'The filter "{name}" looks like a pattern, but {pattern_type} compares character by character, so it matches '
-            f"nothing. Use {advice}."
+            f"nothing. Use {advice}. For a regular expression, use REGEX."
         )
     if name != name.strip():
         return f'The name "{name}" of a filter begins or ends with a space. Remove it.'

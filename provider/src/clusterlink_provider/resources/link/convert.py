@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from clusterlink_proto import v1
-from clusterlink_provider.framework.cty import SetValue, Unknown, Value
+from clusterlink_provider.framework.cty import SetValue, Unknown, Value, is_wholly_known
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.resources.enums import name_of
 from clusterlink_provider.resources.link.remote_cluster_schema import secret_attributes
@@ -49,6 +49,26 @@ def to_message(state: Object, config: Object) -> v1.Link:
         acl_sync=_acl_sync_to_message(state.get("acl_sync") or {}),
         auto_create_mirror_topics=_auto_create_to_message(state.get("auto_create_mirror_topics") or {}),
         config=state.get("config") or {},
+    )
+
+
+def with_patterns_only(state: Object) -> v1.Link | None:
+    """Return a link that is valid unless the known REGEX filters of a state are not, or None if there are none."""
+    topics, groups = (
+        _filters_to_message(
+            entry
+            for entry in _if_known((_if_known(state.get(sync)) or {}).get(filters)) or ()
+            if entry is not None and is_wholly_known(entry) and entry["pattern_type"] == "REGEX"
+        )
+        for sync, filters in (("auto_create_mirror_topics", "filters"), ("consumer_offset_sync", "group_filters"))
+    )
+    if not topics and not groups:
+        return None
+    return v1.Link(
+        name=state["name"],
+        remote_cluster=v1.RemoteCluster(bootstrap_servers=["unknown.invalid:9092"]),
+        auto_create_mirror_topics=v1.AutoCreateMirrorTopics(filters=topics),
+        consumer_offset_sync=v1.ConsumerOffsetSync(group_filters=groups),
     )
 
 

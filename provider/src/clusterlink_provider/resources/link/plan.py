@@ -128,6 +128,16 @@ def _check_create(context: PlanContext[Session], session: Session, planned: Obje
         )
 
 
+def _check_patterns(session: Session, planned: Object) -> None:
+    """Ask the engine to check the regular expressions of a link that is not wholly known. This contacts no cluster."""
+    if (message := convert.with_patterns_only(planned)) is not None:
+        try:
+            session.client.create_link(message, token="", seconds=READ_SECONDS, validate_only=True)
+        except EngineError as error:
+            if error.code is grpc.StatusCode.INVALID_ARGUMENT:
+                raise DiagnosticError(error.diagnostics) from error
+
+
 def _validate_with_engine(context: PlanContext[Session], session: Session, planned: Object) -> None:
     """Ask the engine to validate the plan, because only the engine knows all rules, such as property names."""
     prior = context.prior
@@ -136,6 +146,7 @@ def _validate_with_engine(context: PlanContext[Session], session: Session, plann
         session.links.record_update(planned["name"], mask)
     changes_connection = any(field.startswith("remote_cluster") for field in mask) and not context.is_applied
     if not cty.is_wholly_known({key: value for key, value in context.config.items() if key != "timeouts"}):
+        _check_patterns(session, planned)
         if prior is None or changes_connection:
             preflight.report_unchecked(context.diagnostics, planned["name"], "Some values are only known after apply.")
         return

@@ -39,8 +39,8 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
     topics = config.get("auto_create_mirror_topics")
     if isinstance(topics, dict):
         for entry in _entries(topics.get("filters")):
-            name = entry["name"]
-            if entry["filter_type"] == "INCLUDE" and isinstance(name, str) and name.startswith("_"):
+            name, is_plain = entry["name"], entry["pattern_type"] in ("LITERAL", "PREFIXED")
+            if entry["filter_type"] == "INCLUDE" and is_plain and isinstance(name, str) and name.startswith("_"):
                 diagnostics.error(
                     "Filter includes internal topics",
                     f'The filter includes "{name}", but topics whose names begin with "_" are internal to their cluster and '

@@ -29,16 +29,18 @@ TOPIC_CONFIG_SYNC = {
 
 _NAME_FILTER = {
     "name": Attribute(
-        description="Name or prefix to match; `*` with `LITERAL` matches every name. A change is made in place.",
+        description="Name, prefix or regular expression to match; `*` with `LITERAL` matches every name. A change is made "
+        "in place.",
         type=cty.STRING,
         required=True,
         validators=(checks.not_blank,),
     ),
     "pattern_type": Attribute(
-        description="`LITERAL` (match the whole name) or `PREFIXED` (match the beginning). A change is made in place.",
+        description="`LITERAL` (match the whole name), `PREFIXED` (match the beginning) or `REGEX` (match the whole name "
+        "with a regular expression in the syntax of RE2). A change is made in place.",
         type=cty.STRING,
         required=True,
-        validators=(checks.one_of("LITERAL", "PREFIXED"),),
+        validators=(checks.one_of("LITERAL", "PREFIXED", "REGEX"),),
     ),
     "filter_type": Attribute(
         description="`INCLUDE` or `EXCLUDE`. `EXCLUDE` takes precedence. A change is made in place.",

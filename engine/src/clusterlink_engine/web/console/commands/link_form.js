@@ -8,7 +8,8 @@ import { fromFilterLines, lines, toFilterLines } from "./properties.js";
 
 const SERVICE = "LinkService";
 const FILTERS =
-  "One name on each line. orders* selects all names that begin with orders, ! leaves names out, * selects all.";
+  "One name on each line. orders* selects all names that begin with orders, ! leaves names out, * selects all. " +
+  "regex:orders-[0-9]+ selects by a regular expression.";
 
 // Fields that users change as JSON.
 const FURTHER = ["config", "topic_config_sync", "acl_sync"];

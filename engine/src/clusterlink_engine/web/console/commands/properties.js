@@ -17,11 +17,13 @@ export function fromLines(text = "") {
   return Object.fromEntries(pairs);
 }
 
-/** Return filters as lines: `orders`, `orders*` for a prefix, and `!orders` for names that are left out. */
+const REGEX = "regex:";
+
+/** Return filters as lines: `orders`, `orders*` for a prefix, `regex:a|b`, and `!orders` to leave names out. */
 export function toFilterLines(filters = []) {
   return filters
     .map(({ name, pattern_type: pattern, filter_type: kind }) => {
-      const text = pattern === "PREFIXED" ? `${name}*` : name;
+      const text = { PREFIXED: `${name}*`, REGEX: REGEX + name }[pattern] ?? name;
       return kind === "EXCLUDE" ? `!${text}` : text;
     })
     .join("\n");
@@ -32,13 +34,14 @@ export function fromFilterLines(text = "") {
   return lines(text).map((line) => {
     const isExcluded = line.startsWith("!");
     const name = isExcluded ? line.slice(1) : line;
-    const isPrefix = name.length > 1 && name.endsWith("*");
-    return {
-      name: isPrefix ? name.slice(0, -1) : name,
-      pattern_type: isPrefix ? "PREFIXED" : "LITERAL",
-      filter_type: isExcluded ? "EXCLUDE" : "INCLUDE",
-    };
+    return { ...patternOf(name), filter_type: isExcluded ? "EXCLUDE" : "INCLUDE" };
   });
+}
+
+function patternOf(text) {
+  if (text.startsWith(REGEX)) return { name: text.slice(REGEX.length), pattern_type: "REGEX" };
+  if (text.length > 1 && text.endsWith("*")) return { name: text.slice(0, -1), pattern_type: "PREFIXED" };
+  return { name: text, pattern_type: "LITERAL" };
 }
 
 /** Return the lines of a text that are not empty. */

@@ -906,7 +906,7 @@ class Filter(google.protobuf.message.Message):
     name: builtins.str
     """"*" with LITERAL matches every name."""
     pattern_type: builtins.str
-    """LITERAL (the default) or PREFIXED."""
+    """LITERAL (the default), PREFIXED or REGEX. A REGEX has the syntax of RE2, and must match the whole name."""
     filter_type: builtins.str
     """INCLUDE (the default) or EXCLUDE."""
     def __init__(
