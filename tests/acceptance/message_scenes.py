@@ -140,8 +140,7 @@ def _(s: Scene) -> None:
     s.engine.create_source_topic("taken")
     s.engine.topics["p.taken"] = v1.MirrorTopic(name="p.taken", link="from-primary", source_topic="taken")
     s.write(
-        mirror('name = "orders"', label="a")
-        + mirror(label="b", topic="x" * 248)
+        mirror(label="b", topic="x" * 248)
         + mirror('status = "PROMOTED"', label="c")
         + mirror('status = "FAILED"', label="f")
         + mirror(label="d", topic="taken")
@@ -150,6 +149,20 @@ def _(s: Scene) -> None:
     s.show("plan")
     s.engine.source_reachable = False
     s.write(mirror(label="e", topic="new"))
+    s.show("plan")
+
+
+@scene("A mirror topic with another name")
+def _(s: Scene) -> None:
+    s.engine.links["from-primary"] = v1.Link(name="from-primary", mode=v1.LINK_MODE_BIDIRECTIONAL)
+    s.engine.create_source_topic("orders")
+    s.write(mirror('name = "copy"'))
+    s.show("apply")
+    s.write(mirror('name = "copy"') + mirror(label="second"))
+    s.show("plan")
+    s.write(mirror())
+    s.show("plan")
+    s.write(mirror('name = "copy"\n  status = "FAILED_OVER"'))
     s.show("plan")
 
 

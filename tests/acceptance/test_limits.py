@@ -170,7 +170,7 @@ def test_mirror_topic_checks(terraform: Terraform, engine: Engine) -> None:
     config = links(engine, ["a"], 'topic_prefix = "p."')
     for extra, words, line in (
         (f'source_topic = "{long}"', ("Name too long", "250"), f'source_topic = "{long}"'),
-        ('source_topic = "o"\n  name = "q.o"', ("Invalid mirror topic name", '"p.o"'), 'name = "q.o"'),
+        ('source_topic = "o"\n  name = "q/o"', ("Invalid name", '"q/o"'), 'name = "q/o"'),
     ):
         terraform.write(config + mirror(extra))
         planned = terraform.plan()

@@ -28,9 +28,11 @@ class Move:
     def __init__(self, application, source, destination, engine):
         self.application = application
         self.source, self.destination, self.engine = source, destination, engine
+        self._suffix = ""
 
-    def link(self, *options, sync_ms=1000):
-        """Install the application, and mirror its topics."""
+    def link(self, *options, sync_ms=1000, suffix=""):
+        """Install the application, and mirror its topics, with a suffix after their names."""
+        self._suffix = suffix
         application, here = self.application, self.source.bootstrap_servers
         application.install(self.source)
         self.engine.run(
@@ -40,8 +42,11 @@ class Move:
         )
         for topic in application.topics:
             wait_until(lambda topic=topic: topics.log_ends(here, topic), 60, f"the application to create {topic}", 0.2)
-            self.engine.create_mirror("link", topic)
-        cutover.wait_for_state(self.engine, application.topics, "ACTIVE")
+            self.engine.create_mirror("link", topic, name=topic + suffix)
+        cutover.wait_for_state(self.engine, self._mirrors(), "ACTIVE")
+
+    def _mirrors(self):
+        return [topic + self._suffix for topic in self.application.topics]
 
     def work(self, lines, share):
         """Feed the application, and return when it has processed a share of all its lines."""
@@ -56,7 +61,7 @@ class Move:
     def wait_for_copies(self):
         """Wait for the first copied offsets, and for the whole input, so that no result is missing with its line."""
         wait_until(lambda: self.preview("failover"), 60, "the first copy of the offsets", 0.2)
-        self.engine.wait_until_caught_up(self.application.input, self.source)
+        self.engine.wait_until_caught_up(self.application.input + self._suffix, self.source)
 
     def preview(self, command):
         """Return what the preview of a command says about the group of the application."""
@@ -81,11 +86,15 @@ class Move:
         return group
 
     def warnings(self):
-        return [warning for topic in self.application.topics for warning in self.engine.mirror(topic).warnings]
+        return [warning for topic in self._mirrors() for warning in self.engine.mirror(topic).warnings]
 
     def finish(self):
         """Let the stopped application continue on the destination, and compare its results with its input."""
         application = self.application
+        if self._suffix:
+            application.input += self._suffix
+            application.output += self._suffix
+            application.topics += self._mirrors()  # All of them are deleted at the end.
         application.start(self.destination)
         later = application.feed(_LATER_LINES)
         own_words = {line.split()[0] for line in later}

@@ -49,6 +49,17 @@ def test_a_share_group_that_has_finished_repeats_nothing_after_a_reverse_and_a_f
         move.source, move.destination = move.destination, move.source
 
 
+@pytest.mark.parametrize("kind", [ConsumerGroup, ShareGroup])
+def test_a_group_continues_on_a_mirror_topic_with_another_name(new_move, kind):
+    move = new_move(kind)
+    move.link(suffix="-v2")
+    move.work(150, 1)
+    move.application.stop()
+    move.run("promote")
+    assert not move.warnings()
+    assert move.finish() == EXACT
+
+
 @pytest.mark.parametrize("version", ["4.1.2", "3.9.2"])
 def test_a_share_group_is_named_if_the_destination_cannot_set_its_start_offsets(new_move, start_cluster, version):
     move = new_move(ShareGroup, destination=start_cluster(version))

@@ -10,10 +10,10 @@ from tests.support.waiting import wait_until
 pytestmark = [pytest.mark.kafka, pytest.mark.slow]
 
 
-def _hold_output(move):
+def _hold_output(move, suffix):
     """Let the application finish most of its work while one partition of its output is not mirrored."""
     application = move.application
-    move.link()
+    move.link(suffix=suffix)
     move.work(1500, 0.1)
     move.wait_for_copies()
     before = sum(topics.log_ends(application.bootstrap, application.output).values())
@@ -30,12 +30,15 @@ def _hold_output(move):
     )
 
 
-@pytest.mark.parametrize(("kind", "purge_ms"), [(Copier, None), (Streams, 3_600_000), (Streams, 500)])
-def test_the_offsets_wait_for_the_output(new_move, kind, purge_ms):
+@pytest.mark.parametrize(
+    ("kind", "purge_ms", "suffix"),
+    [(Copier, None, ""), (Copier, None, "-v2"), (Streams, 3_600_000, ""), (Streams, 500, "")],
+)
+def test_the_offsets_wait_for_the_output(new_move, kind, purge_ms, suffix):
     move = new_move(kind)
     if purge_ms:
         move.application.settings["repartition.purge.interval.ms"] = purge_ms
-    _hold_output(move)
+    _hold_output(move, suffix)
     group = move.fail_over()
     assert not group["may_skip_records"]
     outcome = move.finish()

@@ -34,7 +34,7 @@ def test_the_life_of_a_link(
     browser.wait_for("problem")
     assert not browser.offers("Create the link")
     browser.fill("Bootstrap servers of the remote cluster", source_cluster.bootstrap_servers)
-    browser.fill("Consumer groups whose offsets are copied", "billing*\n!billing-test")
+    browser.fill("Consumer groups whose offsets are copied", "billing*\n!billing-test\nregex:tax-[0-9]*")
     browser.click("Preview")
     browser.click("Create the link")
     browser.wait_for("Link made-by-hand")
@@ -43,6 +43,7 @@ def test_the_life_of_a_link(
     ] == [
         ("billing", "PREFIXED", "INCLUDE"),
         ("billing-test", "LITERAL", "EXCLUDE"),
+        ("tax-[0-9]*", "REGEX", "INCLUDE"),
     ]
 
     browser.click("Change …")
@@ -58,13 +59,17 @@ def test_the_life_of_a_link(
     browser.wait_for("The link made-by-hand is changed.")
     assert dict(link().config) == {"request.timeout.ms": "20000"}
     assert link().acl_sync.interval_ms == 9000
-    assert len(link().consumer_offset_sync.group_filters) == 2
+    assert len(link().consumer_offset_sync.group_filters) == 3
 
     browser.click("Create a mirror topic …")
     browser.fill("Source topic", "none")
     browser.click("Preview")
     browser.wait_for('"none"')
     browser.fill("Source topic", topic_name)
+    browser.fill("Name on this cluster", "made-by-hand.copy")
+    browser.click("Preview")
+    browser.wait_for("The topic made-by-hand.copy is created")
+    browser.fill("Name on this cluster", topic_name)
     browser.click("Preview")
     browser.wait_for("3 partitions")
     browser.click("Create the mirror topic")

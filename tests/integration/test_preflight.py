@@ -110,7 +110,7 @@ def _check(
     engine = EngineSettings([local], security or Security(), _STATE, f"{_STATE}-events", **more)
 
     async def check() -> list[Check]:
-        found = await LinkCheck(engine).check(link, sources, seconds=seconds)
+        found = await LinkCheck(engine).check(link, dict.fromkeys(sources, ""), seconds=seconds)
         await asyncio.sleep(0.1)  # connections close a moment later
         return found
 

@@ -173,7 +173,15 @@ def test_names_limits_and_prefixes(engine: EngineProcess, source_cluster: KafkaC
             "mirror_topic.source_topic",
             'already has a topic "requests-taken"',
         ),
-        ({"name": "other"}, "INVALID_ARGUMENT", "mirror_topic.name", "Correct the name or leave it empty"),
+        ({"name": "a/b"}, "INVALID_ARGUMENT", "mirror_topic.name", "is invalid"),
+        ({"name": "requests-taken"}, "ALREADY_EXISTS", "mirror_topic.name", 'already has a topic "requests-taken"'),
+        ({"name": "requests-mirrored"}, "ALREADY_EXISTS", "mirror_topic.name", "belongs to the mirror topic of"),
+        (
+            {"source_topic": "requests-mirrored", "name": "second"},
+            "ALREADY_EXISTS",
+            "mirror_topic.source_topic",
+            "can have only one",
+        ),
         (
             {"config": {"no.such": "1"}},
             "INVALID_ARGUMENT",

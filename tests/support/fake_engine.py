@@ -331,11 +331,7 @@ class FakeEngine:
     def _create_mirror_topic(self, request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = request.mirror_topic
         link = self._link(wanted.link)
-        name = link.topic_prefix + wanted.source_topic
-        if wanted.name not in {"", name}:
-            raise RefusedError(
-                grpc.StatusCode.INVALID_ARGUMENT, "NAME_MISMATCH", f"The name must be {name}.", "mirror_topic.name"
-            )
+        name = wanted.name or link.topic_prefix + wanted.source_topic
         for key in wanted.config:
             if key == "retention.ms":
                 raise RefusedError(
@@ -349,6 +345,13 @@ class FakeEngine:
         if name in self.topics or name in self.plain_topics:
             raise RefusedError(
                 grpc.StatusCode.ALREADY_EXISTS, "TOPIC_EXISTS", f"There is a topic {name}.", "mirror_topic.source_topic"
+            )
+        if any((one.link, one.source_topic) == (link.name, wanted.source_topic) for one in self.topics.values()):
+            raise RefusedError(
+                grpc.StatusCode.ALREADY_EXISTS,
+                "SOURCE_ALREADY_MIRRORED",
+                f"The link has a mirror topic of {wanted.source_topic}.",
+                "mirror_topic.source_topic",
             )
         if not self.source_reachable:
             raise RefusedError(

@@ -8,6 +8,13 @@ resource "clusterlink_mirror_topic" "orders" {
   source_topic = "orders"
 }
 
+# Has another name on the local cluster. The offsets of consumer groups follow it.
+resource "clusterlink_mirror_topic" "clicks" {
+  link         = clusterlink_link.primary.name
+  source_topic = "clicks"
+  name         = "web.clicks"
+}
+
 # To fail over in a disaster, set status = "FAILED_OVER". Terraform cannot undo this.
 resource "clusterlink_mirror_topic" "payments" {
   link         = clusterlink_link.primary.name

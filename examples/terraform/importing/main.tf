@@ -48,6 +48,7 @@ resource "clusterlink_mirror_topic" "existing" {
 
   link         = clusterlink_link.existing.name
   source_topic = each.value.source_topic
+  name         = each.value.name
   # A topic that was promoted or failed over stays a normal topic.
   status = contains(["PROMOTED", "FAILED_OVER"], each.value.status) ? each.value.status : "ACTIVE"
 }

@@ -327,7 +327,9 @@ def test_a_right_link_passes() -> None:
         (MirrorTopicSpec("l", "a/b"), "mirror_topic.source_topic"),
         (MirrorTopicSpec("l", "__consumer_offsets"), "mirror_topic.source_topic"),
         (MirrorTopicSpec("l", "y" * 248), "mirror_topic.source_topic"),
-        (MirrorTopicSpec("l", "orders", name="orders"), "mirror_topic.name"),
+        (MirrorTopicSpec("l", "orders", name="a/b"), "mirror_topic.name"),
+        (MirrorTopicSpec("l", "orders", name="y" * 250), "mirror_topic.name"),
+        (MirrorTopicSpec("l", "orders", name="__consumer_offsets"), "mirror_topic.name"),
     ],
 )
 def test_a_wrong_mirror_topic_name_is_refused_at_its_field(spec: MirrorTopicSpec, field: str) -> None:
@@ -339,6 +341,7 @@ def test_a_wrong_mirror_topic_name_is_refused_at_its_field(spec: MirrorTopicSpec
 def test_a_right_mirror_topic_name_passes() -> None:
     assert MirrorTopicSpec("l", "orders").mirror_name("x.") == "x.orders"
     assert MirrorTopicSpec("l", "orders", name="x.orders").mirror_name("x.") == "x.orders"
+    assert MirrorTopicSpec("l", "y" * 249, name="short").mirror_name("x.") == "short"
 
 
 @pytest.mark.parametrize("factor", [-1, 32768])

@@ -201,6 +201,9 @@ def test_what_the_first_version_could_not_mirror_goes_on() -> None:
     assert decoded == mirror.model_copy(update={"failures": {1: failure}})
 
 
+_DETACHED = DetachedMirror(
+    name="t", source_topic="s", source_topic_id="1", topic_id="2", remote_cluster_id="c", log_ends={}
+)
 _REGEX = (Filter(name="a.*", pattern_type="REGEX"),)
 
 
@@ -212,6 +215,9 @@ _REGEX = (Filter(name="a.*", pattern_type="REGEX"),)
         ("mirror/t", mirror_topic(phase="SEALING", cohort={"id": "c", "size": 2}), 10),
         ("mirror/t", mirror_topic(warnings={"GROUPS_STILL_ACTIVE": "x"}), 10),
         ("mirror/t", MIRROR.model_copy(update={"before": mirror_topic(terms={"ignores_groups": True})}), 10),
+        ("mirror/t", mirror_topic(source_topic="s", renamed=True), 10),
+        ("detached/t", _DETACHED, 9),
+        ("detached/t", _DETACHED.model_copy(update={"renamed_on": "l"}), 10),
         ("link/eu", LINK, 9),
         ("link/eu", LINK.model_copy(update={"config": {"promote.group.wait.ms": "5"}}), 10),
         ("link/eu", LINK.model_copy(update={"topic_prefix": "x" * 12}), 9),

@@ -138,6 +138,20 @@ def test_mirror_topics_in_every_status_are_imported_as_they_are(engine: FakeEngi
     assert [item.summary for item in planned.diagnostics] == ["Mirror topic has failed"] * (status == "FAILED")
 
 
+@pytest.mark.parametrize(
+    ("prefix", "name", "written"),
+    [("", "old.orders", "old.orders"), ("old.", "old.orders", None), ("old.", "orders", "orders")],
+)
+def test_a_name_is_written_unless_it_is_the_default(
+    engine: FakeEngine, prefix: str, name: str, written: str | None
+) -> None:
+    add_link(engine, "a", topic_prefix=prefix)
+    add_topic(engine, name).source_topic = "orders"
+    ((_, generated),) = TerraformCore(_PROVIDER, "clusterlink_mirror_topic", engine.endpoint).search()
+    assert generated["name"] == written
+    assert plan(engine, "clusterlink_mirror_topic").action == "no-op"
+
+
 def test_accepted_failure(engine: FakeEngine) -> None:
     """Other changes are applied, and nothing changes after the mirror topic has recovered."""
     add_link(engine, "a")

@@ -86,6 +86,9 @@ class Thing:
     def identify(self, session: str, state: Object) -> Object:
         return {"place": session, "name": state["name"]}
 
+    def chosen(self, _session: str | None, _state: Object) -> Object:
+        return {}
+
 
 class Source:
     """A data source."""

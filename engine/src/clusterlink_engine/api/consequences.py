@@ -109,7 +109,19 @@ def _of_stop(change: Change, mirrors: Mirrors, links: Links) -> Iterator[v1.Cons
                 f" To copy them first, run `{update}`, and look at `{command_line('link group list', unsynced[:1])}`."
             )
         yield v1.Consequence(code="GROUPS_NOT_COPIED", text=text)
-    link = next((links[name] for name in inbound if links[name].mode is LinkMode.DESTINATION), None)
+    yield from _of_failback([mirror for mirror in mirrors if not _is_remote(mirror)], links)
+
+
+def _of_failback(mirrors: Mirrors, links: Links) -> Iterator[v1.Consequence]:
+    """Yield what a later failback needs, or why there is none."""
+    renamed = {one.name for one in mirrors if one.name != one.source_topic and not links[one.link].topic_prefix}
+    if renamed:
+        text = (
+            f"There is no failback for mirror topics with other names than their sources: {some_of(sorted(renamed))}."
+        )
+        yield v1.Consequence(code="NO_FAILBACK", text=text)
+    others = sorted({mirror.link for mirror in mirrors if mirror.name not in renamed})
+    link = next((links[name] for name in others if links[name].mode is LinkMode.DESTINATION), None)
     if link is not None and link.topic_prefix:
         text = f"There is no failback on the link {link.name}, because it has a topic prefix."
         yield v1.Consequence(code="NO_FAILBACK", text=text)
@@ -158,7 +170,7 @@ def _of_blocks(mirrors: Mirrors) -> Iterator[v1.Consequence]:
         yield v1.Consequence(code="PRODUCERS_STAY_BLOCKED", text=text)
 
 
-def _selected(links: Mapping[str, Link], mirrors: Mirrors) -> list[v1.MirrorTopic]:
+def _selected(links: Links, mirrors: Mirrors) -> list[v1.MirrorTopic]:
     """Return the mirror topics whose source topics their links mirror automatically."""
     found: list[v1.MirrorTopic] = []
     for name in sorted({mirror.link for mirror in mirrors}):

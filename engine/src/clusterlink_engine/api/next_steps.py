@@ -21,6 +21,8 @@ def after_failover(link: LinkNow, local_servers: Sequence[str]) -> v1.FailoverSu
     )
     last, source = max(sources, key=lambda found: found[1].failed_over_at)
     steps = _steps(link.link, last, local_servers, is_complete=len(stopped) == len(link.topics))
+    if any(one.name == one.source_topic for one, _ in sources):
+        steps += _failback(link.link)
     summary = v1.FailoverSummary(
         mirror_topic_count=len(sources), missing_records=min(lost, MAX_RECORDS), next_steps=steps
     )
@@ -42,9 +44,14 @@ def _steps(link: Link, last: MirrorTopic, local_servers: Sequence[str], *, is_co
         steps.append(
             ("Pause the link, so that it stops trying to reach the source.", command_line("link pause", [link.name]))
         )
+    return [v1.NextStep(text=text, code=code) for text, code in steps]
+
+
+def _failback(link: Link) -> list[v1.NextStep]:
+    if link.topic_prefix:
+        return []
     if link.mode is LinkMode.BIDIRECTIONAL:
         restore = command_line("mirror truncate-and-restore", link=link.name, all=True, dry_run=True)
-        steps.append(("To fail back, make the former source a mirror when it is back.", restore))
-    elif not link.topic_prefix:
-        steps.append(("A failback needs another mode.", command_line("link update", [link.name], mode="BIDIRECTIONAL")))
-    return [v1.NextStep(text=text, code=code) for text, code in steps]
+        return [v1.NextStep(text="To fail back, make the former source a mirror when it is back.", code=restore)]
+    update = command_line("link update", [link.name], mode="BIDIRECTIONAL")
+    return [v1.NextStep(text="A failback needs another mode.", code=update)]

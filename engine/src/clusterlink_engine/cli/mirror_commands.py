@@ -39,7 +39,7 @@ def add(mirror: Any) -> None:
     )
     create.add_argument("--link", required=True, metavar="LINK", help="link that mirrors the topic")
     create.add_argument(
-        "--source-topic", metavar="TOPIC", help="name of the source topic, if the link has a topic prefix"
+        "--source-topic", metavar="TOPIC", help="name of the source topic, if the mirror topic is to have another"
     )
     create.add_argument(
         "--replication-factor",

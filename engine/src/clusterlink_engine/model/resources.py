@@ -107,7 +107,7 @@ class ConsumerOffsetSync(Stored):
 
 
 class AclSync(Stored):
-    """Synchronization of ACLs from the source cluster. It cannot be combined with a topic prefix."""
+    """Synchronization of ACLs from the source cluster. Mirror topics must have the names of their sources."""
 
     enable: bool = False
     interval_ms: int = DEFAULT_ACL_SYNC_MS
@@ -339,7 +339,7 @@ class MirrorTopicChanges(TypedDict, total=False):
 
 
 class MirrorTopic(Named):
-    """Mirror topic of a link, named like the topic on the local cluster (the link's prefix and the source topic).
+    """Mirror topic of a link, named like the topic on the local cluster.
 
     The fields refer to "source" and "mirror" in the current direction. After a reversal both topics
     have the same name.
@@ -363,6 +363,8 @@ class MirrorTopic(Named):
     client_token: str = ""
     automatic: bool = False
     """Whether the link created the mirror topic automatically. Immutable."""
+    renamed: bool = False
+    """Whether the name is not the link's prefix followed by the name of the source topic. Immutable."""
 
     # Valid in all phases.
 
@@ -555,6 +557,8 @@ class DetachedMirror(Named):
 
     retention_ms: int = 0
     """See `MirrorTopic`."""
+    renamed_on: str = ""
+    """Name of the link if the mirror topic was `renamed`. Otherwise the prefix in its name shows the link."""
     source_topic: str
     source_topic_id: str
     topic_id: str

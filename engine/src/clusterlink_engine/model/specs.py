@@ -230,8 +230,8 @@ def check_start_offset(value: str, at: str) -> None:
 class MirrorTopicSpec:
     """Mirror topic as requested by a caller.
 
-    An empty `name` means the link's prefix followed by the name of the source topic. A
-    `replication_factor` of 0 lets the engine choose.
+    An empty `name` means the link's prefix followed by the name of the source topic. Any other
+    is the whole name. A `replication_factor` of 0 lets the engine choose.
     """
 
     link: str
@@ -247,8 +247,7 @@ class MirrorTopicSpec:
         """Return the name of the mirror topic on a link with this prefix.
 
         Raises:
-            InvalidArgumentError: A name is invalid or too long, or the request asks for a different
-                name.
+            InvalidArgumentError: A name is invalid or too long.
         """
         at = "mirror_topic.source_topic"
         names.check_topic_name(self.source_topic, at)
@@ -256,14 +255,19 @@ class MirrorTopicSpec:
             raise InvalidArgumentError(
                 f'"{self.source_topic}" is an internal topic of Kafka and cannot be mirrored.', field=at
             )
-        name = names.mirror_topic_name(prefix, self.source_topic, at)
-        if self.name not in ("", name):
+        if not self.is_renamed(prefix):
+            return names.mirror_topic_name(prefix, self.source_topic, at)
+        names.check_topic_name(self.name, "mirror_topic.name")
+        if self.name in _INTERNAL_TOPICS:
             raise InvalidArgumentError(
-                f"The mirror topic must be named \"{name}\" (the link's prefix and the source topic's name), not "
-                f'"{self.name}". Correct the name or leave it empty.',
+                f'"{self.name}" is the name of an internal topic of Kafka; choose another one.',
                 field="mirror_topic.name",
             )
-        return name
+        return self.name
+
+    def is_renamed(self, prefix: str) -> bool:
+        """Return whether the name differs from the default on a link with this prefix."""
+        return self.name not in ("", prefix + self.source_topic)
 
     def check(self, include: tuple[str, ...]) -> None:
         """Raise InvalidArgumentError for the first value that is invalid on its own. `include` belongs to the link."""

@@ -160,6 +160,11 @@ _HAS_OTHER_DATA = Refusal(
     'The topic "{m.name}" is a normal topic now, and other clients may have written to it, so the engine does not '
     "delete it. Use KEEP_TOPIC to remove only the mirror topic, or DELETE_TOPIC_WITH_DATA to delete both.",
 )
+_RENAMED = Refusal(
+    "MIRROR_TOPIC_RENAMED",
+    'The mirror topic "{m.name}" has another name than its source "{m.source_topic}", so its direction cannot change. '
+    "To copy it back, promote it or fail over, and mirror it with a link of the other cluster.",
+)
 
 
 def _is_remote(mirror: MirrorTopic) -> bool:
@@ -187,6 +192,15 @@ def _while_mirrored(cell: Cell, cells: Mapping[Phase | tuple[Phase, ...], Cell] 
     """Return the row of a command that is refused as soon as the mirroring is being stopped."""
     unless_stopped = If(lambda mirror: mirror.stop, _IS_STOPPED, cell)
     return _row(unless_stopped, {(PROMOTING, SEALING, RELEASING): _IS_STOPPED, STOPPED: _WAS_STOPPED, **(cells or {})})
+
+
+def _failback(row: Mapping[Phase, Cell]) -> dict[Phase, Cell]:
+    """Return the row of a command that changes the direction. Afterwards, one name stands for both topics."""
+
+    def has_other_name(mirror: MirrorTopic) -> bool:
+        return mirror.renamed and mirror.name != mirror.source_topic  # For a prefix, the mode of the link refuses.
+
+    return {phase: If(has_other_name, _RENAMED, cell) for phase, cell in row.items()}
 
 
 def _orderly_stop(stop: Stop) -> dict[Phase, Cell]:
@@ -233,8 +247,8 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
         Unchanged("it is not being mirrored"), {(SEEDING, ACTIVE): CLEARING, (CLEARING, CREATING): _IN_PROGRESS}
     ),
     Command.PROMOTE: _orderly_stop(Stop.PROMOTE),
-    Command.REVERSE_AND_START: _orderly_stop(Stop.REVERSE_AND_START),
-    Command.REVERSE_AND_PAUSE: _orderly_stop(Stop.REVERSE_AND_PAUSE),
+    Command.REVERSE_AND_START: _failback(_orderly_stop(Stop.REVERSE_AND_START)),
+    Command.REVERSE_AND_PAUSE: _failback(_orderly_stop(Stop.REVERSE_AND_PAUSE)),
     Command.CANCEL: _row(
         _NOT_PROMOTING,
         {
@@ -265,18 +279,20 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
             ),
         },
     ),
-    Command.RESTORE: _row(
-        _NOT_STOPPED,
-        {
-            STOPPED: CLEARING,
-            (CLEARING, CREATING, SEEDING): If(lambda mirror: mirror.is_restoring, _IN_PROGRESS, _NOT_STOPPED),
-            # Only a restore gives a mirror topic a start of its own.
-            ACTIVE: If(
-                lambda mirror: mirror.is_restoring,
-                _IN_PROGRESS,
-                If(lambda mirror: mirror.origin.start, Unchanged("it was restored already"), _NOT_STOPPED),
-            ),
-        },
+    Command.RESTORE: _failback(
+        _row(
+            _NOT_STOPPED,
+            {
+                STOPPED: CLEARING,
+                (CLEARING, CREATING, SEEDING): If(lambda mirror: mirror.is_restoring, _IN_PROGRESS, _NOT_STOPPED),
+                # Only a restore gives a mirror topic a start of its own.
+                ACTIVE: If(
+                    lambda mirror: mirror.is_restoring,
+                    _IN_PROGRESS,
+                    If(lambda mirror: mirror.origin.start, Unchanged("it was restored already"), _NOT_STOPPED),
+                ),
+            },
+        )
     ),
     # A mirror on the remote cluster can always be kept, because that cluster may be gone permanently.
     Command.KEEP_TOPIC: _removal(

@@ -5,7 +5,7 @@ PRESENT only if this was observed. Otherwise it is UNKNOWN and contains the reas
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from clusterlink_engine.admin.brokers import topic_settings
@@ -67,21 +67,22 @@ class LinkCheck:
         return self._engine.state_topic
 
     async def check(
-        self, link: Link, topics: Collection[str], *, seconds: float = DEFAULT_SECONDS, is_new: bool = False
+        self, link: Link, topics: Mapping[str, str], *, seconds: float = DEFAULT_SECONDS, is_new: bool = False
     ) -> list[Check]:
         """Check everything that a link needs. The link need not exist.
 
         Args:
             link: Link to check. Without a cluster id, any remote cluster except the local one is
                 accepted.
-            topics: Source topics that are mirrored or will be.
+            topics: Source topics that are mirrored or will be, with the names of their mirror topics. An empty name
+                means the default.
             seconds: Time limit. Whatever is still unknown then is reported as UNKNOWN.
             is_new: Whether the link does not exist yet.
         """
         async with self._room[is_new]:
             return await self._check(link, topics, seconds)
 
-    async def _check(self, link: Link, topics: Collection[str], seconds: float) -> list[Check]:
+    async def _check(self, link: Link, topics: Mapping[str, str], seconds: float) -> list[Check]:
         engine = self._engine
         remote = ClusterCheck(Side.REMOTE, link.remote.bootstrap_servers, link.remote.security, seconds)
         local = ClusterCheck(Side.LOCAL, engine.bootstrap_servers, engine.security, seconds)
@@ -98,14 +99,15 @@ class LinkCheck:
             found = [await rows for rows in [asyncio.gather(*looks) for looks in sides]]
             identity = await _identity(link, local, remote, engine.state_topic)
             # Last, because it can take many requests, and other rows must not run out of time for that.
-            found[1] += await check_topic_limits(link, sources, engine.events_topic, local, remote)
+            mirrors = subjects[Side.LOCAL, Scope.MIRROR_TOPICS].names
+            found[1] += await check_topic_limits(link, sources, mirrors, engine.events_topic, local, remote)
         finally:
             remote.close()
             local.close()
         guard = [_write_guard(engine.write_guard(), uses_iam=engine.security.uses_iam)]
         return [*remote.connection, identity, *found[0], *local.connection, *found[1], *guard]
 
-    async def _subjects(self, link: Link, topics: Collection[str], remote: ClusterCheck, seconds: float) -> Subjects:
+    async def _subjects(self, link: Link, topics: Mapping[str, str], remote: ClusterCheck, seconds: float) -> Subjects:
         try:
             async with asyncio.timeout(seconds * STEP):
                 return await subjects_of(

@@ -44,13 +44,13 @@ class _Found:
 
 
 async def subjects_of(
-    link: Link, topics: Collection[str], state_topic: str, events_topic: str, remote: Cluster | None
+    link: Link, topics: Mapping[str, str], state_topic: str, events_topic: str, remote: Cluster | None
 ) -> Subjects:
     """Return the names of all resources on which a link needs permissions.
 
     Args:
         link: The link.
-        topics: Source topics that are mirrored or will be.
+        topics: See `LinkCheck.check`.
         state_topic: Name of the engine's state topic.
         events_topic: Name of the engine's events topic.
         remote: Source cluster for looking up what the filters select, or None if it is unreachable.
@@ -60,6 +60,7 @@ async def subjects_of(
     no_topics = "no source topic is mirrored or selected by a filter yet; add the topics to check with --topic"
     no_groups = f"no consumer group matches the filters{found.trouble and ': '}{found.trouble}"
     sources = {*topics, *(named(auto.filters) if auto.enable else ()), *found.topics}
+    mirrors = {name for topic in sources if is_topic_name(name := topics.get(topic) or link.topic_prefix + topic)}
     groups = {*_by_name(sync.group_filters), *found.groups}
     prefix = link.topic_prefix if sync.group_prefix else ""
     group_name = f"{ENGINE_PREFIX}{state_topic}"
@@ -69,9 +70,7 @@ async def subjects_of(
         (Side.LOCAL, Scope.ENGINE_GROUP): ResourceNames((group_name,)),
         # This id is never used, so the check cannot disturb a transaction.
         (Side.LOCAL, Scope.ENGINE_TRANSACTIONS): ResourceNames((f"{group_name}-check",)),
-        (Side.LOCAL, Scope.MIRROR_TOPICS): ResourceNames.of(
-            [name for topic in sources if is_topic_name(name := link.topic_prefix + topic)], no_topics
-        ),
+        (Side.LOCAL, Scope.MIRROR_TOPICS): ResourceNames.of(mirrors, no_topics),
         (Side.REMOTE, Scope.SOURCE_TOPICS): ResourceNames.of(sources, no_topics),
         (Side.LOCAL, Scope.SYNCED_GROUPS): ResourceNames.of([prefix + group for group in groups], no_groups),
         (Side.REMOTE, Scope.SYNCED_GROUPS): ResourceNames.of(groups, no_groups),

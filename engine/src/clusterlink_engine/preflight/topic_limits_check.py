@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin
 from clusterlink_engine.admin.topic_limits import NO_CEILING, Candidate, TopicLimits
 from clusterlink_engine.errors import BrokerRefusedError, Side
-from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_topic_name
+from clusterlink_engine.model.names import MAX_TOPIC_NAME
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.resources import Link
 from clusterlink_engine.model.seeding_settings import HEAD_SETTINGS, NEEDED_FOR_GAPS
@@ -25,7 +25,12 @@ _MAX_COMBINATIONS = 20
 
 
 async def check_topic_limits(
-    link: Link, sources: Sequence[str], events_topic: str, local: ClusterCheck, remote: ClusterCheck
+    link: Link,
+    sources: Sequence[str],
+    mirrors: Sequence[str],
+    events_topic: str,
+    local: ClusterCheck,
+    remote: ClusterCheck,
 ) -> list[Check]:
     """Return the rows about the settings that the mirrors of these source topics need. No topic is changed."""
     rows: list[Check] = []
@@ -33,7 +38,7 @@ async def check_topic_limits(
     async def look(row: Check) -> Check:
         assert local.cluster is not None  # noqa: S101 - `bounded` looks
         limits = TopicLimits(local.cluster, TopicAdmin(local.cluster))
-        new = Candidate(await _unused_name(local.cluster, link.topic_prefix, sources))
+        new = Candidate(await _unused_name(local.cluster, link.topic_prefix, mirrors))
         defaults = await limits.defaults(new)
         if not defaults:
             return row.found(
@@ -50,9 +55,8 @@ async def check_topic_limits(
     return [await local.bounded(_row("topic settings"), look), *rows]
 
 
-async def _unused_name(cluster: Cluster, prefix: str, sources: Sequence[str]) -> str:
+async def _unused_name(cluster: Cluster, prefix: str, names: Sequence[str]) -> str:
     """Return the name of a topic that does not exist, and that the engine is most likely allowed to create."""
-    names = [name for topic in sources if is_topic_name(name := prefix + topic)]
     found = await cluster.topics(names) if names else {}
     unused = (name for name in names if name not in found or found[name].error == Code.UNKNOWN_TOPIC_OR_PARTITION)
     return next(unused, f"{names[0][:200] + '-' if names else prefix}{ENGINE_PREFIX}check"[:MAX_TOPIC_NAME])

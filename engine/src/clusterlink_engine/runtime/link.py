@@ -364,7 +364,7 @@ class LinkRuntime:
             detached.source_topic
             for detached in view.detached.values()
             if detached.remote_cluster_id == link.remote.cluster_id
-            and detached.name == link.topic_prefix + detached.source_topic
+            and (detached.renamed_on == link.name or detached.name == link.topic_prefix + detached.source_topic)
         }
 
     def _synced_mirrors(self, direction: Direction) -> list[MirrorTopic]:

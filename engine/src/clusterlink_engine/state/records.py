@@ -49,13 +49,15 @@ PLAIN_VERSION = 9
 # Groups of fields of a mirror topic. They are stored next to the other fields.
 _GROUPS: Mapping[str, type[Stored]] = {"origin": Origin, "seed": Seed, "stopping": Stopping, "replacement": Replacement}
 
-# What version 10 has added: fields of a mirror topic with their defaults, warnings, and properties of a link.
+# What version 10 has added: fields of mirror topics with their defaults, warnings, and properties of a link.
 _NEW_FIELDS = {
     "terms": Terms().model_dump(),
     "cohort": None,
     "saved_ends": {},
     "retention_ms": 0,
     "acknowledged_ends": {},
+    "renamed": False,
+    "renamed_on": "",
 }
 _NEW_WARNINGS = {MirrorWarning.GROUPS_STILL_ACTIVE}
 _NEW_PROPERTIES = {GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR}
@@ -138,8 +140,8 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
     content = value.model_dump(mode="json", by_alias=True)
     if isinstance(value, MirrorTopic):
         content = _flat(content)
-    elif isinstance(value, DetachedMirror) and not value.retention_ms:
-        del content["retention_ms"]
+    elif isinstance(value, DetachedMirror):
+        content = _without_unused(content)
     version = VERSION if _is_new(content) else PLAIN_VERSION
     if keyring.current:
         use = _use(type(value), content)
@@ -189,6 +191,11 @@ def _flat(mirror: Mapping[str, Any]) -> dict[str, Any]:
     fields = {name: value for name, value in mirror.items() if name not in _GROUPS}
     fields.update(item for group in _GROUPS for item in mirror[group].items())
     fields["before"] = fields["before"] and _flat(fields["before"])
+    return _without_unused(fields)
+
+
+def _without_unused(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Leave out the new fields that have their defaults."""
     return {name: value for name, value in fields.items() if name not in _NEW_FIELDS or value != _NEW_FIELDS[name]}
 
 

@@ -122,6 +122,9 @@ class Resource(Protocol[S]):
     def identify(self, session: S, state: Object) -> Object:
         """Return the identity of an object. Parts of it may be unknown or null, as in the state."""
 
+    def chosen(self, session: S | None, state: Object) -> Object:
+        """Return the computed values that a configuration must set, because a plan would change them otherwise."""
+
 
 class DataSource(Protocol[S]):
     """A data source type."""

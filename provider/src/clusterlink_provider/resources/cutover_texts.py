@@ -78,8 +78,13 @@ def _listing(title: str, lines: list[str], preview: v1.ChangeMirrorTopicsRespons
     return "\n\n".join(parts)
 
 
-def failback(link: v1.Link | None) -> str:
-    """Return what a failback needs first. Empty if the link allows it, or is not known."""
+def failback(link: v1.Link | None, renamed: list[str]) -> str:
+    """Return what a failback needs first. Empty if the link allows it, or is not known.
+
+    `renamed` are those of the mirror topics that have other names than their sources.
+    """
+    if renamed and link is not None and not link.topic_prefix:
+        return f"There is no failback for mirror topics with other names than their sources: {some_of(renamed)}."
     if link is None or link.mode != v1.LINK_MODE_DESTINATION:
         return ""
     if link.topic_prefix:

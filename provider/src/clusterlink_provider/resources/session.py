@@ -200,6 +200,7 @@ class Session:
         links: Links of the engine, with the planned changes.
         link_names: Links in Terraform's state.
         mirror_names: Mirror topics in Terraform's state.
+        replaced_mirrors: Those of them that the plan replaces by one with another name.
         planned_links: Links that the plan creates and destroys.
         planned_mirrors: Mirror topics that the plan creates and destroys.
         planned_stops: Number of promotes and failovers that the plan has had so far, by link and status.
@@ -213,6 +214,7 @@ class Session:
         self.links = Links(client.list_links)
         self.link_names = NamesInState()
         self.mirror_names = NamesInState()
+        self.replaced_mirrors = NamesInState()
         self.planned_links = PlannedNames()
         self.planned_mirrors = PlannedNames()
         self.planned_stops = Tally()

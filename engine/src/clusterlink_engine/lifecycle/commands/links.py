@@ -25,6 +25,7 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.recipients import new_recipient
+from clusterlink_engine.model.renaming import check_acl_sync
 from clusterlink_engine.model.resources import Link, LinkMode, LinkSpec, Phase, RemoteCluster
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
@@ -151,8 +152,10 @@ class Links:
             NotFoundError: The link does not exist.
         """
         link = self.get(name)
-        mirrored = {mirror.source_topic for mirror in self._state.mirrors_of(name) if mirror.phase is not Phase.STOPPED}
-        return await self._preflight.check(link, mirrored | set(topics), seconds=seconds)
+        mirrored = {
+            one.source_topic: one.name for one in self._state.mirrors_of(name) if one.phase is not Phase.STOPPED
+        }
+        return await self._preflight.check(link, dict.fromkeys(topics, "") | mirrored, seconds=seconds)
 
     async def check_new(self, spec: LinkSpec, topics: Collection[str], seconds: float) -> Sequence[Check]:
         """Check the requirements of a link that does not exist yet.
@@ -162,7 +165,7 @@ class Links:
         """
         await self._check(spec)
         link = _link(spec, link_id="", producer_id=-1)
-        found = await self._preflight.check(link, topics, seconds=seconds, is_new=True)
+        found = await self._preflight.check(link, dict.fromkeys(topics, ""), seconds=seconds, is_new=True)
         if self._state.can_encrypt or not secrets_of(link):
             return found
         key = Check("key for the link's secrets", Side.LOCAL, Feature.STATE, Status.MISSING, is_required=True)
@@ -189,6 +192,7 @@ class Links:
             _check_mode(link, changed.mode)
             await self._check(changed, link)
             self._check_overrides(changed)
+            check_acl_sync(changed, self._state.mirrors_of(link.name))
             self._check_secrets(changed, fields)
             if _SASL not in fields:
                 _check_recipient(link, changed.remote)
@@ -197,7 +201,7 @@ class Links:
             changed, _ = await self.try_out(changed, link, fields)
             if changed == link:
                 return link
-            await self._state.write(changed)
+            await self._state.write(changed, guard=lambda: check_acl_sync(changed, self._state.mirrors_of(link.name)))
             if changed.paused and not link.paused:
                 for mirror in self._state.mirrors_of(link.name):
                     await self._coordinator.wait_until_stopped(mirror.name)

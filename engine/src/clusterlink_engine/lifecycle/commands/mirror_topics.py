@@ -27,7 +27,7 @@ from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, require_creation, source_of
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
-from clusterlink_engine.model import transitions
+from clusterlink_engine.model import renaming, transitions
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
 from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, Stored, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
@@ -44,6 +44,7 @@ log = logging.getLogger(__name__)
 # shows the same state as the next plan of Terraform.
 _FIRST_PROBE_SECONDS = 5.0
 
+_NAME_FIELD = "mirror_topic.name"
 _REPLICAS_FIELD = "mirror_topic.replication_factor"
 
 
@@ -88,14 +89,9 @@ class MirrorTopics:
             existing = self._state.mirrors.get(name)
             if existing is not None:
                 if not client_token or existing.client_token != client_token:
-                    raise AlreadyExistsError(
-                        f'The mirror topic "{name}" already exists on the link "{existing.link}". To manage it '
-                        f"with Terraform, import it as {existing.link}/{name}.",
-                        field=SOURCE_FIELD,
-                        reason="MIRROR_TOPIC_EXISTS",
-                    )
+                    raise _exists(existing, spec)
             else:
-                self._check_link(link)  # It may have been deleted while this request waited for the lock.
+                self._check_link(link, spec)  # It may have changed while this request waited for the lock.
                 source = await source_of(self._local_worker[link.name].inbound.source, spec.source_topic)
                 if spec.automatic:
                     self._check_partitions(link, len(source.partitions))
@@ -107,7 +103,7 @@ class MirrorTopics:
                 self._creation.new.add(name)
                 earlier = [key_of("detached", name), key_of("former", name)]
                 gone = [key for key in earlier if self._state.get(key) is not None]
-                await self._state.write(mirror, gone=gone, guard=lambda: self._check_link(link))
+                await self._state.write(mirror, gone=gone, guard=lambda: self._check_link(link, spec))
         return await self._until_created(name, settled=not spec.automatic)
 
     async def _until_created(self, name: str, *, settled: bool = True) -> MirrorTopic:
@@ -316,6 +312,7 @@ class MirrorTopics:
             paused=spec.paused,
             client_token=client_token,
             automatic=spec.automatic,
+            renamed=spec.is_renamed(link.topic_prefix),
             knows_groups=True,
         )
         present = await self._topics.find(name)
@@ -325,9 +322,9 @@ class MirrorTopics:
         detached = self._state.detached.get(name)
         if detached is None:
             raise AlreadyExistsError(
-                f'The local cluster already has a topic "{name}", which is not a detached mirror topic. Use a link with a '
-                "topic prefix, or delete the topic if no application needs it.",
-                field=SOURCE_FIELD,
+                f'The local cluster already has a topic "{name}", which is not a detached mirror topic. Give the mirror '
+                "topic another name, or delete the topic if no application needs it.",
+                field=_NAME_FIELD if mirror.renamed else SOURCE_FIELD,
                 reason="TOPIC_EXISTS",
             )
         if detached.retention_ms and not spec.retention_ms:
@@ -416,8 +413,27 @@ class MirrorTopics:
                 reason="TOO_MANY",
             )
 
-    def _check_link(self, link: Link) -> None:
-        if link_of(self._state, link.name).link_id != link.link_id:
+    def _check_link(self, link: Link, spec: MirrorTopicSpec) -> None:
+        """Raise RequestError unless the link is still the same, and can have this mirror topic."""
+        current = link_of(self._state, link.name)
+        if current.link_id != link.link_id:
             raise FailedPreconditionError(
                 f'The link "{link.name}" was re-created during this request; try again.', reason="LINK_REPLACED"
             )
+        renaming.check_new_mirror(spec, current, self._state.mirrors.values())
+
+
+def _exists(existing: MirrorTopic, spec: MirrorTopicSpec) -> AlreadyExistsError:
+    if existing.source_topic != spec.source_topic:
+        return AlreadyExistsError(
+            f'The name "{existing.name}" belongs to the mirror topic of "{existing.source_topic}" on the link '
+            f'"{existing.link}". Give the mirror topic of "{spec.source_topic}" another name.',
+            field=_NAME_FIELD if spec.name else SOURCE_FIELD,
+            reason="MIRROR_TOPIC_EXISTS",
+        )
+    return AlreadyExistsError(
+        f'The mirror topic "{existing.name}" already exists on the link "{existing.link}". To manage it with Terraform, '
+        f"import it as {existing.link}/{existing.name}.",
+        field=SOURCE_FIELD,
+        reason="MIRROR_TOPIC_EXISTS",
+    )

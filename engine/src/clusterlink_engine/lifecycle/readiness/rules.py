@@ -207,7 +207,10 @@ def _acls(facts: Facts, mirrors: Sequence[MirrorTopic]) -> Finding:
     elif missing := _missing_acls(facts, mirrors, source.value.acls, local.value.acls):
         names = list(map(str, missing))
         status = Status.NOT_READY if any(acl.permission_type == "ALLOW" for acl in missing) else Status.WARNING
-        remedy = "Create them for the prefixed names." if facts.link.topic_prefix else "Create them, or use ACL sync."
+        has_other_names = facts.link.topic_prefix or any(mirror.renamed for mirror in mirrors)
+        remedy = (
+            "Create them for the names of the mirror topics." if has_other_names else "Create them, or use ACL sync."
+        )
         text = f"The local cluster lacks {counted(len(names), 'ACL')}: {some_of(names, 3)}. {remedy}"
         found = Finding(Code.ACLS, status, text, "", names)
     return _dated(found, source, local)
@@ -293,6 +296,15 @@ def _replicas(facts: Facts, mirrors: Sequence[MirrorTopic]) -> Finding:
 
 
 def _failback(facts: Facts) -> Finding:
+    found = _failback_of_link(facts)
+    names = [one.mirror.name for one in facts.topics if one.mirror.renamed]
+    if not names or facts.link.topic_prefix:
+        return found
+    text = f"There is no failback for mirror topics with other names than their sources: {some_of(names)}."
+    return found._replace(status=max(found.status, Status.WARNING), text=f"{text} {found.text}")
+
+
+def _failback_of_link(facts: Facts) -> Finding:
     link, known = facts.link, facts.failback_needs
     if link.topic_prefix:
         return Finding(

@@ -277,8 +277,8 @@ def _refusal(error: BrokerRefusedError) -> FailedPreconditionError:
     text = str(error)
     if error.code == Code.INVALID_TOPIC_EXCEPTION:
         text += (
-            ' Kafka uses the same metric names for "." and "_", so topic names must not differ only in these characters. Use a '
-            "link with a different `topic_prefix`."
+            ' Kafka uses the same metric names for "." and "_", so topic names must not differ only in these characters. '
+            "Choose another name for the mirror topic."
         )
     return FailedPreconditionError(text, field=_field_of(error), reason=error.name)
 

@@ -100,6 +100,7 @@ class Removal:
             topic_id=mirror.topic_id,
             remote_cluster_id=link.remote.cluster_id,
             retention_ms=mirror.retention_ms,
+            renamed_on=link.name if mirror.renamed else "",
             log_ends=log_ends,
             unread=unread,
             producer_ids=(link.producer_id, *(assignment.gap_producer_ids if assignment is not None else ()))

@@ -9,7 +9,8 @@ from clusterlink_provider.framework.server.core import Core
 
 def generate(core: Core[Any], request: pb.GenerateResourceConfig.Request) -> pb.GenerateResourceConfig.Response:
     """Return the shortest configuration for a state."""
-    schema = core.resource(request.type_name).schema
+    resource = core.resource(request.type_name)
+    schema = resource.schema
     state = convert.value_from_pb(schema.type, request.state)
-    config = None if state is None else planning.shortest_config(schema.attributes, state)
+    config = state and {**planning.shortest_config(schema.attributes, state), **resource.chosen(core.session, state)}
     return pb.GenerateResourceConfig.Response(config=convert.value_to_pb(schema.type, config))

@@ -81,7 +81,8 @@ class OrderlyAction(BulkAction):
 
 def caution_of_stop(session: Session, link: str, names: Sequence[str], status: str) -> str:
     """Return what a failback needs, and name the resources, whose next plan would want to undo a promote or failover."""
-    texts = [cutover_texts.failback(session.links.with_known_mode(link))]
+    renamed = {topic.name for topic in session.mirror_topics_of(link) if topic.name != topic.source_topic}
+    texts = [cutover_texts.failback(session.links.with_known_mode(link), sorted(renamed.intersection(names)))]
     if managed := [name for name in names if session.mirror_names.contains(name)]:
         texts.append(
             f"Terraform manages {some_of(managed)}: set `status` of these resources to {status} instead, or their next plan "

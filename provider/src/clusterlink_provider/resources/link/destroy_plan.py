@@ -71,8 +71,8 @@ def _warn_of_others(context: PlanContext[Session], link: str, count: int, dispos
         context.diagnostics.warning(
             "Replaced link has live mirror topics",
             f"{live}, and the engine refuses to delete a link while it has any. Mirror topics of this configuration that refer "
-            "to the link are replaced with it if its name or prefix changes. For all others, set `replace_triggered_by` in "
-            "their lifecycle block, or remove them first.",
+            "to the link are replaced with it if its name changes, or its prefix if they have no `name`. For all others, set "
+            "`replace_triggered_by` in their lifecycle block, or remove them first.",
             min(context.replace, key=str, default=()),
         )
 

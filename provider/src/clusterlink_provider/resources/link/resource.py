@@ -129,3 +129,7 @@ class LinkResource:
     def identify(self, session: Session, state: Object) -> Object:
         """Return the cluster id and the name."""
         return identities.identify(self.identity, session, state)
+
+    def chosen(self, session: Session | None, state: Object) -> Object:  # noqa: ARG002 - for other resources
+        """Return nothing, because a link keeps all computed values."""
+        return {}

@@ -36,8 +36,8 @@ SCHEMA = Schema(
             nested=remote_cluster_schema.REMOTE_CLUSTER,
         ),
         "topic_prefix": Attribute(
-            description="Prefix for the names of all mirror topics of the link, unique on the engine. Default: none, so mirror "
-            "topics have the names of their source topics. A change replaces the link and its mirror topics.",
+            description="Prefix for the names of the link's mirror topics that have no `name`, unique on the engine. Default: "
+            "none, so they have the names of their source topics. A change replaces the link and these mirror topics.",
             type=cty.STRING,
             optional=True,
             computed=True,

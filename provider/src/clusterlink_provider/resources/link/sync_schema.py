@@ -71,8 +71,8 @@ _ACL_FILTER = {
 
 ACL_SYNC = {
     "enable": Attribute(
-        description="Whether to copy ACLs. Not allowed with `topic_prefix`. Default false. A change is made in place, and "
-        "existing copies are kept.",
+        description="Whether to copy ACLs. Not allowed with `topic_prefix`, or with a mirror topic that has another name than "
+        "its source. Default false. A change is made in place, and existing copies are kept.",
         type=cty.BOOL,
         optional=True,
         computed=True,

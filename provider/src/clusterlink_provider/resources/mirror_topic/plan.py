@@ -19,6 +19,7 @@ from clusterlink_provider.resources.mirror_topic import (
     destroy_plan,
     failure,
     last_applied,
+    naming,
     retention,
     source_wait,
     stop_history,
@@ -29,7 +30,6 @@ from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
 from clusterlink_provider.resources.mirror_topic.stopping import RESTORE_ADVICE
 from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
 from clusterlink_provider.resources.session import Session
-from clusterlink_provider.resources.validators import TOPIC_NAME_LIMIT
 
 # Limit for each new mirror topic, so that a plan is quick even if the source is unavailable.
 _CHECK_SECONDS: Final = 3.0
@@ -44,7 +44,7 @@ def plan(context: PlanContext[Session]) -> None:
     if context.prior is not None and (planned is None or context.replace):
         destroy_plan.check(context, context.prior)
     if planned is not None and session is not None:
-        _plan_name(context, session, planned)
+        naming.plan(context, session, planned)
     if session is not None:
         warn_if_recreated(context, session.planned_mirrors, "mirror topic")
     if planned is None:
@@ -155,7 +155,7 @@ def _is_left_over(context: PlanContext[Session], planned: Object) -> bool:
             convert.to_message(planned), token="", seconds=_CHECK_SECONDS, validate_only=True
         )
     except EngineError as error:
-        return error.code is grpc.StatusCode.ALREADY_EXISTS
+        return error.code is grpc.StatusCode.ALREADY_EXISTS and error.reason != naming.SOURCE_ALREADY_MIRRORED
     return False
 
 
@@ -233,39 +233,6 @@ def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) ->
     stop_plan.check_new_stop(context, prior, planned)
 
 
-def _plan_name(context: PlanContext[Session], session: Session, planned: Object) -> None:
-    """Plan the name from the link's prefix, which this session may be about to change."""
-    link, source = planned["link"], planned["source_topic"]
-    if isinstance(link, Unknown) or isinstance(source, Unknown):
-        return
-    prefix = session.links.prefix_of(link)
-    if prefix is None or isinstance(prefix, Unknown):
-        return
-    expected = prefix + source
-    given = context.config.get("name")
-    if is_known(given) and given != expected:
-        context.diagnostics.error(
-            "Invalid mirror topic name",
-            f'The mirror topic of "{source}" on the link {link} must have the name "{expected}" (topic_prefix + source_topic), '
-            f'not "{given}". Use that name, or omit `name`.',
-            ("name",),
-        )
-        return
-    if len(expected) > TOPIC_NAME_LIMIT:
-        context.diagnostics.error(
-            "Name too long",
-            f"With the prefix of the link, the name has {len(expected)} characters, but Kafka's limit is {TOPIC_NAME_LIMIT}.",
-            ("source_topic",),
-        )
-        return
-    if given is None:
-        planned["name"] = expected
-    if context.prior is None:
-        planned["id"] = f"{link}/{expected}"
-    elif context.prior["name"] != expected:
-        context.replace.add(("name",))
-
-
 def _validate_create(context: PlanContext[Session], session: Session, planned: Object) -> None:
     link = planned["link"]
     if isinstance(link, Unknown) or not _is_config_known(context):
@@ -313,12 +280,15 @@ def _report_create_error(context: PlanContext[Session], session: Session, planne
     if error.reason in _REPLICA_REASONS:  # The topic was detached, and this create attaches it again.
         _warn_of_replicas(context, error)
         return
+    if error.reason == naming.SOURCE_ALREADY_MIRRORED:
+        naming.report_second_mirror(context, session, planned, error)
+        return
     if error.code is grpc.StatusCode.ALREADY_EXISTS and is_known(name):
         if session.mirror_names.contains(name):
             # The object is in the state, so this create is the second half of a replacement.
             return
         found = session.client.get_mirror_topic(name)
-        if found is not None:
+        if found is not None and found.source_topic == planned["source_topic"]:
             identifier = f"{found.link}/{found.name}"
             context.diagnostics.error(
                 "Mirror topic already exists",

@@ -14,6 +14,7 @@ from clusterlink_provider.resources.mirror_topic import (
     convert,
     failure,
     last_applied,
+    naming,
     plan,
     source_wait,
     stop_history,
@@ -197,6 +198,10 @@ class MirrorTopicResource:
     def identify(self, session: Session, state: Object) -> Object:
         """Return the cluster id, the link and the name."""
         return identities.identify(self.identity, session, state)
+
+    def chosen(self, session: Session | None, state: Object) -> Object:
+        """Return the name, unless it is known to be the default."""
+        return {"name": state["name"]} if naming.is_renamed(session, state) else {}
 
 
 def _find(session: Session, wanted: v1.MirrorTopic) -> v1.MirrorTopic | None:

@@ -39,8 +39,9 @@ SCHEMA = Schema(
             validators=(validators.legal_name,),
         ),
         "name": Attribute(
-            description="Name of the mirror topic. It must be the `topic_prefix` of the link followed by `source_topic`. "
-            "Default: that name. A change replaces the mirror topic.",
+            description="Whole name of the mirror topic on the local cluster. Default: the `topic_prefix` of the link followed "
+            "by `source_topic`. Any other name allows no failback of this mirror topic, and no `acl_sync` on its link. A "
+            "change replaces the mirror topic.",
             type=cty.STRING,
             optional=True,
             computed=True,

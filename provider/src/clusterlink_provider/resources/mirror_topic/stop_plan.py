@@ -36,9 +36,10 @@ def check_new_stop(context: PlanContext[Session], prior: Object, planned: Object
     if prior.get("direction") == REVERSED:
         mirror = f"{mirror} was reversed: the topic {prior['source_topic']} on the remote cluster"
     link = None if session is None else try_read(lambda: session.links.with_known_mode(prior["link"]))
+    failback = cutover_texts.failback(link, [prior["name"]] if prior["name"] != prior["source_topic"] else [])
     context.diagnostics.warning(
         "Terraform cannot undo this",
-        f"{mirror} becomes a normal topic {_MEANINGS[wanted]} {cutover_texts.failback(link) or stopping.RESTORE_ADVICE}",
+        f"{mirror} becomes a normal topic {_MEANINGS[wanted]} {failback or stopping.RESTORE_ADVICE}",
         ("status",),
     )
     if wanted == "PROMOTED":

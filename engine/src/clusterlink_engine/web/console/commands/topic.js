@@ -21,6 +21,7 @@ export function createTopic(link, done) {
     mirror_topic: {
       link: link.name,
       source_topic: (values.source_topic ?? "").trim(),
+      name: (values.name ?? "").trim(),
       replication_factor: Number(values.replication_factor) || 0,
       config: fromLines(values.config),
     },
@@ -31,6 +32,12 @@ export function createTopic(link, done) {
     isForm: true,
     fields: [
       { name: "source_topic", label: "Source topic", path: "mirror_topic.source_topic" },
+      {
+        name: "name",
+        label: "Name on this cluster",
+        help: "Leave it empty for the prefix of the link and the same name. Another name allows no failback.",
+        path: "mirror_topic.name",
+      },
       {
         name: "replication_factor",
         label: "Replication factor",

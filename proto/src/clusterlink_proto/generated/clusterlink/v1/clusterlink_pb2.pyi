@@ -828,7 +828,8 @@ global___AutoCreateMirrorTopics = AutoCreateMirrorTopics
 @typing.final
 class AclSync(google.protobuf.message.Message):
     """Copies the ACLs that the filters select from the source to the local cluster, and deletes the
-    copies of ACLs that the source no longer has. Not allowed with a topic prefix.
+    copies of ACLs that the source no longer has. Not allowed with a topic prefix, or with a mirror topic
+    that has another name than its source.
     """
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
@@ -1574,7 +1575,9 @@ class MirrorTopic(google.protobuf.message.Message):
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
-    """The topic_prefix of the link followed by source_topic."""
+    """Name on the local cluster. Empty in a create means the topic_prefix of the link followed by source_topic.
+    Any other name allows no failback of this mirror topic, and no ACL sync on its link.
+    """
     source_topic_id: builtins.str
     topic_id: builtins.str
     partition_count: builtins.int
@@ -1921,8 +1924,8 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     """Only validates the request: reads the source topic, but creates and stores nothing."""
     @property
     def mirror_topic(self) -> global___MirrorTopic:
-        """May contain link, source_topic, replication_factor, config, retention_ms, paused and name. The name must
-        match the link's prefix.
+        """May contain link, source_topic, replication_factor, config, retention_ms, paused and name. A link has
+        at most one mirror topic for each source topic.
         """
 
     def __init__(

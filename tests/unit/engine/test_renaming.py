@@ -1,0 +1,80 @@
+"""What a mirror topic with a name of the user's choice rules out."""
+
+import pytest
+
+from clusterlink_engine.api.actions import Action, allowed
+from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, Side
+from clusterlink_engine.lifecycle.readiness.facts import Facts, Known, Limits, Topic
+from clusterlink_engine.lifecycle.readiness.rules import findings
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.lag import TopicLag
+from clusterlink_engine.model.renaming import check_acl_sync, check_new_mirror
+from clusterlink_engine.model.resources import AclSync, LinkMode, Phase
+from clusterlink_engine.model.specs import MirrorTopicSpec
+from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.model.transitions import Command
+from clusterlink_engine.preflight.permissions import Scope
+from clusterlink_engine.preflight.resources import subjects_of
+from clusterlink_proto import v1
+from tests.support.fake_advice import consequences_of
+from tests.support.stored import LINK, mirror_topic
+
+_WITH_ACLS = LINK.model_copy(update={"acl_sync": AclSync(enable=True)})
+_BIDIRECTIONAL = LINK.model_copy(update={"mode": LinkMode.BIDIRECTIONAL})
+
+
+def _copy(**fields):
+    return mirror_topic("copy", source_topic="orders", renamed=True, **fields)
+
+
+@pytest.mark.parametrize("phase", Phase)
+@pytest.mark.parametrize("command", [Command.REVERSE_AND_START, Command.REVERSE_AND_PAUSE, Command.RESTORE])
+def test_the_direction_never_changes(command, phase):
+    with pytest.raises(FailedPreconditionError, match='"copy" has another name than its source "orders"') as caught:
+        transitions.outcome(_copy(phase=phase), command)
+    assert caught.value.reason == "MIRROR_TOPIC_RENAMED"
+
+
+def test_no_failback_is_offered_or_promised():
+    active = _copy(phase="ACTIVE")
+    offered = allowed(active, _BIDIRECTIONAL, MirrorTopicState.ACTIVE, has_warnings=False, may_clear=False)
+    assert Action.PROMOTE in offered
+    assert Action.REVERSE not in offered
+    facts = Facts(_BIDIRECTIONAL, [Topic(active, TopicLag(0, 1, 0, 1, 0))], failback_needs=Known([]))
+    (finding,) = (one for one in findings(facts, Limits()) if one.code == "FAILBACK")
+    assert (finding.status.name, "than their sources: copy." in finding.text) == ("WARNING", True)
+
+
+@pytest.mark.parametrize(
+    ("names", "codes"), [(["copy"], {"NO_FAILBACK"}), (["copy", "orders"], {"NO_FAILBACK", "FAILBACK_NEEDS_MODE"})]
+)
+def test_the_preview_of_a_promote_names_what_has_no_failback(names, codes):
+    mirrors = [v1.MirrorTopic(link="l", name=name, source_topic="orders") for name in names]
+    request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_PROMOTE)
+    results = [v1.MirrorTopicResult(mirror_topic=mirror) for mirror in mirrors]
+    found = consequences_of(request, results, {"l": v1.Link(name="l", mode=v1.LINK_MODE_DESTINATION)})
+    assert {one.code for one in found if "FAILBACK" in one.code} == codes
+
+
+def test_acl_sync_is_refused_in_either_order():
+    with pytest.raises(FailedPreconditionError, match='"copy" would not get the ACLs of "orders"'):
+        check_new_mirror(MirrorTopicSpec("l", "orders", "copy"), _WITH_ACLS, [])
+    with pytest.raises(FailedPreconditionError, match="names of their sources: copy"):
+        check_acl_sync(_WITH_ACLS, [mirror_topic(), _copy(phase="ACTIVE")])
+    check_new_mirror(MirrorTopicSpec("l", "orders", "orders"), _WITH_ACLS, [])
+    check_acl_sync(_WITH_ACLS, [mirror_topic(), _copy(phase="STOPPED")])
+    check_acl_sync(LINK, [_copy(phase="ACTIVE")])
+
+
+@pytest.mark.parametrize("name", ["", "third"])
+def test_a_link_has_one_mirror_topic_for_a_source_topic(name):
+    spec = MirrorTopicSpec("l", "orders", name)
+    with pytest.raises(AlreadyExistsError, match="clusterlink mirror delete copy"):
+        check_new_mirror(spec, LINK, [_copy(phase="STOPPED")])
+    check_new_mirror(spec, LINK, [_copy(link="other")])
+
+
+async def test_permissions_are_checked_for_names_that_mirror_topics_can_have():
+    link = LINK.model_copy(update={"topic_prefix": "eu."})
+    found = await subjects_of(link, {"orders": "copy", "new": "", "x" * 249: ""}, "_state", "_events", None)
+    assert found[Side.LOCAL, Scope.MIRROR_TOPICS].names == ("copy", "eu.new")
