@@ -23,6 +23,7 @@ from clusterlink_proto import v1
 
 _READ = {
     *("GetEngine", "GetStatus", "GetHistory", "ListEvents", "ListConsumerGroups", "GetLinkReadiness"),
+    "ListLocalTopics",
     *("GetLink", "ListLinks", "CheckLink", "GetMirrorTopic", "ListMirrorTopics", "GetVerification"),
 }
 _OPERATE = {

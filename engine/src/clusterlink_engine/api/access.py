@@ -1,5 +1,6 @@
 """Authentication, authorization and rate limits of the API, without I/O."""
 
+import base64
 import hashlib
 import hmac
 from collections import Counter, OrderedDict
@@ -8,7 +9,7 @@ from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 from clusterlink_engine.errors import PermissionDeniedError, TooManyCallsError, UnauthenticatedError
-from clusterlink_engine.settings import Api, Role
+from clusterlink_engine.settings import Api, Role, Token
 from clusterlink_proto import v1
 
 _ROLES: Mapping[str, Mapping[str, Role]] = {
@@ -17,6 +18,7 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "GetStatus": Role.VIEWER,
         "GetHistory": Role.VIEWER,
         "ListEvents": Role.VIEWER,
+        "ListLocalTopics": Role.VIEWER,
     },
     "LinkService": {
         "CreateLink": Role.ADMIN,
@@ -73,7 +75,6 @@ PUBLIC_METHODS = frozenset(
     }
 )
 
-_BEARER = "bearer "
 _MAX_RATES = 1024
 
 
@@ -94,13 +95,15 @@ class Access:
 
     def __init__(self, api: Api) -> None:
         """Load the tokens and certificates. Without any, every caller is an admin."""
-        self._tokens = [(token.sha256, Caller(f'the token "{token.name}"', token.role)) for token in api.tokens]
+        self._tokens = api.tokens
         self._certificates = {
             entry.name: Caller(f'the certificate "{entry.name}"', entry.role) for entry in api.certificates
         }
         self.is_open = not self._tokens and not self._certificates
 
-    def identify(self, authorization: str | None, names: Iterable[str], host: str) -> Caller:
+    def identify(
+        self, authorization: str | None, names: Iterable[str], host: str, *, allows_basic: bool = False
+    ) -> Caller:
         """Return the caller of a request.
 
         Args:
@@ -108,6 +111,7 @@ class Access:
                 certificate.
             names: Names in the client's certificate.
             host: Address of the client.
+            allows_basic: Whether to accept the scheme Basic, with the name of a token and the token itself.
 
         Raises:
             UnauthenticatedError: The caller is unknown.
@@ -115,7 +119,10 @@ class Access:
         if self.is_open:
             return Caller(host, Role.ADMIN)
         if authorization is not None:
-            return self._by_token(authorization)
+            scheme, _, value = authorization.partition(" ")
+            if allows_basic and scheme.lower() == "basic":
+                return self._by_key(value)
+            return self._by_token(scheme, value)
         shown = list(names)
         known = [self._certificates[name] for name in shown if name in self._certificates]
         if not known:
@@ -126,17 +133,34 @@ class Access:
             raise UnauthenticatedError("Authentication required: send a token or present a client certificate.")
         return max(known, key=lambda caller: list(Role).index(caller.role))
 
-    def _by_token(self, authorization: str) -> Caller:
-        scheme, token = authorization[: len(_BEARER)], authorization[len(_BEARER) :]
-        found = None
-        if scheme.lower() == _BEARER:
-            hashed = hash_of(token)
-            for expected, caller in self._tokens:  # Compare all tokens, so that the response time reveals nothing.
-                if hmac.compare_digest(hashed, expected):
-                    found = caller
+    def _by_token(self, scheme: str, token: str) -> Caller:
+        found = self._find(token) if scheme.lower() == "bearer" else None
         if found is None:
             raise UnauthenticatedError("Authentication failed: the token is unknown. Check it against api.tokens.")
+        return _caller(found)
+
+    def _by_key(self, encoded: str) -> Caller:
+        try:
+            key, _, secret = base64.b64decode(encoded, validate=True).decode().partition(":")
+        except ValueError:
+            key = secret = ""
+        found = self._find(secret)
+        if found is None or found.name != key:
+            raise UnauthenticatedError(
+                "Authentication failed: the key must be the name of a token in api.tokens, and the secret that token."
+            )
+        return _caller(found)
+
+    def _find(self, token: str) -> Token | None:
+        hashed, found = hash_of(token), None
+        for known in self._tokens:  # Compare all tokens, so that the response time reveals nothing.
+            if hmac.compare_digest(hashed, known.sha256):
+                found = known
         return found
+
+
+def _caller(token: Token) -> Caller:
+    return Caller(f'the token "{token.name}"', token.role)
 
 
 def is_command(method: str, request: object) -> bool:

@@ -98,6 +98,7 @@ def link_spec(message: v1.Link) -> LinkSpec:
             ),
         ),
         config=dict(message.config),
+        property_texts=dict(message.property_texts),
     )
 
 
@@ -298,6 +299,7 @@ def link(
             filters=[v1.Filter(**entry.model_dump()) for entry in stored.auto_create_mirror_topics.filters],
         ),
         config=stored.config,
+        property_texts=stored.property_texts,
         mirror_topic_count=mirror_topics,
     )
     if stored.remote.sasl is not None:

@@ -40,19 +40,22 @@ class Gate:
         self._refusals = Rates(_DETAILED_REFUSALS, clock)
         self.is_open = self._access.is_open
 
-    def identify(self, authorization: str | None, names: Iterable[str], host: str) -> Caller:
+    def identify(
+        self, authorization: str | None, names: Iterable[str], host: str, *, allows_basic: bool = False
+    ) -> Caller:
         """Return the caller of a request, and count the call.
 
         Args:
             authorization: See `Access.identify`.
             names: Names in the client's certificate.
             host: Address of the client.
+            allows_basic: See `Access.identify`.
 
         Raises:
             UnauthenticatedError: The caller is unknown.
             TooManyCallsError: The caller calls too often.
         """
-        caller = self._access.identify(authorization, names, host)
+        caller = self._access.identify(authorization, names, host, allows_basic=allows_basic)
         audit.admit(caller.name)
         self._rates.acquire(caller.name)
         return caller

@@ -46,6 +46,7 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
             "GetStatus": overview.status,
             "GetHistory": overview.history,
             "ListEvents": partial(list_events, leader),
+            "ListLocalTopics": overview.local_topics,
         },
         "LinkService": {**_link_methods(leader), "ListConsumerGroups": overview.consumer_groups},
         "MirrorTopicService": {
@@ -155,8 +156,12 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
             return describe(leader.state.mirror(request.name, request.link), partitions=True)
 
     async def list_all(request: v1.ListMirrorTopicsRequest) -> v1.ListMirrorTopicsResponse:
+        await leader.lags.look(topics.list(request.link, request.names) if request.include_partitions else ())
+        found = topics.list(request.link, request.names)
         return v1.ListMirrorTopicsResponse(
-            mirror_topics=await _described(leader.turns, topics.list(request.link, request.names), describe)
+            mirror_topics=await _described(
+                leader.turns, found, partial(describe, partitions=request.include_partitions)
+            )
         )
 
     async def rebuild(request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
@@ -201,7 +206,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
 def _stop_methods(leader: Leader) -> dict[str, Method]:
     """Return the methods that stop or reverse mirroring."""
-    stops, describe, done = leader.stop_commands, partial(_mirror_topic, leader), partial(_done, leader)
+    stops, done = leader.stop_commands, partial(_done, leader)
 
     async def promote(request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.terms(request.options))
@@ -239,6 +244,7 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
     async def change(request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
         wanted = convert_mirrors.change(request)
         outcomes = await leader.bulk_changes.run(wanted)
+        describe = partial(_mirror_topic, leader, partitions=request.include_partitions)
         results = await _described(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
         response = v1.ChangeMirrorTopicsResponse(results=results)
         if wanted.validate_only:

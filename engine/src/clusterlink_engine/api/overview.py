@@ -1,5 +1,6 @@
 """API methods that show the whole engine: status, history and consumer groups."""
 
+import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from math import isnan
@@ -32,10 +33,16 @@ class OverviewMethods:
         self._describe = describe
         # The last response, and the overview from which it was made.
         self._status: tuple[Snapshot, v1.Status] | None = None
+        self._listing = asyncio.Lock()
 
     async def engine(self, _: v1.GetEngineRequest) -> v1.Engine:
         """Describe the engine."""
         return self._engine()
+
+    async def local_topics(self, _: v1.ListLocalTopicsRequest) -> v1.ListLocalTopicsResponse:
+        """Return the names of all topics of the local cluster."""
+        async with self._listing:  # The metadata of all topics can take many megabytes.
+            return v1.ListLocalTopicsResponse(names=await self._leader.local.topic_names())
 
     def _engine(self) -> v1.Engine:
         leader = self._leader

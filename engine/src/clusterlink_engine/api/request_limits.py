@@ -46,6 +46,9 @@ _LISTS: Mapping[str, int] = {
     "VerifyMirrorTopicsRequest.names": 10_000,
 }
 
+# Maximum number of characters of all keys and values of a map, instead of a limit for each of them.
+_TOTALS: Mapping[str, int] = {"Link.property_texts": 192 * 1024}
+
 # Only the engine fills these fields. A caller may send back a message that it received, so they are
 # dropped instead of rejected.
 _FILLED_BY_ENGINE = frozenset(
@@ -149,6 +152,9 @@ def _sizes_of_entries(field: FieldDescriptor, entries: Any, at: str) -> Iterator
                 yield from _sizes(entry, f"{at}.")
             return
         entries = [text for entry in entries.items() for text in entry]
+    if _name(field) in _TOTALS:
+        yield _Size(field, at, "{:,} characters", sum(map(len, entries)), _TOTALS[_name(field)])
+        return
     longest = max((len(entry) for entry in entries if isinstance(entry, str)), default=0)
     yield _Size(field, at, "an entry of {:,} characters", longest, _TEXT)
 

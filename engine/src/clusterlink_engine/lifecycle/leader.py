@@ -50,7 +50,8 @@ class Leader:
 
     Attributes:
         instance_id: Id of this leadership, as in the claim in the state topic.
-        local_cluster_id: Id of the local cluster.
+        local: Connections to the local cluster.
+        local_cluster_id: Its id.
         local_cluster: Its settings.
         limits: Limits that the commands enforce.
         local_worker: Links and partitions of this process.
@@ -109,6 +110,7 @@ class Leader:
         """
         cluster = membership.cluster
         self.instance_id = instance_id
+        self.local = cluster
         self.local_cluster_id = cluster.cluster_id
         self.local_cluster = settings.local_cluster
         self.limits = settings.limits

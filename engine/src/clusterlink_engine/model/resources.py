@@ -143,6 +143,8 @@ class LinkSpec(Named):
     acl_sync: AclSync = AclSync()
     auto_create_mirror_topics: AutoCreateMirrorTopics = AutoCreateMirrorTopics()
     config: dict[str, str] = Field(default_factory=dict)
+    property_texts: dict[str, str] = Field(default_factory=dict)
+    """Properties as a client of Kafka REST v3 has written them. They have no effect, and may be stale."""
 
 
 class Link(LinkSpec):

@@ -142,6 +142,8 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
         content = _flat(content)
     elif isinstance(value, DetachedMirror):
         content = _without_unused(content)
+    elif isinstance(value, Link) and not value.property_texts:
+        del content["property_texts"]
     version = VERSION if _is_new(content) else PLAIN_VERSION
     if keyring.current:
         use = _use(type(value), content)
@@ -215,6 +217,7 @@ def _is_new(content: Mapping[str, Any]) -> bool:
         _NEW_FIELDS.keys() & content.keys()
         or _NEW_WARNINGS.intersection(content.get("warnings", ()))
         or _NEW_PROPERTIES.intersection(content.get("config", ()))
+        or "property_texts" in content
         or "proxy" in content.get("remote", ())
         or LATER_FIELDS.intersection(content.get("remote", {}).get("sasl") or ())
         or len(content.get("topic_prefix", "")) > _MAX_PLAIN_PREFIX

@@ -70,6 +70,7 @@ _CHANGEABLE = (
     "acl_sync",
     "auto_create_mirror_topics",
     "config",
+    "property_texts",
 )
 
 

@@ -533,6 +533,34 @@ VERIFICATION_STATE_INCOMPLETE: VerificationState.ValueType  # 5
 global___VerificationState = VerificationState
 
 @typing.final
+class ListLocalTopicsRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___ListLocalTopicsRequest = ListLocalTopicsRequest
+
+@typing.final
+class ListLocalTopicsResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: builtins.int
+    @property
+    def names(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """In alphabetical order."""
+
+    def __init__(
+        self,
+        *,
+        names: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["names", b"names"]) -> None: ...
+
+global___ListLocalTopicsResponse = ListLocalTopicsResponse
+
+@typing.final
 class GetEngineRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -665,6 +693,22 @@ class Link(google.protobuf.message.Message):
         ) -> None: ...
         def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
 
+    @typing.final
+    class PropertyTextsEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.str
+        value: builtins.str
+        def __init__(
+            self,
+            *,
+            key: builtins.str = ...,
+            value: builtins.str = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
     NAME_FIELD_NUMBER: builtins.int
     LINK_ID_FIELD_NUMBER: builtins.int
     MODE_FIELD_NUMBER: builtins.int
@@ -686,6 +730,7 @@ class Link(google.protobuf.message.Message):
     ACL_SYNC_FIELD_NUMBER: builtins.int
     WRITE_GUARD_FIELD_NUMBER: builtins.int
     VALIDATION_NOTE_FIELD_NUMBER: builtins.int
+    PROPERTY_TEXTS_FIELD_NUMBER: builtins.int
     name: builtins.str
     link_id: builtins.str
     """Assigned by the engine and never reused."""
@@ -737,6 +782,12 @@ class Link(google.protobuf.message.Message):
     def auto_create_mirror_topics(self) -> global___AutoCreateMirrorTopics: ...
     @property
     def acl_sync(self) -> global___AclSync: ...
+    @property
+    def property_texts(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
+        """Properties as a client of Kafka REST v3 has written them, by name, because such clients compare
+        them as text. They have no effect. They are returned to clients, so they must not contain secrets.
+        """
+
     def __init__(
         self,
         *,
@@ -761,9 +812,10 @@ class Link(google.protobuf.message.Message):
         acl_sync: global___AclSync | None = ...,
         write_guard: global___WriteGuard.ValueType = ...,
         validation_note: builtins.str = ...,
+        property_texts: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "consumer_offset_sync", b"consumer_offset_sync", "remote_cluster", b"remote_cluster", "state_since", b"state_since", "topic_config_sync", b"topic_config_sync"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consumer_offset_sync", b"consumer_offset_sync", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "remote_cluster", b"remote_cluster", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consumer_offset_sync", b"consumer_offset_sync", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
 
 global___Link = Link
 
@@ -1619,7 +1671,7 @@ class MirrorTopic(google.protobuf.message.Message):
 
     @property
     def partitions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MirrorPartition]:
-        """Only in the response of GetMirrorTopic."""
+        """Only in the response of GetMirrorTopic, and of requests with `include_partitions`."""
 
     @property
     def state_since(self) -> google.protobuf.timestamp_pb2.Timestamp:
@@ -1965,8 +2017,11 @@ class ListMirrorTopicsRequest(google.protobuf.message.Message):
 
     LINK_FIELD_NUMBER: builtins.int
     NAMES_FIELD_NUMBER: builtins.int
+    INCLUDE_PARTITIONS_FIELD_NUMBER: builtins.int
     link: builtins.str
     """If it is empty, the mirror topics of all links are returned."""
+    include_partitions: builtins.bool
+    """Whether to fill `partitions` of each mirror topic."""
     @property
     def names(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """If it is set, only mirror topics with these names are returned. At most 10000."""
@@ -1976,8 +2031,9 @@ class ListMirrorTopicsRequest(google.protobuf.message.Message):
         *,
         link: builtins.str = ...,
         names: collections.abc.Iterable[builtins.str] | None = ...,
+        include_partitions: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "names", b"names"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["include_partitions", b"include_partitions", "link", b"link", "names", b"names"]) -> None: ...
 
 global___ListMirrorTopicsRequest = ListMirrorTopicsRequest
 
@@ -2543,6 +2599,7 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     TOGETHER_FIELD_NUMBER: builtins.int
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     START_OFFSET_FIELD_NUMBER: builtins.int
+    INCLUDE_PARTITIONS_FIELD_NUMBER: builtins.int
     action: global___MirrorTopicAction.ValueType
     link: builtins.str
     """Required with `all`. Otherwise, if it is set, every named mirror topic must belong to this link."""
@@ -2568,6 +2625,8 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     """As in ReverseMirrorTopicRequest. Only allowed for a reverse or restore."""
     start_offset: builtins.str
     """As in TruncateAndRestoreMirrorTopicRequest. Not allowed for other actions."""
+    include_partitions: builtins.bool
+    """As in ListMirrorTopicsRequest."""
     @property
     def names(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Names of the mirror topics, at most 10000. Must be empty with `all`."""
@@ -2590,9 +2649,10 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
         together: builtins.bool = ...,
         ignore_transactions: builtins.bool = ...,
         start_offset: builtins.str = ...,
+        include_partitions: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "ignore_transactions", b"ignore_transactions", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
 
 global___ChangeMirrorTopicsRequest = ChangeMirrorTopicsRequest
 
