@@ -5,6 +5,7 @@ the levels, then from command line flags. The last source wins. Unknown keys are
 """
 
 import json
+import logging
 import os
 import tomllib
 from collections.abc import Iterator, Mapping
@@ -14,15 +15,20 @@ from typing import Any, Literal, Self
 from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 
 from clusterlink_engine.address import bootstrap_addresses, parse_address
+from clusterlink_engine.configs import text
+from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.model.limits import Limits
 from clusterlink_engine.security.connection import Security, TlsFiles
-from clusterlink_engine.security.sasl import ROLE_ARN, LocalSasl
+from clusterlink_engine.security.sasl import LocalSasl
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings_api import Api, ApiTls, Certificate, Http, ListenAddress, Role, Token
 from clusterlink_engine.settings_errors import first_problem
 
 # Other modules import all settings from here.
-__all__ = ["Api", "ApiTls", "Certificate", "Http", "Role", "Token"]
+__all__ = ["Api", "ApiTls", "Certificate", "Http", "Limits", "Role", "Token"]
+
+log = logging.getLogger(__name__)
 
 ENVIRONMENT_PREFIX = "CLUSTERLINK_"
 
@@ -46,7 +52,12 @@ class LocalCluster(Security):
     """Local (destination) cluster of this engine. The mirror topics are on this cluster."""
 
     bootstrap_servers: tuple[str, ...] = Field(min_length=1)
-    """Addresses `host:port` of some brokers of the local cluster, as a list or separated by commas. Required."""
+    """Addresses `host:port` of some brokers of the local cluster, as a list or separated by commas. Required,
+    unless `properties_file` has them."""
+
+    properties_file: Path | None = None
+    """Properties file of a Kafka client, such as `client.properties`, with the addresses, the login and the stores.
+    It is read at the start. The other settings of this section take precedence. Default: none."""
 
     name: str = Field(default="", max_length=64)
     """Name of the cluster in the console and in `clusterlink status`, such as "production"."""
@@ -120,33 +131,6 @@ class Peers(Section):
                 f"advertised is required, because other processes cannot connect to {self.listen}; set peers.advertised"
             )
         return self
-
-
-class Limits(Section):
-    """Limits for requests of users."""
-
-    max_links: int = Field(default=10, ge=0)
-    """Maximum number of links on this destination cluster. Default 10, as in Cluster Linking."""
-
-    min_sync_interval_ms: int = Field(default=1000, ge=1)
-    """Shortest interval of a synchronization task in milliseconds. Default 1000. Shorter intervals
-    put unnecessary load on the source brokers."""
-
-    aws_role_arns: tuple[str, ...] = ()
-    """AWS roles that links may assume with the identity of the engine's machine, as a list or separated
-    by spaces. Every admin of the API can use each of them. Default: none."""
-
-    @field_validator("aws_role_arns", mode="before")
-    @classmethod
-    def _listed(cls, value: Any) -> Any:
-        return value.split() if isinstance(value, str) else value
-
-    @field_validator("aws_role_arns")
-    @classmethod
-    def _are_roles(cls, value: tuple[str, ...]) -> tuple[str, ...]:
-        if not all(map(ROLE_ARN.fullmatch, value)):
-            raise ValueError("write each role as arn:aws:iam::ACCOUNT:role/NAME, without wildcards")
-        return value
 
 
 class State(Section):
@@ -307,17 +291,33 @@ def load(
     values: dict[str, Any] = {}
     if path is not None:
         try:
-            values = tomllib.loads(path.read_text(encoding="utf-8"))
-        except OSError as error:
-            raise SettingsError(f"{path}: cannot be read: {error.strerror}") from error
+            values = tomllib.loads(text.read(path))
+        except ConfigError as error:
+            raise SettingsError(str(error)) from error
         except (ValueError, RecursionError) as error:  # Also for too many digits, or too deep nesting.
             raise SettingsError(f"{path}: is not valid TOML: {error}") from error
     _merge(values, _from_environment(environment))
     _merge(values, dict(flags or {}))
+    if isinstance(section := values.get("local_cluster"), dict) and isinstance(section.get("properties_file"), str):
+        values["local_cluster"] = _with_properties(section)
     try:
         return Settings.model_validate(values)
     except ValidationError as error:
         raise SettingsError(first_problem(error, Settings)) from error
+
+
+def _with_properties(section: dict[str, Any]) -> dict[str, Any]:
+    """Return the section `local_cluster` with the values of its properties file that it does not set itself."""
+    from clusterlink_engine.configs.local_cluster import section_in  # Slow to import.
+
+    try:
+        values, warnings = section_in(Path(section["properties_file"]))
+    except ConfigError as error:
+        raise SettingsError(f"local_cluster.properties_file: {error}") from error
+    for warning in warnings:
+        log.warning("local_cluster.properties_file: %s", warning)
+    _merge(values, section)
+    return values
 
 
 def has_local_cluster(environment: Mapping[str, str]) -> bool:
@@ -328,7 +328,7 @@ def has_local_cluster(environment: Mapping[str, str]) -> bool:
 def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
     values: dict[str, Any] = {}
     foreign = (*_FOREIGN_VARIABLES, *_of_services(environment))
-    for name, text in sorted(environment.items()):
+    for name, value in sorted(environment.items()):
         if not name.startswith(ENVIRONMENT_PREFIX) or name.startswith(foreign):
             continue
         *levels, key = name.removeprefix(ENVIRONMENT_PREFIX).lower().split("__")
@@ -339,7 +339,7 @@ def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
                 raise SettingsError(
                     f"{name}: {level} is a section, but another variable sets it to a value; remove one of them"
                 )
-        section[key] = _from_text(text)
+        section[key] = _from_text(value)
     return values
 
 
@@ -355,14 +355,14 @@ def _of_services(environment: Mapping[str, str]) -> Iterator[str]:
             yield from (f"{service}SERVICE_", f"{service}PORT")
 
 
-def _from_text(text: str) -> Any:
+def _from_text(value: str) -> Any:
     """Return the value of an environment variable. A list may be written as JSON."""
-    if text.startswith("["):
+    if value.startswith("["):
         try:
-            return json.loads(text)
+            return json.loads(value)
         except (ValueError, RecursionError):
-            return text
-    return text
+            return value
+    return value
 
 
 def _merge(values: dict[str, Any], others: Mapping[str, Any]) -> None:

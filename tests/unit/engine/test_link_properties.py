@@ -3,7 +3,8 @@
 import pytest
 
 from clusterlink_engine.cli.common import UsageError, properties
-from clusterlink_engine.cli.link_properties import from_lines, put, read
+from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_engine.configs.link_properties import put, read
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_engine.model.topic_settings import CONFIGURABLE
 from clusterlink_proto import v1
@@ -109,15 +110,12 @@ def test_the_engines_own_list_of_settings_is_not_fixed_by_another_change() -> No
         ("consumer.offset.group.filters", '{"groupFilters":["x"]}', "JSON object"),
         ("consumer.offset.group.filters", '{"groupFilters":[{"name":1}]}', "must be strings"),
         ("auto.create.mirror.topics.filters", '{"topicFilters":{}}', "must be a list"),
-        ("sasl.jaas.config", "x", "--password-file"),
-        ("sasl.oauthbearer.client.credentials.client.secret", "x", "--password-file"),
         ("sasl.oauthbearer.extensions", "x", "NAME=VALUE"),
-        ("ssl.keystore.key", "x", "--tls-key-file"),
         ("ssl.endpoint.identification.algorithm", "x", "https or none"),
     ],
 )
 def test_what_is_no_value_is_refused_by_name(name: str, text: str, words: str) -> None:
-    with pytest.raises(UsageError) as caught:
+    with pytest.raises(ConfigError) as caught:
         put(v1.Link(), {name: text})
     assert name in str(caught.value)
     assert words in str(caught.value)
@@ -132,12 +130,3 @@ def test_a_comma_separates_before_a_name_only() -> None:
     }
     with pytest.raises(UsageError, match="is not a property"):
         properties(["retention.ms"])
-
-
-def test_a_file_has_a_property_on_each_line() -> None:
-    assert from_lines("# a comment\n\n acl.sync.ms = 5000\nlink.mode=DESTINATION\n") == {
-        "acl.sync.ms": "5000",
-        "link.mode": "DESTINATION",
-    }
-    with pytest.raises(UsageError, match="is not a property"):
-        from_lines("nothing")

@@ -260,7 +260,9 @@ def test_a_section_with_a_value_of_its_own_is_refused() -> None:
         load(None, {**_LOCAL, "CLUSTERLINK_API": "x", "CLUSTERLINK_API__LISTEN": "127.0.0.1:1"})
 
 
-@pytest.mark.parametrize(("content", "said"), [(b"a = [", "is not valid TOML"), (b"a = '\xff'", "is not valid TOML")])
+@pytest.mark.parametrize(
+    ("content", "said"), [(b"a = [", "is not valid TOML"), (b"a = '\xff'", "cannot be read: it is not text in UTF-8")]
+)
 def test_a_file_that_is_not_toml_is_refused_with_its_name(tmp_path: Path, content: bytes, said: str) -> None:
     file = tmp_path / "clusterlink.toml"
     file.write_bytes(content)

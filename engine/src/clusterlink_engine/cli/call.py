@@ -9,7 +9,8 @@ import grpc
 
 from clusterlink_engine import __version__
 from clusterlink_engine.address import quoted
-from clusterlink_engine.cli.common import UsageError, read_file
+from clusterlink_engine.cli import confluent
+from clusterlink_engine.cli.common import UsageError
 from clusterlink_engine.cli.output import print_error
 from clusterlink_engine.cli.parser import (
     DEFAULT_ENDPOINT,
@@ -18,6 +19,8 @@ from clusterlink_engine.cli.parser import (
     EXIT_BAD_ARGUMENTS,
     TOKEN_VARIABLE,
 )
+from clusterlink_engine.configs import text
+from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_proto.channel import CredentialsError, Tls, open_channel, why_refused, why_unreachable
 
 EXIT_FAILURE = 1
@@ -37,10 +40,15 @@ def run(options: argparse.Namespace) -> int:
     exit_failure: int = getattr(options, "exit_failure", EXIT_FAILURE)
     try:
         with connect(options) as channel:
+            confluent.check_common_options(channel, options)
             code: int = options.run(channel, options)
             return code
     except (UsageError, CredentialsError) as error:
         print_error(str(error))
+        return EXIT_BAD_ARGUMENTS
+    except ConfigError as error:
+        for line in error.lines():
+            print_error(line)
         return EXIT_BAD_ARGUMENTS
     except grpc.RpcError as error:
         print_error(explain(error, options))
@@ -57,7 +65,8 @@ def connect(options: argparse.Namespace) -> grpc.Channel:
     """Return a channel to the engine that the options name.
 
     Raises:
-        UsageError: The address is a URL, or a file cannot be read.
+        UsageError: The address is a URL.
+        ConfigError: A file cannot be read.
         CredentialsError: A token or certificate is unusable.
     """
     return open_channel(endpoint(options), token=_token(options), tls=_tls(options), options=_OPTIONS)
@@ -116,13 +125,13 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
 
 def _token(options: argparse.Namespace) -> str:
     if options.token_file is not None:
-        return read_file(options.token_file).strip()
+        return text.read(options.token_file).strip()
     return os.environ.get(TOKEN_VARIABLE, "")
 
 
 def _tls(options: argparse.Namespace) -> Tls | None:
     ca, certificate, key = (
-        None if path is None else read_file(path)
+        None if path is None else text.read(path)
         for path in (options.ca_file, options.certificate_file, options.key_file)
     )
     return Tls(ca, certificate, key) if options.tls or ca or certificate or key else None

@@ -1,6 +1,7 @@
 """Shared parts of the commands that call an engine: options, API services and confirmations."""
 
 import argparse
+import os
 import re
 import sys
 from collections.abc import Callable, Iterable
@@ -11,6 +12,7 @@ import grpc
 
 from clusterlink_engine.cli.output import print_error
 from clusterlink_engine.cli.parser import Parser, add_global_options
+from clusterlink_engine.configs.properties import Properties
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import Stub
 
@@ -23,7 +25,7 @@ Command = Callable[[grpc.Channel, argparse.Namespace], int]
 _NEXT_PROPERTY = re.compile(r",(?=[a-z][a-z0-9._-]*=)")
 
 # Anything else before an equals sign may be a part of a secret, so errors must not repeat it.
-PROPERTY_NAME = re.compile(r"[\w.-]+")
+_PROPERTY_NAME = re.compile(r"[\w.-]+")
 
 _UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 _DURATION = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?) ?({'|'.join(_UNITS)})?")
@@ -56,7 +58,7 @@ def verbs_of(commands: Any, name: str, text: str) -> Any:
 def add_properties(parser: argparse.ArgumentParser, what: str) -> None:
     """Add the repeatable option for properties."""
     parser.add_argument(
-        "--config", action="append", default=[], metavar="NAME=VALUE[,...]", help=f"{what}; may be repeated"
+        "--config", action="append", default=[], metavar="FILE|NAME=VALUE[,...]", help=f"{what}; may be repeated"
     )
 
 
@@ -94,33 +96,29 @@ def add_transactions_option(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def properties(texts: Iterable[str]) -> dict[str, str]:
-    """Parse properties of the form `name=value`, separated by commas.
+def properties(texts: Iterable[str]) -> Properties:
+    """Return the properties of `--config`: each text is a file, or has the form `name=value`, separated by commas.
 
     Raises:
         UsageError: A part is not a property.
+        ConfigError: A file cannot be used.
     """
-    found: dict[str, str] = {}
-    for number, part in enumerate((part for text in texts for part in _NEXT_PROPERTY.split(text)), 1):
-        name, equals, value = part.partition("=")
-        if not equals or not PROPERTY_NAME.fullmatch(name.strip()):
-            raise UsageError(f"entry {number} of --config is not a property; write it as NAME=VALUE")
-        found[name.strip()] = value.strip()
+    found, number = Properties(), 0
+    for given in texts:
+        if os.path.exists(given):  # noqa: PTH110 - it does not raise for a long text
+            from clusterlink_engine.configs import files  # Slow to import.
+
+            found.extend(files.read(Path(given)))
+            continue
+        for part in _NEXT_PROPERTY.split(given):
+            number += 1
+            name, equals, value = part.partition("=")
+            if not equals or not _PROPERTY_NAME.fullmatch(name.strip()):
+                raise UsageError(
+                    f"entry {number} of --config is not a property; write it as NAME=VALUE, or name a file that exists"
+                )
+            found.put(name.strip(), value.strip(), "")
     return found
-
-
-def read_file(path: Path) -> str:
-    """Read a file that the user named.
-
-    Raises:
-        UsageError: The file cannot be read.
-    """
-    try:
-        return path.read_text(encoding="utf-8")
-    except OSError as error:
-        raise UsageError(f"{path}: cannot be read: {error.strerror}") from error
-    except UnicodeDecodeError as error:
-        raise UsageError(f"{path}: cannot be read: it is not text in UTF-8") from error
 
 
 def is_confirmed(options: argparse.Namespace, what: str, *, only_at_terminal: bool = False) -> bool:

@@ -41,6 +41,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "mirror update": ("clusterlink mirror update orders --retention 90d",),
     "mirror rebuild": ("clusterlink mirror rebuild orders",),
     "mirror clear-warnings": ("clusterlink mirror clear-warnings orders",),
+    "mirror state-transition-error list": ("clusterlink mirror state-transition-error list orders",),
     "mirror delete": (
         "clusterlink mirror delete orders payments",
         "clusterlink mirror delete orders --delete-topic",
@@ -50,6 +51,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "link describe": ("clusterlink link describe dr",),
     "link create": (
         "clusterlink link create dr --remote-bootstrap-server broker-1:9092",
+        "clusterlink link create dr --config client.properties",
         "clusterlink link create dr --remote-bootstrap-server broker-1:9092 --include-topics 'shop.*' "
         "--include-groups '*'",
         "clusterlink link create dr --remote-bootstrap-server broker-1:9093 --username mirror "

@@ -62,6 +62,7 @@ def make_parser() -> Parser:
     )
     parser.add_argument("--version", action=_PrintVersion, nargs=0, help="show the version, and whether it is compiled")
     commands = parser.add_commands(dest="command")
+    parser.optional_word = "kafka"  # As in `confluent kafka link create`.
     for name, text, fill in _COMMANDS:
         commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.", fill=fill)
     add_global_options(parser, is_root=True)
@@ -81,20 +82,22 @@ def _events(parser: Parser) -> None:
 
 
 def _link(parser: Parser) -> None:
-    from clusterlink_engine.cli import link_commands
+    from clusterlink_engine.cli import confluent, link_commands
 
     add_global_options(parser, is_shown=False)
     link_commands.add(parser.add_commands())
+    confluent.add_options(parser)
 
 
 def _mirror(parser: Parser) -> None:
-    from clusterlink_engine.cli import mirror_changes, mirror_commands, mirror_restore
+    from clusterlink_engine.cli import confluent, mirror_changes, mirror_commands, mirror_restore
 
     add_global_options(parser, is_shown=False)
     verbs = parser.add_commands()
     mirror_commands.add(verbs)
     mirror_changes.add(verbs)
     mirror_restore.add(verbs)
+    confluent.add_options(parser)
 
 
 def _verify(parser: Parser) -> None:

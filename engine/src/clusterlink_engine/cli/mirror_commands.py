@@ -17,10 +17,11 @@ from clusterlink_engine.cli.common import (
     properties,
     require_link,
     verb,
+    verbs_of,
 )
 from clusterlink_engine.cli.former_source import former_source
 from clusterlink_engine.cli.lag import behind, missing_records, short_lag, time_of
-from clusterlink_engine.cli.output import is_for_scripts, name_of, number, print_dry_run, show, table
+from clusterlink_engine.cli.output import for_scripts, is_for_scripts, name_of, number, print_dry_run, show, table
 from clusterlink_engine.printable import command_line, duration
 from clusterlink_proto import v1
 
@@ -31,7 +32,12 @@ _RETENTIONS = {"forever": -1, "source": 0}
 
 def add(mirror: Any) -> None:
     """Add the commands."""
-    _add_link(verb(mirror, "list", "list all mirror topics", _list))
+    listing = verb(mirror, "list", "list all mirror topics", _list)
+    _add_link(listing)
+    states = [name_of(v1.MirrorTopicState, state) for state in v1.MirrorTopicState.values() if state]
+    listing.add_argument(
+        "--mirror-status", type=str.upper, choices=states, metavar="STATE", help="list only those in this state"
+    )
     add_name(verb(mirror, "describe", "show one mirror topic, with its partitions", _describe))
     create = verb(mirror, "create", "create a mirror topic for a topic of the remote cluster", _create)
     create.add_argument(
@@ -62,6 +68,8 @@ def add(mirror: Any) -> None:
     add_question(rebuild)
     text = "remove the warnings of a mirror topic after `clusterlink verify` found no differences"
     add_name(verb(mirror, "clear-warnings", text, _clear_warnings))
+    errors = verbs_of(mirror, "state-transition-error", "show what keeps a mirror topic from changing its state")
+    add_name(verb(errors, "list", "list what a mirror topic waits for, its error and its warnings", _list_errors))
 
 
 def _add_retention(parser: argparse.ArgumentParser, **options: Any) -> None:
@@ -147,6 +155,11 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     response: v1.ListMirrorTopicsResponse = mirrors(channel).ListMirrorTopics(request, timeout=CALL_SECONDS)
     if not response.mirror_topics and options.link:
         require_link(channel, options.link)
+    if options.mirror_status:
+        state = v1.MirrorTopicState.Value(f"MIRROR_TOPIC_STATE_{options.mirror_status}")
+        response = v1.ListMirrorTopicsResponse(
+            mirror_topics=[one for one in response.mirror_topics if one.state == state]
+        )
     rows = [
         (
             mirror.name,
@@ -165,6 +178,21 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def _describe(channel: grpc.Channel, options: argparse.Namespace) -> int:
     return show_mirror(options, get(channel, options))
+
+
+def _list_errors(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    mirror = get(channel, options)
+    rows = [
+        (name_of(v1.MirrorTopicState, mirror.state), mirror.state_detail),
+        (mirror.error, mirror.error_message),
+        *((warning.code, warning.message) for warning in mirror.warnings),
+    ]
+    rows = [row for row in rows if row[1]]
+    if is_for_scripts(options):
+        for_scripts(options, [{"code": code, "message": message} for code, message in rows])
+    else:
+        table([("CODE", "MESSAGE"), *rows])
+    return 0
 
 
 def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:

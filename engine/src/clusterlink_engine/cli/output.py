@@ -22,18 +22,22 @@ _NARROWEST = 30
 
 def show(options: argparse.Namespace, message: Any, header: Sequence[str] | None, rows: Iterable[Sequence[str]]) -> int:
     """Print a message, or its rows as a table if the options ask for one, and return exit code 0."""
-    if options.is_output_v1:
-        from google.protobuf.json_format import MessageToDict
-
-        content = MessageToDict(message, preserving_proto_field_name=True, always_print_fields_with_no_presence=True)
-        for_scripts(options, content)
-    elif is_for_scripts(options):
-        from clusterlink_engine.api.plain import to_plain
-
-        for_scripts(options, to_plain(message))
+    if is_for_scripts(options):
+        for_scripts(options, content_of(options, message))
     else:
         table([*([header] if header else []), *rows])
     return 0
+
+
+def content_of(options: argparse.Namespace, message: Any) -> Any:
+    """Return a message as dictionaries, lists and plain values, in the version of the output that the options select."""
+    if options.is_output_v1:
+        from google.protobuf.json_format import MessageToDict
+
+        return MessageToDict(message, preserving_proto_field_name=True, always_print_fields_with_no_presence=True)
+    from clusterlink_engine.api.plain import to_plain
+
+    return to_plain(message)
 
 
 def is_for_scripts(options: argparse.Namespace) -> bool:
@@ -98,6 +102,11 @@ def wrapped(text: str, head: str, indent: str, file: TextIO) -> list[str]:
 def print_error(text: str) -> None:
     """Print an error message on standard error and escape control characters."""
     print(f"clusterlink: {printable(text)}", file=sys.stderr)
+
+
+def print_warning(text: str) -> None:
+    """Print a warning on standard error and escape control characters."""
+    print_error(f"warning: {text}")
 
 
 def print_dry_run(text: str) -> None:

@@ -35,6 +35,7 @@ class Parser(argparse.ArgumentParser):
         self._fill_later = fill
         self._commands: Any = None
         self._names = ""  # Argument that takes any number of names.
+        self.optional_word = ""  # Word that may stand before the command, and means nothing.
         self.accepted: set[str] = set()  # Global options that this command can use.
 
     def fill(self) -> None:
@@ -87,7 +88,11 @@ class Parser(argparse.ArgumentParser):
     def add_output(self) -> None:
         """Add the option for the format of the output."""
         self.add_argument(
-            *("-o", "--output"), choices=FORMS, default=argparse.SUPPRESS, help="output format; default table"
+            *("-o", "--output"),
+            type=_form,
+            choices=FORMS,
+            default=argparse.SUPPRESS,
+            help="output format; default table",
         )
         self.accepted.add("output")
 
@@ -100,7 +105,9 @@ class Parser(argparse.ArgumentParser):
         """Parse arguments, and end the program with a suggestion if one of them is unknown."""
         self.fill()
         given = sys.argv[1:] if args is None else list(args)
-        self._check_options(given)
+        command_at = self._check_options(given)
+        if self.optional_word and given[command_at : command_at + 1] == [self.optional_word]:
+            del given[command_at]
         options, unknown = super().parse_known_args(given, namespace)
         if self._names and not any(text.startswith("-") for text in unknown):
             getattr(options, self._names).extend(unknown)  # `argparse` only takes those before the first option.
@@ -148,24 +155,29 @@ class Parser(argparse.ArgumentParser):
         found = [name for name in EXAMPLES if name.startswith(begin) and name.endswith(f" {wrong}")]
         return f"; did you mean {' or '.join(found)}?" if found else ""
 
-    def _check_options(self, arguments: Sequence[str]) -> None:
-        """Report an unknown option first, because it is often the cause of other errors, such as a missing option."""
+    def _check_options(self, arguments: Sequence[str]) -> int:
+        """Report an unknown option first, because it often causes other errors. Return the position of the command."""
         position = 0
         while position < len(arguments):
             text = arguments[position]
             position += 1
             if text == "--" or (self._commands is not None and not text.startswith("-")):
-                return  # The other arguments belong to the command below this one.
+                return position - 1  # The other arguments belong to the command below this one.
             name, equals, _ = text.partition("=")
             action = self._option_string_actions.get(name)
             if action is not None:
                 position += not equals and action.nargs is None  # The value of an option may begin with anything.
             elif text.startswith("--") and " " not in name:
                 self.error(f"unknown option {name}{did_you_mean(name, self._option_string_actions)}")
+        return position
 
     def _without_command(self, _: argparse.Namespace) -> int:
         self.print_help(sys.stderr)
         return EXIT_BAD_ARGUMENTS
+
+
+def _form(text: str) -> str:
+    return "table" if text == "human" else text  # Confluent's name for it.
 
 
 def add_global_options(parser: Parser, *, is_root: bool = False, is_shown: bool = True) -> None:
@@ -182,6 +194,7 @@ def add_global_options(parser: Parser, *, is_root: bool = False, is_shown: bool 
     add(
         "-o",
         "--output",
+        type=_form,
         choices=FORMS,
         text=f"output format; default table; ${OUTPUT_VERSION_VARIABLE}=1 selects the first shape of JSON and YAML",
     )

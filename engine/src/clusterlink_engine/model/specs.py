@@ -12,6 +12,7 @@ from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model import names, properties, topic_settings
 from clusterlink_engine.model.acls import check_acl_filters
 from clusterlink_engine.model.filters import check_filters, patterns_of
+from clusterlink_engine.model.limits import Limits
 from clusterlink_engine.model.patterns import check_patterns
 from clusterlink_engine.model.resources import (
     DEFAULT_ACL_SYNC_MS,
@@ -25,7 +26,6 @@ from clusterlink_engine.model.resources import (
 )
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.connection import SECURITY_PROTOCOLS
-from clusterlink_engine.settings import Limits
 
 # Topics of Kafka itself. Their records are meaningful only in their own cluster.
 _INTERNAL_TOPICS = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"})

@@ -46,7 +46,7 @@ def blocks(data: bytes, label: str) -> str:
         ValueError: There is no such block. The message contains the command that creates one.
     """
     found = [block for name, block in _blocks(data) if name.endswith(label.encode())]
-    if label == PRIVATE_KEY and _ENCRYPTED.search(data):
+    if label == PRIVATE_KEY and is_encrypted(data):
         raise ValueError(f"the private key is encrypted; decrypt it, for example with: {_DECRYPT}")
     if found:
         return "".join(block.decode("ascii", "replace") + "\n" for block in found)
@@ -55,6 +55,11 @@ def blocks(data: bytes, label: str) -> str:
     if data.startswith(_DER):
         raise ValueError(f"this is a PKCS#12 store or DER, but PEM is required; convert a store with: {FROM_PKCS12}")
     raise ValueError(f"it contains no PEM block of type {label}")
+
+
+def is_encrypted(data: bytes) -> bool:
+    """Return whether a PEM text has an encrypted key."""
+    return _ENCRYPTED.search(data) is not None
 
 
 def _blocks(data: bytes) -> Iterator[tuple[bytes, bytes]]:

@@ -7,13 +7,24 @@ from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 
-from clusterlink_engine.cli.common import PROPERTY_NAME, UsageError
+from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_proto import v1
 
 GROUP_FILTERS = "consumer.offset.group.filters"
 TOPIC_FILTERS = "auto.create.mirror.topics.filters"
 ACL_FILTERS = "acl.filters"
+SERVER_NAME, _CHECKED, UNCHECKED = "ssl.endpoint.identification.algorithm", "https", "none"
+CAS, CERTIFICATE, KEY = "ssl.truststore.certificates", "ssl.keystore.certificate.chain", "ssl.keystore.key"
+CLIENT_SECRET = "sasl.oauthbearer.client.credentials.client.secret"  # noqa: S105 - the name of the property
+USERNAME, PASSWORD, KEYTAB = "sasl.username", "sasl.password", "sasl.kerberos.keytab.base64"
+SECRETS = frozenset({PASSWORD, CLIENT_SECRET, KEYTAB, KEY})
+
+# `logins` translates `sasl.jaas.config` into its parts, which are not listed when a link is read.
+_OF_LOGIN = {USERNAME: "username", PASSWORD: "password", KEYTAB: "keytab"}
+_PATHS = {name: path for name, path in ATTRIBUTES.items() if name != "sasl.jaas.config"}
+_PATHS |= {name: f"remote_cluster.sasl.{field}" for name, field in _OF_LOGIN.items()}
+NAMES = frozenset({*_PATHS, *PROPERTIES})
 
 # Key of the list in the JSON value of each property.
 _LISTS = {GROUP_FILTERS: "groupFilters", TOPIC_FILTERS: "topicFilters", ACL_FILTERS: "aclFilters"}
@@ -34,15 +45,9 @@ _ACL_FILTER = {
 }
 # Names that Kafka defines. The JSON may contain them in lower case.
 _NAMES = frozenset({"resource_type", "pattern_type", "filter_type", "operation", "permission_type"})
-# Secrets have options of their own, because other users can see command lines.
-_SECRETS = {
-    "sasl.jaas.config": "use --username and --password-file",
-    "sasl.oauthbearer.client.credentials.client.secret": "use --password-file",
-    "ssl.keystore.key": "use --tls-key-file",
-}
 _MAPS = frozenset({"sasl.oauthbearer.parameters", "sasl.oauthbearer.extensions"})
-_SERVER_NAME = "ssl.endpoint.identification.algorithm"
-_CHECKED, _UNCHECKED = "https", "none"
+_IN_UPPER_CASE = frozenset({"security.protocol", "sasl.mechanism", "link.mode"})
+_WITH_LINES = frozenset({CAS, CERTIFICATE, KEY, "https.ca.pem"})
 _MODE = "link.mode"
 _INCLUDE = "topic.config.sync.include"
 _READ_ONLY = frozenset({"cluster.link.prefix", "mirror.start.offset.spec"})
@@ -65,24 +70,22 @@ def put(link: v1.Link, properties: Mapping[str, str]) -> list[str]:
         Fields of the link for the update mask.
 
     Raises:
-        UsageError: A value is invalid for its property. The engine checks unknown names.
+        ConfigError: A value is invalid for its property. The engine checks unknown names.
     """
     fields: list[str] = []
     for name, text in properties.items():
-        path = ATTRIBUTES.get(name)
+        path = _PATHS.get(name)
         if path is None:
             link.config.pop(name, None)
             if text:
                 link.config[name] = text
             fields.append("config")
             continue
-        if name in _SECRETS:
-            raise UsageError(f"{name} cannot be set as a property; {_SECRETS[name]}")
         try:
             _put(link, name, path, text)
         except ValueError as error:
             # The value can be a secret, for example the content of a file that was named by mistake.
-            raise UsageError(f"{name}: the value is invalid: {error}") from error
+            raise ConfigError(name, f"the value is invalid: {error}") from error
         group, _, rest = path.partition(".")
         fields.append(f"{group}.{rest.partition('.')[0]}" if group == "remote_cluster" else group)
     if link.topic_config_sync.include_is_default and _INCLUDE not in properties:
@@ -94,24 +97,13 @@ def put(link: v1.Link, properties: Mapping[str, str]) -> list[str]:
 def read(link: v1.Link) -> list[Property]:
     """Return all properties of a link by name, including those with default values but no secrets."""
     values = {name: link.config.get(name, str(entry.default)) for name, entry in PROPERTIES.items()}
-    values |= {name: _read(link, name, path) for name, path in ATTRIBUTES.items() if name not in _SECRETS}
+    values |= {name: _read(link, name, path) for name, path in _PATHS.items() if name not in {*SECRETS, *_OF_LOGIN}}
     return [Property(name, value, name in _READ_ONLY) for name, value in sorted(values.items())]
 
 
-def from_lines(text: str) -> dict[str, str]:
-    """Parse properties from the lines of a file. Empty lines and lines that begin with # are ignored.
-
-    Raises:
-        UsageError: A line is not a property.
-    """
-    found: dict[str, str] = {}
-    for number, line in enumerate(map(str.strip, text.removeprefix("\ufeff").splitlines()), 1):
-        if line and not line.startswith("#"):
-            name, equals, value = line.partition("=")
-            if not equals or not PROPERTY_NAME.fullmatch(name.strip()):
-                raise UsageError(f"line {number} of --config-file is not a property; write it as NAME=VALUE")
-            found[name.strip()] = value.strip()
-    return found
+def is_of_connection(name: str) -> bool:
+    """Return whether a property says how to reach a cluster and log in there, without a proxy."""
+    return _PATHS.get(name, "").startswith("remote_cluster.") and not name.startswith("proxy.")
 
 
 def selection(name: str, include: Iterable[str], exclude: Iterable[str]) -> str:
@@ -146,16 +138,17 @@ def _put(link: v1.Link, name: str, path: str, text: str) -> None:
     message.ClearField(field)
     if not text:
         return
+    text = _in_usual_case(name, text, is_boolean=isinstance(before, bool))
     if name in _LISTS:
         getattr(message, field).extend(_filters(name, text))
     elif name in _MAPS:
         getattr(message, field).update(_pairs(text))
     elif name == _MODE:
-        link.mode = v1.LinkMode.Value(_MODE_PREFIX + text)
-    elif name == _SERVER_NAME:
-        if text not in (_CHECKED, _UNCHECKED):
-            raise ValueError(f"expected {_CHECKED} or {_UNCHECKED}")
-        setattr(message, field, text == _UNCHECKED)
+        link.mode = _mode(text)
+    elif name == SERVER_NAME:
+        if text not in (_CHECKED, UNCHECKED):
+            raise ValueError(f"expected {_CHECKED} or {UNCHECKED}")
+        setattr(message, field, text == UNCHECKED)
     elif isinstance(before, bool):
         if text not in ("true", "false"):
             raise ValueError("expected true or false")
@@ -165,9 +158,23 @@ def _put(link: v1.Link, name: str, path: str, text: str) -> None:
             raise ValueError("expected a whole number")
         setattr(message, field, int(text))
     elif isinstance(before, str):
-        setattr(message, field, text.replace("\\n", "\n"))  # Property files write a line break as \n.
+        setattr(message, field, text.replace("\\n", "\n") if name in _WITH_LINES else text)  # As `read` writes them.
     else:
         getattr(message, field).extend(part.strip() for part in text.split(","))
+
+
+def _in_usual_case(name: str, text: str, *, is_boolean: bool) -> str:
+    """Return a value whose letter case is free in Kafka as the API spells it."""
+    if name in _IN_UPPER_CASE:
+        return text.upper()
+    is_start = name == "mirror.start.offset.spec" and text.isalpha()
+    return text.lower() if is_boolean or is_start else text
+
+
+def _mode(text: str) -> v1.LinkMode.ValueType:
+    if text not in ("DESTINATION", "BIDIRECTIONAL"):
+        raise ValueError("expected DESTINATION or BIDIRECTIONAL; SOURCE is not supported")
+    return v1.LinkMode.Value(_MODE_PREFIX + text)
 
 
 def _read(link: v1.Link, name: str, path: str) -> str:
@@ -177,8 +184,8 @@ def _read(link: v1.Link, name: str, path: str) -> str:
         return _filters_text(name, value)
     if name == _MODE:
         return v1.LinkMode.Name(link.mode).removeprefix(_MODE_PREFIX)
-    if name == _SERVER_NAME:
-        return _UNCHECKED if value else _CHECKED
+    if name == SERVER_NAME:
+        return UNCHECKED if value else _CHECKED
     if name in _MAPS:
         return ",".join(f"{key}={entry}" for key, entry in sorted(value.items()))
     if isinstance(value, bool | int | str):

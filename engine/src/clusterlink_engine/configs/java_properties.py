@@ -1,0 +1,53 @@
+"""The format of `java.util.Properties`, with the line of each entry."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import javaproperties
+
+from clusterlink_engine.configs import text
+from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_engine.configs.properties import Properties
+
+__all__ = ["Properties", "parse", "read"]
+
+_SPACE = " \t\f"
+
+
+def read(path: Path) -> Properties:
+    """Read a file. See `parse`."""
+    return parse(text.read_bytes(path), str(path))
+
+
+def parse(data: bytes, source: str) -> Properties:
+    """Return the entries of a file. What is not valid UTF-8 or UTF-16 is read as ISO 8859-1, as Java does.
+
+    Raises:
+        ConfigError: The file is not text, or has an invalid escape.
+    """
+    found = Properties()
+    for number, line in _logical_lines(text.decode(data, source, otherwise="iso-8859-1")):
+        try:
+            entries = javaproperties.loads(line)
+        except javaproperties.InvalidUEscapeError:
+            problem = r"\u must be followed by four hexadecimal digits; write a backslash as \\, and paths with /"
+            raise ConfigError(f"{source}:{number}", problem) from None  # The cause has a part of the value.
+        for key, value in entries.items():
+            found.put(key, value, f"{source}:{number}")
+    return found
+
+
+def _logical_lines(content: str) -> Iterator[tuple[int, str]]:
+    """Yield continued lines as one, with the number of the first. The library would take quadratic time for a CA bundle."""
+    parts: list[str] = []
+    first = 0
+    for number, written in enumerate([*content.split("\n"), ""], 1):
+        line = written.lstrip(_SPACE)
+        if not parts and line.startswith(("#", "!")):
+            continue
+        first = first if parts else number
+        if (len(line) - len(line.rstrip("\\"))) % 2:
+            parts += filter(None, [line[:-1]])
+        elif joined := "".join([*parts, line]):
+            parts = []
+            yield first, joined
