@@ -30,7 +30,7 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_provider.resources.provider import ClusterlinkProvider
-from generator import errors, versions
+from generator import errors, rest, versions
 from generator.markdown import name_list, paragraph, table_head, table_row
 from generator.sources import DOCS, ROOT
 
@@ -321,6 +321,7 @@ _PAGES: Mapping[str, Callable[[], tuple[str, list[str]]]] = {
     "reference/alerts.md": _alerts,
     "reference/errors.md": errors.page,
     "reference/terraform.md": _terraform,
+    "reference/rest-v3.md": rest.page,
     "reference/supported-versions.md": versions.page,
 }
 

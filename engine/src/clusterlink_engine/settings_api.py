@@ -159,7 +159,7 @@ class Api(Section):
 
 
 class Http(Section):
-    """HTTP server: the web console, the API as JSON, `/metrics` for Prometheus, `/healthz` and `/readyz`.
+    """HTTP server: the web console, the API as JSON, Kafka REST v3, `/metrics` for Prometheus, `/healthz` and `/readyz`.
 
     Callers are those of `[api]`. `/readyz` returns status 200 while the process has shards, or waits for
     the end of a leader with another version or without the `peers` that this process has, and 503 otherwise.
@@ -176,6 +176,11 @@ class Http(Section):
     open_metrics: bool = False
     """Whether `/metrics` needs no token. If other machines can connect, and TLS or tokens are missing,
     the server then offers only metrics and health checks."""
+
+    rest_deletes_stopped_topics: bool = False
+    """Whether `DELETE /topics/NAME` of Kafka REST v3 also deletes a topic that was promoted or failed over,
+    with everything that applications have written to it since. Confluent's Terraform provider sends that
+    request when it destroys a mirror topic."""
 
     @property
     def is_local(self) -> bool:

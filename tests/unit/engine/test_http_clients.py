@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.api import gate
-from clusterlink_engine.web import json_api, protection, server, shared
+from clusterlink_engine.web import backend, protection, server, shared
 from clusterlink_proto import v1
 from tests.support.waiting import PATIENCE, wait_until
 from tests.support.web import FakeProcess, place, serving
@@ -99,7 +99,7 @@ async def test_who_does_not_take_a_response_is_disconnected(monkeypatch: pytest.
 
 async def test_large_requests_that_never_end_take_memory_only_for_a_few(monkeypatch: pytest.MonkeyPatch) -> None:
     """They are counted before their call begins, and only large ones, so that silent clients keep no others out."""
-    monkeypatch.setattr(json_api, "_MAX_LARGE_OF_ONE", 3)
+    monkeypatch.setattr(backend, "_MAX_LARGE_OF_ONE", 3)
     async with serving() as process:
         begun = HEAD + b"Content-Length: 200000\r\n\r\n" + b" " * 100_000
         clients = [await connected(process, begun) for _ in range(5)]

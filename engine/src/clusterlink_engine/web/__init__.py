@@ -1,1 +1,1 @@
-"""HTTP endpoints: the console, the API as JSON, metrics and health checks."""
+"""HTTP endpoints: the console, the API as JSON, Kafka REST v3, metrics and health checks."""

@@ -1,11 +1,9 @@
 """The API as JSON over HTTP: `POST /api/{service}/{method}`."""
 
 import json
-from collections.abc import Coroutine
-from contextlib import ExitStack
 from functools import partial
 from http import HTTPStatus
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, cast
 
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
@@ -16,25 +14,15 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from clusterlink_engine.aio import CallerTurns
-from clusterlink_engine.api.access import Caller, Slots, with_role
-from clusterlink_engine.api.audit import current_caller
 from clusterlink_engine.api.errors import Refusal, plain_error, refusal_of
-from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.api.plain import from_plain, to_json
 from clusterlink_engine.api.request_limits import admit_list, check_sizes
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, PermissionDeniedError
+from clusterlink_engine.web.backend import JSON, Backend, require_json
 from clusterlink_proto import v1
 from clusterlink_proto.discarded import lines
 
-Result = TypeVar("Result")
-
-_JSON, _JSON_LINES = "application/json", "application/jsonl"
-
-# Larger requests take a place while they arrive, so that those which are never completed do not fill the
-# memory. The numbers are those in total and of one caller.
-_SMALL_BYTES = 64 * 1024
-_MAX_LARGE, _MAX_LARGE_OF_ONE = 64, 32
+_JSON_LINES = "application/jsonl"
 
 _STATUSES = {
     StatusCode.INVALID_ARGUMENT: HTTPStatus.BAD_REQUEST,
@@ -50,39 +38,11 @@ _STATUSES = {
 }
 
 
-class Execute(Protocol):
-    """Executes a method of the API by service, name and request. See `api.calls.Calls.execute`."""
-
-    def __call__(self, service: str, method: str, request: Any, /) -> Coroutine[Any, Any, Message | Refusal]:
-        """Execute a method."""
-
-
-class OnLoop(Protocol):
-    """Runs a coroutine on the event loop of the engine, and returns its result."""
-
-    async def __call__(self, coroutine: Coroutine[Any, Any, Result], /) -> Result:
-        """Run a coroutine."""
-
-
 class JsonApi:
     """ASGI application that executes one method of the API for each request."""
 
-    def __init__(self, gate: Gate, execute: Execute, on_loop: OnLoop, max_bytes: int) -> None:
-        """Configure the application.
-
-        Args:
-            gate: Admits callers.
-            execute: Executes a method.
-            on_loop: Runs a coroutine on the event loop of the engine.
-            max_bytes: Largest request in bytes.
-        """
-        self._gate = gate
-        self._execute = execute
-        self._on_loop = on_loop
-        self._max_bytes = max_bytes
-        # Python runs one thread at a time, so conversions take time from the event loop of the engine.
-        self._turns = CallerTurns(current_caller)
-        self._large = Slots(_MAX_LARGE, _MAX_LARGE_OF_ONE)
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle a request. The caller is identified before the request is read.
@@ -90,57 +50,24 @@ class JsonApi:
         The call occupies a slot until the client has received the response, because large responses
         take memory until then.
         """
-        request = Request(scope, receive)
+        request, backend = Request(scope, receive), self._backend
         try:
-            caller = caller_of(request, self._gate)
+            caller = backend.identify(request)
             service, method = _method(request)
             check_sender(request.headers)
-            body = await self._body(request, caller)
-            with self._gate.slot(caller):
-                async with self._turns:
+            body = await backend.read(request, caller)
+            with backend.slot(caller):
+                async with backend.turns:
                     kind = GetMessageClass(method.input_type)
                     message = from_plain(_parsed(body), kind, partial(admit_list, kind))
                     check_sizes(message)
-                reply = await self._on_loop(self._admitted(caller, service, method.name, message))
-                async with self._turns:
+                reply = await backend.execute(caller, service.name, method.name, message)
+                async with backend.turns:
                     response = _response(message, reply, request.headers)
                 del reply  # It can be as large as the response.
-                with self._gate.unread(caller, len(response.body)):
-                    await _respond(response, send)
+                await backend.respond(caller, response, send)
         except ClusterlinkError as error:
             await error_response(refusal_of(error))(scope, receive, send)
-
-    async def _admitted(self, caller: Caller, service: Any, method: str, message: Message) -> Message | Refusal:
-        """Authorize and execute a call on the event loop of the engine, which also gets the event of a refusal."""
-        self._gate.authorize(caller, f"/{service.full_name}/{method}", message)
-        response = await self._execute(service.name, method, message)
-        return response if isinstance(response, Refusal) else with_role(response, caller)
-
-    async def _body(self, request: Request, caller: Caller) -> bytes:
-        body = bytearray()
-        with ExitStack() as place:
-            async for part in request.stream():
-                if len(body) <= _SMALL_BYTES < len(body) + len(part):
-                    place.enter_context(self._large.occupy(caller.name))
-                body += part
-                if len(body) > self._max_bytes:
-                    raise InvalidArgumentError(
-                        f"The request is larger than {self._max_bytes:,} bytes (api.max_message_bytes).",
-                        reason="TOO_LARGE",
-                    )
-        return bytes(body)
-
-
-def caller_of(request: Request, gate: Gate) -> Caller:
-    """Return the caller of a request.
-
-    Raises:
-        UnauthenticatedError: The caller is unknown.
-        TooManyCallsError: The caller calls too often.
-    """
-    given = request.headers.getlist("authorization")
-    host = request.client.host if request.client is not None else ""
-    return gate.identify(given[0] if len(given) == 1 else "" if given else None, request.state.names, host)
 
 
 def check_sender(headers: Headers) -> None:
@@ -159,15 +86,14 @@ def check_sender(headers: Headers) -> None:
     is_same = origin is None or origin.partition("://")[2].lower() == headers.get("host", "").lower()
     if not is_same and "authorization" not in headers:
         raise PermissionDeniedError(f"Calls from other websites ({origin}) are refused.", reason="OTHER_ORIGIN")
-    if headers.get("content-type", "").partition(";")[0].strip().lower() != _JSON:
-        raise InvalidArgumentError(f"The call needs the header Content-Type: {_JSON}.")
+    require_json(headers)
 
 
 def error_response(refusal: Refusal) -> Response:
     """Return the response for a call that failed."""
     status = _STATUSES.get(refusal.code, HTTPStatus.INTERNAL_SERVER_ERROR)
     headers = {"www-authenticate": "Bearer"} if status is HTTPStatus.UNAUTHORIZED else {}
-    return Response(json.dumps(plain_error(refusal)), status, headers, _JSON)
+    return Response(json.dumps(plain_error(refusal)), status, headers, JSON)
 
 
 def _response(request: Message, response: Message | Refusal, headers: Headers) -> Response:
@@ -175,7 +101,7 @@ def _response(request: Message, response: Message | Refusal, headers: Headers) -
         return error_response(response)
     if isinstance(response, v1.ReadDiscardedRecordsResponse) and headers.get("accept") == _JSON_LINES:
         return _part_of_file(cast("v1.ReadDiscardedRecordsRequest", request), response)
-    return Response(to_json(response), media_type=_JSON)
+    return Response(to_json(response), media_type=JSON)
 
 
 def _part_of_file(request: v1.ReadDiscardedRecordsRequest, response: v1.ReadDiscardedRecordsResponse) -> Response:
@@ -191,13 +117,6 @@ def _part_of_file(request: v1.ReadDiscardedRecordsRequest, response: v1.ReadDisc
     )
     text = "".join(lines(lambda _: response, mirror, [part]))
     return Response(text, headers={"next-offset": str(response.next_offset)}, media_type=_JSON_LINES)
-
-
-async def _respond(response: Response, send: Send) -> None:
-    """Send a response, and wait until the client has received it."""
-    await send({"type": "http.response.start", "status": response.status_code, "headers": response.raw_headers})
-    await send({"type": "http.response.body", "body": response.body, "more_body": True})
-    await send({"type": "http.response.body"})  # uvicorn first waits until everything before was sent.
 
 
 def _method(request: Request) -> tuple[Any, Any]:

@@ -1,4 +1,4 @@
-"""Web application of an engine process: the console, the API as JSON, metrics and health checks."""
+"""Web application of an engine process: the console, the API as JSON, Kafka REST v3, metrics and health checks."""
 
 import asyncio
 import logging
@@ -24,9 +24,11 @@ from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event
 from clusterlink_engine.observability.exposition import CONTENT_TYPE
 from clusterlink_engine.settings import Settings
+from clusterlink_engine.web.backend import Backend, Execute, Result
 from clusterlink_engine.web.files import Files
-from clusterlink_engine.web.json_api import Execute, JsonApi, Result, caller_of, error_response
+from clusterlink_engine.web.json_api import JsonApi, error_response
 from clusterlink_engine.web.protection import Protection
+from clusterlink_engine.web.rest.app import RestApi
 from clusterlink_engine.web.shared import Shared, SharedResponse
 
 log = logging.getLogger(__name__)
@@ -69,14 +71,15 @@ class Site:
         api, http = settings.api, settings.http
         self._loop = asyncio.get_running_loop()
         self._asked_at = 0.0  # Time of the first health check that the event loop has not noticed yet.
-        self._gate = Gate(api, time.monotonic, self._in_thread(add_event))
+        gate = Gate(api, time.monotonic, self._in_thread(add_event))
+        self._backend = Backend(gate, execute, self._on_loop, api.max_message_bytes)
         self._has_open_metrics = http.open_metrics
         self._is_ready = is_ready
         self._metrics = Shared(lambda: self._on_loop(metrics()))
         self._obstacle = http.obstacle(api)
-        json_api = JsonApi(self._gate, execute, self._on_loop, api.max_message_bytes)
         for_operators = [
-            Route("/api/{method:path}", json_api),
+            Route("/api/{method:path}", JsonApi(self._backend)),
+            Route("/kafka/v3/{route:path}", RestApi(self._backend, http)),
             Route("/{file:path}", Files(_CONSOLE).get),
         ]
         routes = [
@@ -89,7 +92,7 @@ class Site:
         compression = Middleware(GZipMiddleware, minimum_size=_COMPRESSED_BYTES, compresslevel=_COMPRESSION)
         app = Starlette(routes=routes, exception_handlers=handlers, middleware=[compression])
         # Tokens protect from DNS rebinding, because browsers do not send them.
-        only_own_names = self._gate.is_open and http.is_local
+        only_own_names = gate.is_open and http.is_local
         self.app: ASGIApp = Protection(app, only_own_names=only_own_names)
 
     def _in_thread(self, add_event: Add) -> Add:
@@ -109,7 +112,7 @@ class Site:
 
     async def _get_metrics(self, request: Request) -> Response:
         if not self._has_open_metrics:
-            caller_of(request, self._gate)  # Every role may read them.
+            self._backend.identify(request)  # Every role may read them.
         return SharedResponse(request, await _in_time(self._metrics.get()), CONTENT_TYPE)
 
     async def _get_health(self, _: Request) -> Response:
