@@ -140,7 +140,10 @@ moved {{
     )
     planned = terraform.plan()
     assert planned.code == 1
-    assert planned.error("Cannot move between types", source.partition(".")[0], "import")
+    error = planned.error("Cannot move between types", source.partition(".")[0])
+    # An import finds only objects that the engine has.
+    assert ("import" in error["detail"]) == source.startswith("clusterlink_")
+    assert ("clusterlink convert" in error["detail"]) != source.startswith("clusterlink_")
     assert terraform.state == before
 
 

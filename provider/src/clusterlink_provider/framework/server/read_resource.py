@@ -80,11 +80,18 @@ def import_state(core: Core[Any], request: pb.ImportResourceState.Request) -> pb
     return response
 
 
-def move(_core: Core[Any], request: pb.MoveResourceState.Request) -> pb.MoveResourceState.Response:
+def move(core: Core[Any], request: pb.MoveResourceState.Request) -> pb.MoveResourceState.Response:
     """Reject the state of another resource type."""
+    source, target = request.source_type_name, request.target_type_name
+    if source in core.provider.resources:
+        advice = f"Remove it from the state with `terraform state rm`, then import the object as a {target}."
+    else:  # The engine does not know the objects of another provider, so an import would find nothing.
+        advice = (
+            f"Remove the `moved` block, so that Terraform creates a new {target}. Keep the old resource until the new one "
+            "works, because removing it destroys its object. For links and mirror topics of Confluent's provider, "
+            "`terraform show -json | clusterlink convert -` prints the new resources."
+        )
     raise DiagnosticError.of(
         "Cannot move between types",
-        f"A {request.source_type_name} of {request.source_provider_address} cannot become a "
-        f"{request.target_type_name}. Remove it from the state with `terraform state rm`, then import the object as a "
-        f"{request.target_type_name}.",
+        f"A {source} of {request.source_provider_address} cannot become a {target}. {advice}",
     )
