@@ -84,6 +84,11 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "serve": ("clusterlink serve --config clusterlink.toml",),
     "token new": ("clusterlink token new terraform --role admin",),
     "state-key new": ("clusterlink state-key new",),
+    "convert": (
+        "clusterlink convert mm2.properties > main.tf",
+        "clusterlink convert source-connector.json checkpoint-connector.json > main.tf",
+        "clusterlink convert terraform.tfstate > links.tf",
+    ),
     "demo": ("clusterlink demo", "clusterlink demo --keep"),
     "completion": (
         "clusterlink completion bash > ~/.local/share/bash-completion/completions/clusterlink",

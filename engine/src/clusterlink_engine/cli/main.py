@@ -106,6 +106,12 @@ def _verify(parser: Parser) -> None:
     verify.add(parser)
 
 
+def _convert(parser: Parser) -> None:
+    from clusterlink_engine.cli import convert
+
+    convert.add(parser)
+
+
 def _health(parser: Parser) -> None:
     from clusterlink_engine.cli import health
 
@@ -167,6 +173,7 @@ _COMMANDS = (
     ("serve", "run the engine", _serve),
     ("token", "create API tokens", _token),
     ("state-key", "create keys that encrypt the secrets in the state topic", _state_key),
+    ("convert", "print Terraform for the files of MirrorMaker 2 or Cluster Linking", _convert),
     ("demo", "run two Kafka clusters and the engine on this machine, and mirror a topic", _demo),
     ("completion", "complete commands, options and names in bash, zsh or fish", _completion),
     ("help", "show the arguments of a command, and examples", _help),

@@ -1,0 +1,258 @@
+"""Turn a flow of MirrorMaker 2 into a link."""
+
+import re
+from dataclasses import dataclass, field
+
+from clusterlink_engine.convert import link_settings, patterns
+from clusterlink_engine.convert.draft import REFERENCE, Draft, MirrorTopic, Setting, Settings, below, link_name
+from clusterlink_engine.model import names, topic_settings
+from clusterlink_engine.model.filters import ANY, Filter, named, select
+from clusterlink_engine.model.properties import REPLICATION_FACTOR
+from clusterlink_proto import v1
+
+CONVERTERS = ("key.converter", "value.converter", "header.converter")
+SOURCE_CLUSTER = "source.cluster."
+
+_IDENTITY_POLICIES = ("IdentityReplicationPolicy", "LegacyReplicationPolicy")
+_DEFAULT_POLICY = "org.apache.kafka.connect.mirror.DefaultReplicationPolicy"
+# Later ones override earlier ones.
+_CONSUMER_PREFIXES = (SOURCE_CLUSTER, "consumer.", "source.consumer.")
+# Settings that say what the connector is, or how it reaches the destination, which is the engine's own cluster.
+_IMPLIED = re.compile(r"name|enabled|connector\.class|target\..*|source\.(admin|producer)\.(ssl|sasl|security)\..*")
+_WHOLE_NUMBER = re.compile(r"-?[0-9]{1,9}")
+# MirrorMaker 2 copies no permission to write.
+_ACCESS = (("READ", "ALLOW"), ("DESCRIBE", "ALLOW"), ("ANY", "DENY"))
+
+
+@dataclass
+class Flow:
+    """Replication from one cluster to another, as the settings of its connectors."""
+
+    source: str
+    target: str
+    records: Settings
+    """Settings of the MirrorSourceConnector."""
+    groups: Settings
+    """Settings of the MirrorCheckpointConnector; empty if there is none."""
+    is_paused: bool = False
+    properties: dict[str, str] = field(default_factory=dict)
+    """Properties of the link that the file does not give as settings of Kafka."""
+    inputs: dict[str, str] = field(default_factory=dict)
+    """See `Draft.inputs`."""
+    unused: list[str] = field(default_factory=list)
+    """Names of further settings in the file."""
+
+
+class _Connector:
+    """Settings of a connector. It remembers which of them were read."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.used = {setting.name for key, setting in settings.items() if _IMPLIED.fullmatch(key)}
+
+    def find(self, *keys: str) -> Setting | None:
+        """Return the first of these settings that is set."""
+        found = [self.settings[key] for key in keys if key in self.settings]
+        self.used.update(setting.name for setting in found)
+        return found[0] if found else None
+
+    def get(self, *keys: str, default: str) -> Setting:
+        """Return the first of these settings that is set, or the default of MirrorMaker 2."""
+        return self.find(*keys) or Setting(default, keys[0], "default")
+
+    def number(self, key: str) -> int:
+        """Return a whole number. Anything else gives 0, and is listed as not carried over."""
+        if key in self.settings and _WHOLE_NUMBER.fullmatch(self.settings[key].value):
+            return int(self.get(key, default="").value)
+        return 0
+
+
+def convert(flow: Flow) -> Draft:
+    """Return the link that replaces a flow.
+
+    Raises:
+        ConvertError: The flow changes records, or has a setting that cannot be left out.
+    """
+    records, groups = _Connector(flow.records), _Connector(flow.groups)
+    _refuse_changes(records)
+    link = v1.Link(name=link_name(f"{flow.source}-to-{flow.target}"), paused=flow.is_paused)
+    draft = Draft(link, flow.target, inputs=dict(flow.inputs))
+    draft.notes.append(
+        "The link cannot continue topics that MirrorMaker 2 has filled, because their offsets differ from those of the "
+        "source. Choose another topic_prefix, or stop MirrorMaker 2 and delete its copies if the source still has all "
+        "their records."
+    )
+    ignored = _connect(draft, records, flow.properties)
+    own_topics = _name_topics(draft, records, flow)
+    topics = _select_topics(draft, records, own_topics)
+    _sync_groups(draft, groups)
+    _sync_topic_settings(draft, records)
+    _sync_acls(draft, records, topics)
+    if (replicas := records.number("replication.factor")) > 0:
+        link.config[REPLICATION_FACTOR] = str(replicas)
+    for key in ("topic.filter.class", "group.filter.class", "config.property.filter.class"):
+        if (custom := records.find(key) or groups.find(key)) and not custom.value.startswith("org.apache.kafka."):
+            draft.notes.append(f"{custom.name} is a class of your own, so the link may copy more. Check its filters.")
+    given = {setting.name for setting in (*flow.records.values(), *flow.groups.values())}
+    draft.note_unused([*flow.unused, *ignored, *(given - records.used - groups.used)])
+    return draft
+
+
+def _refuse_changes(records: _Connector) -> None:
+    if (transforms := records.find("transforms")) and transforms.items():
+        raise transforms.error(
+            "transforms can change, drop or reroute records, but a mirror topic is an exact copy. Keep this flow in "
+            "MirrorMaker 2. If they only rename topics, remove them from a copy of the file, and name the mirror topics "
+            "in Terraform"
+        )
+    for key in CONVERTERS:
+        if (converter := records.find(key)) and not converter.value.endswith("ByteArrayConverter"):
+            raise converter.error(
+                "a converter other than ByteArrayConverter changes records, but a mirror topic is an exact copy. Keep "
+                "this flow in MirrorMaker 2"
+            )
+
+
+def _connect(draft: Draft, records: _Connector, properties: dict[str, str]) -> list[str]:
+    """Give the link the connection and the start of the flow's consumer, and return the names of ignored settings."""
+    consumer: Settings = {}
+    for prefix in _CONSUMER_PREFIXES:
+        found = below(records.settings, prefix)
+        consumer |= {key: setting for key, setting in found.items() if link_settings.is_connection(key)}
+        records.used.update(setting.name for key, setting in found.items() if key in consumer)
+    start = records.find("source.consumer.auto.offset.reset", "consumer.auto.offset.reset")
+    if start and start.value.lower() == "latest":
+        draft.link.mirror_start_offset = "latest"
+    return link_settings.apply(draft, consumer, properties)
+
+
+def _name_topics(draft: Draft, records: _Connector, flow: Flow) -> list[str]:
+    """Set the prefix, and return expressions for the topics that the replication policy does not copy."""
+    policy = records.get("replication.policy.class", default=_DEFAULT_POLICY)
+    separator = records.get("replication.policy.separator", default=".").value
+    alias = records.get("source.cluster.alias", default=flow.source).value
+    mark, target = (re.escape(text).replace(r"\-", "-") for text in (separator or ".", flow.target))
+    # Before Kafka 4.0, all names that end with `.internal` or `-internal` were skipped. The version is unknown, and a
+    # missing topic would do more harm than an extra one.
+    skipped = [f"(mm2.*|.*{mark}checkpoints){mark}internal", f"(.*{mark})?heartbeats"]
+    if policy.value == _DEFAULT_POLICY:
+        draft.link.topic_prefix = alias + separator
+        if separator:  # Copies that came from the destination must not return to it.
+            skipped.append(f"(.*{mark})?{target}{mark}.*")
+    elif not policy.value.endswith(_IDENTITY_POLICIES):
+        draft.inputs["topic_prefix"] = f"What the class in {policy.name} puts before names, or null for nothing."
+        draft.notes.append(
+            f"{policy.name} is a class of your own, so the names of the copies are unknown. Set the variable for "
+            "topic_prefix, and exclude topics that are copies themselves."
+        )
+    return skipped
+
+
+def _select_topics(draft: Draft, records: _Connector, skipped: list[str]) -> list[Filter]:
+    """Make the link mirror the topics of the flow, and return the filters."""
+    filters = _with_plain_dots(draft, patterns.included(records.get("topics", default=".*")))
+    if any("${" in entry.name and not REFERENCE.search(entry.name) for entry in filters):
+        draft.notes.append("A filter has a placeholder of a template, and so matches no topic. Replace it.")
+    exclude = records.find("topics.exclude", "topics.blacklist")
+    filters += patterns.excluded(exclude) if exclude else []
+    if not _only_names(filters):
+        defaults = skipped if exclude else [*skipped, r".*\.replica"]
+        filters += [Filter(name=name, pattern_type="REGEX", filter_type="EXCLUDE") for name in defaults]
+        draft.notes.append(
+            'Patterns select no topics whose names begin with "_", such as _schemas. Add a clusterlink_mirror_topic '
+            "for each that you need."
+        )
+    internal = sorted(filter(names.is_internal, named(filters)))
+    draft.topics += [MirrorTopic(name) for name in internal if not name.startswith("__")]
+    filters = [entry for entry in filters if not (entry.filter_type == "INCLUDE" and names.is_internal(entry.name))]
+    if _includes(filters):
+        draft.link.auto_create_mirror_topics.enable = True
+        draft.link.auto_create_mirror_topics.filters.extend(_messages(filters))
+    elif not draft.topics:
+        draft.notes.append("The flow selects no topic that a link mirrors by itself.")
+    return filters
+
+
+def _with_plain_dots(draft: Draft, filters: list[Filter]) -> list[Filter]:
+    """Read expressions such as `shop.orders` as names, because a long list of them would exceed the limits of REGEX."""
+    plain = {entry for entry in _includes(filters) if entry.pattern_type == "REGEX" and names.is_topic_name(entry.name)}
+    if plain:
+        draft.notes.append(
+            'A dot in the name of a listed topic means a dot. In MirrorMaker 2 it also matched "-" or "_".'
+        )
+    return [Filter(name=entry.name) if entry in plain else entry for entry in filters]
+
+
+def _sync_groups(draft: Draft, groups: _Connector) -> None:
+    include = groups.get("groups", default=".*")
+    exclude = groups.get("groups.exclude", "groups.blacklist", default="console-consumer-.*, connect-.*, __.*")
+    seconds = groups.number("sync.group.offsets.interval.seconds")
+    is_enabled = groups.get("sync.group.offsets.enabled", default="false").is_true()
+    has_checkpoints = groups.get("emit.checkpoints.enabled", default="true").is_true()
+    if not (is_enabled and has_checkpoints and seconds >= 0 and include.items()):
+        draft.notes.append(
+            "The flow does not commit the offsets of consumer groups at the destination, and a link writes no "
+            "checkpoints. Add consumer_offset_sync if consumers are to move."
+        )
+        return
+    filters = _messages([*patterns.included(include), *patterns.excluded(exclude)])
+    draft.link.consumer_offset_sync.CopyFrom(
+        v1.ConsumerOffsetSync(enable=True, interval_ms=seconds * 1000, group_filters=filters)
+    )
+
+
+def _sync_topic_settings(draft: Draft, records: _Connector) -> None:
+    if not records.get("sync.topic.configs.enabled", default="true").is_true():
+        draft.notes.append("A link always copies topic settings. Choose which with topic_config_sync.include.")
+    draft.link.topic_config_sync.interval_ms = max(records.number("sync.topic.configs.interval.seconds"), 0) * 1000
+    if exclude := records.find("config.properties.exclude", "config.properties.blacklist"):
+        known = sorted(topic_settings.ALWAYS | topic_settings.CONFIGURABLE)
+        kept = set(select([Filter(name=ANY), *patterns.excluded(exclude)], known))
+        if not kept >= topic_settings.CONFIGURABLE:
+            draft.link.topic_config_sync.include.extend(sorted(kept | topic_settings.ALWAYS))
+        if forced := topic_settings.ALWAYS - kept:
+            draft.notes.append(f"{exclude.name} cannot exclude what a link always copies: {', '.join(sorted(forced))}.")
+
+
+def _sync_acls(draft: Draft, records: _Connector, filters: list[Filter]) -> None:
+    if not records.get("sync.topic.acls.enabled", default="true").is_true():
+        return
+    link = draft.link
+    if link.topic_prefix or "topic_prefix" in draft.inputs:
+        draft.notes.append(
+            "ACLs are not copied, because a link with a topic prefix cannot do that. Create them yourself."
+        )
+    elif not _only_names(filters) or not named(filters):
+        # A filter for all names would also give access to the destination's own topics.
+        draft.notes.append(
+            "ACLs are not copied, because acl_sync cannot select topics by a pattern. Add it with the topics or "
+            "principals that you need."
+        )
+    else:
+        link.acl_sync.enable = True
+        link.acl_sync.interval_ms = max(records.number("sync.topic.acls.interval.seconds"), 0) * 1000
+        for topic in sorted(named(filters)):
+            for operation, permission in _ACCESS:
+                link.acl_sync.filters.add(
+                    resource_type="TOPIC",
+                    resource_name=topic,
+                    pattern_type="LITERAL",
+                    operation=operation,
+                    permission_type=permission,
+                )
+        draft.notes.append(
+            "acl_sync copies denials, and permissions to read and describe. MirrorMaker 2 also turned ALL into READ; "
+            "create those ACLs yourself. Remove acl_sync if a cluster has no authorizer."
+        )
+
+
+def _includes(filters: list[Filter]) -> list[Filter]:
+    return [entry for entry in filters if entry.filter_type == "INCLUDE"]
+
+
+def _only_names(filters: list[Filter]) -> bool:
+    return all(entry.pattern_type == "LITERAL" and entry.name != ANY for entry in _includes(filters))
+
+
+def _messages(filters: list[Filter]) -> list[v1.Filter]:
+    return [v1.Filter(**entry.model_dump()) for entry in dict.fromkeys(filters)]

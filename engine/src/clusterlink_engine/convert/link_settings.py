@@ -1,0 +1,165 @@
+"""Give a draft the settings of a Kafka client or of Cluster Linking. Secrets and files become variables."""
+
+from collections.abc import Mapping
+
+from clusterlink_engine.address import bootstrap_addresses
+from clusterlink_engine.configs import client, jaas, link_properties
+from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_engine.convert.draft import REFERENCE, ConvertError, Draft, Settings
+from clusterlink_engine.model import topic_settings
+from clusterlink_engine.model.secret_fields import SECRET_FIELDS
+from clusterlink_engine.security.connection import SECURITY_PROTOCOLS
+from clusterlink_engine.security.mechanisms import AWS_MSK_IAM, GSSAPI, OAUTHBEARER, PASSWORD_MECHANISMS
+from clusterlink_proto import v1
+
+# Paths of attributes.
+SERVERS = "remote_cluster.bootstrap_servers"
+_SASL, _TLS = "remote_cluster.sasl", "remote_cluster.tls"
+USERNAME, PASSWORD, CLIENT_SECRET = f"{_SASL}.username", f"{_SASL}.password", f"{_SASL}.oauth.client_secret"
+CA, CERTIFICATE, KEY = f"{_TLS}.ca_pem", f"{_TLS}.certificate_pem", f"{_TLS}.key_pem"
+SECRETS = frozenset(entry.request.removeprefix("link.") for fields in SECRET_FIELDS.values() for entry in fields)
+
+_PROTOCOL, _MECHANISM = "security.protocol", "sasl.mechanism"
+_USER = {"username": "Name of the user.", "password": "Password of the user."}
+# Attributes of `sasl` that each mechanism requires, with their descriptions, and those that it allows besides.
+_REQUIRED: Mapping[str, Mapping[str, str]] = {
+    **dict.fromkeys(PASSWORD_MECHANISMS, _USER),
+    OAUTHBEARER: {
+        "oauth.token_endpoint_url": "URL of the token endpoint.",
+        "oauth.client_id": "Client id for the token endpoint.",
+        "oauth.client_secret": "Client secret for the token endpoint.",
+    },
+    AWS_MSK_IAM: {"username": "Access key id.", "password": "Secret access key.", "aws_region": "AWS region."},
+    GSSAPI: {"username": "Kerberos principal.", "keytab": "Keytab of the principal, in base64."},
+}
+_ALLOWED = {OAUTHBEARER: "oauth", AWS_MSK_IAM: "aws_role_arn", GSSAPI: "kerberos_service_name"}
+
+
+def is_connection(key: str) -> bool:
+    """Return whether a setting of a Kafka client says how to reach a cluster and log in there."""
+    return key == "bootstrap.servers" or key.startswith(("security.", "sasl.", "ssl."))
+
+
+def apply(draft: Draft, settings: Settings, defaults: Mapping[str, str]) -> list[str]:
+    """Put settings into the link of a draft, and return the names of those that have no effect.
+
+    Raises:
+        ConvertError: A setting is invalid, or cannot be left out.
+    """
+    given = {_PROTOCOL: "PLAINTEXT", **defaults, **{key: setting.value for key, setting in settings.items()}}
+    # Neither can be parsed if a config provider supplies it, and the result needs only a variable.
+    has_key = bool(given.pop(link_properties.KEY, ""))
+    if REFERENCE.fullmatch(given.get(jaas.KEY, "")):
+        del given[jaas.KEY]
+    try:
+        found = client.translate(given)
+        link_properties.put(draft.link, {k: v for k, v in found.properties.items() if k not in link_properties.SECRETS})
+        _check_protocol(draft.link.remote_cluster)
+    except ConfigError as error:
+        lines = (
+            str(settings[key].error(text)) if key in settings else f"{key}: {text}" for key, text in error.problems
+        )
+        raise ConvertError("; ".join(lines)) from error
+    draft.notes += found.warnings
+    _complete_servers(draft)
+    _complete_sasl(draft)
+    _complete_tls(draft, found, has_key=has_key or link_properties.KEY in found.properties)
+    _hide_secrets(draft)
+    _limit_topic_settings(draft)
+    return [settings[key].name for key in found.ignored if key in settings]
+
+
+def _check_protocol(remote: v1.RemoteCluster) -> None:
+    if remote.security_protocol not in SECURITY_PROTOCOLS:
+        raise ConfigError(_PROTOCOL, f"the value is invalid; use one of {', '.join(SECURITY_PROTOCOLS)}")
+    if remote.security_protocol.startswith("SASL_") and remote.sasl.mechanism not in _REQUIRED:
+        key = _MECHANISM if remote.sasl.mechanism else _PROTOCOL
+        raise ConfigError(key, f"set {_MECHANISM} to one of {', '.join(_REQUIRED)}")
+
+
+def _complete_servers(draft: Draft) -> None:
+    remote = draft.link.remote_cluster
+    servers = list(remote.bootstrap_servers)
+    del remote.bootstrap_servers[:]
+    try:
+        remote.bootstrap_servers.extend(dict.fromkeys(bootstrap_addresses(servers, "")))
+    except ValueError as error:
+        draft.inputs[SERVERS] = "Addresses (host:port) of brokers of the source cluster."
+        if servers and not REFERENCE.search(",".join(servers)):
+            draft.notes.append(f"The addresses of the source cluster are a variable. {error}.")
+
+
+def _complete_sasl(draft: Draft) -> None:
+    """Add a variable for each part of the login that is missing, and remove the parts of other mechanisms."""
+    remote = draft.link.remote_cluster
+    if not remote.security_protocol.startswith("SASL_"):
+        remote.ClearField("sasl")
+        _drop_inputs(draft, _SASL)
+        return
+    sasl = remote.sasl
+    required = dict(_REQUIRED[sasl.mechanism])
+    if sasl.mechanism == AWS_MSK_IAM and sasl.aws_role_arn:
+        del required["username"], required["password"]
+        draft.notes.append("Add aws_role_arn to limits.aws_role_arns in the settings of the engine.")
+    elif sasl.mechanism == AWS_MSK_IAM:
+        draft.notes.append(
+            "A link does not use the AWS credentials of its machine. Set an access key, or aws_role_arn."
+        )
+    for field, _ in sasl.ListFields():
+        if field.name not in ("mechanism", *required, _ALLOWED.get(sasl.mechanism)):
+            sasl.ClearField(field.name)  # type: ignore[arg-type]
+    described = _drop_inputs(draft, _SASL)
+    for name, description in required.items():
+        group, _, last = name.rpartition(".")
+        if not getattr(sasl.oauth if group else sasl, last):
+            draft.inputs[f"{_SASL}.{name}"] = described.get(f"{_SASL}.{name}", description)
+    if sasl.mechanism == OAUTHBEARER:
+        draft.inputs |= {path: text for path, text in described.items() if path.startswith(f"{_SASL}.oauth.")}
+
+
+def _complete_tls(draft: Draft, found: client.Translation, *, has_key: bool) -> None:
+    remote = draft.link.remote_cluster
+    if not remote.security_protocol.endswith("SSL"):
+        remote.ClearField("tls")
+        _drop_inputs(draft, _TLS)
+        return
+    if found.trust_store:
+        draft.inputs[CA] = f"CA certificates of {found.trust_store.path}, as PEM."
+    if found.key_store:
+        draft.inputs[CERTIFICATE] = f"Certificate chain of {found.key_store.path}, as PEM."
+        draft.inputs[KEY] = (
+            f"Private key of {found.key_store.key_path or found.key_store.path}, as PEM without a password."
+        )
+    elif has_key or remote.tls.certificate_pem:
+        draft.inputs.setdefault(KEY, "Private key of the client certificate, as PEM without a password.")
+        if not remote.tls.certificate_pem:
+            draft.inputs.setdefault(CERTIFICATE, "Client certificate, as PEM.")
+
+
+def _hide_secrets(draft: Draft) -> None:
+    """Replace values that are not meant to be secret, but contain a secret."""
+    remote = draft.link.remote_cluster
+    for path, holder, signs in (
+        (CA, remote.tls, ("PRIVATE KEY",)),
+        (CERTIFICATE, remote.tls, ("PRIVATE KEY",)),
+        (f"{_SASL}.oauth.ca_pem", remote.sasl.oauth, ("PRIVATE KEY",)),
+        (f"{_SASL}.oauth.token_endpoint_url", remote.sasl.oauth, ("@", "?")),
+        ("remote_cluster.proxy.url", remote.proxy, ("@",)),
+    ):
+        if any(sign in getattr(holder, path.rpartition(".")[2]) for sign in signs):
+            draft.inputs[path] = "The value in the file is not shown, because it may contain a secret."
+    if remote.proxy.username:
+        draft.inputs["remote_cluster.proxy.password"] = "Password for the proxy."
+
+
+def _limit_topic_settings(draft: Draft) -> None:
+    """Remove the topic settings that Cluster Linking can copy, but a link cannot."""
+    include = draft.link.topic_config_sync.include
+    if others := set(include) - topic_settings.ALWAYS - topic_settings.CONFIGURABLE:
+        include[:] = [name for name in include if name not in others] or sorted(topic_settings.ALWAYS)
+        draft.notes.append(f"A link cannot copy these topic settings: {', '.join(sorted(others))}.")
+
+
+def _drop_inputs(draft: Draft, group: str) -> dict[str, str]:
+    """Remove the inputs of a group of attributes, and return them."""
+    return {path: draft.inputs.pop(path) for path in list(draft.inputs) if path.startswith(f"{group}.")}
