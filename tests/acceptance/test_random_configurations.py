@@ -34,7 +34,10 @@ def _for_real_clusters(config: Object, bootstrap_servers: str) -> Object:
     Other tests use the same clusters.
     """
     servers = SetValue([bootstrap_servers])
-    remote = {"bootstrap_servers": servers, "cluster_id": None, "security_protocol": None, "sasl": None, "tls": None}
+    remote = {
+        "bootstrap_servers": servers,
+        **dict.fromkeys(("cluster_id", "security_protocol", "sasl", "tls", "proxy")),
+    }
     return sequences.mend_link({**config, "auto_create_mirror_topics": None}) | {
         "remote_cluster": {**config["remote_cluster"], **remote}
     }

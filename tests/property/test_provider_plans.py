@@ -97,14 +97,15 @@ def test_links(engine: FakeEngine, examples: int) -> None:
     counts: Counter[str] = Counter()
 
     @settings(max_examples=examples, derandomize=examples < 100, deadline=None, suppress_health_check=list(HealthCheck))
-    @given(sequences(_LINK, mend_link), st.booleans())
-    def run(configs: list[tuple[Object, Object]], has_mirror_topic: bool) -> None:
+    @given(sequences(_LINK, mend_link), st.booleans(), st.booleans())
+    def run(configs: list[tuple[Object, Object]], has_mirror_topic: bool, fails_over: bool) -> None:
         engine.links.clear()
         engine.topics.clear()
         engine.tokens.clear()
         resource = _Run(_LINK, engine, counts)
+        wish = {"on_destroy": "FAILOVER"} if fails_over else {}
         for config, seen in configs:
-            resource.change_to(config, seen)
+            resource.change_to(config | wish, seen | wish)
         value = resource.stored.value
         if has_mirror_topic and value is not None:
             active = v1.MIRROR_TOPIC_STATE_ACTIVE
@@ -173,7 +174,7 @@ def test_mirror_topics(engine: FakeEngine, examples: int) -> None:
 @pytest.mark.parametrize("unknown", [("status",), ("on_failed",), ("status", "on_failed")])
 def test_rebuild_may_depend_on_unknown_values(engine: FakeEngine, unknown: tuple[str, ...]) -> None:
     """Until apply, the partitions are unknown too."""
-    for left in (engine.topics, engine.links, engine.calls):
+    for left in (engine.topics, engine.links, engine.calls, engine.tokens, engine.plain_topics):
         left.clear()
     engine.source_topics.update(orders=3)
     engine.links["plain"] = v1.Link(name="plain", mode=v1.LINK_MODE_DESTINATION)

@@ -271,7 +271,7 @@ async def test_notes_do_not_displace_errors(task: topic_configs.TopicConfigSync)
 async def test_only_a_tiered_mirror_follows_the_local_retention(
     mirrors: _Mirrors, theirs: _Admin, ours: _Admin
 ) -> None:
-    theirs.topics["a"] |= {"remote.storage.enable": "true", "local.retention.ms": "5000"}
+    theirs.topics["a"] |= {"remote.storage.enable": "true", "local.retention.ms": "5000", "retention.ms": "-1"}
     ours.topics["a"] |= {"remote.storage.enable": "false", "local.retention.ms": "-2"}
     task = mirrors.task(theirs, ours)
     for _ in range(2):

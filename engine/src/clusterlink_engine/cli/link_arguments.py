@@ -83,7 +83,8 @@ def add_configuration(parser: argparse.ArgumentParser) -> None:
             f"--include-{kind}",
             action="append",
             metavar="NAME[,...]",
-            help=f"{what}; shop.* means all names that begin with shop.; replaces the filters, and enables the feature",
+            help=f"{what}; shop.* means all names that begin with shop., and regex:PATTERN is a regular expression; "
+            "replaces the filters, and enables the feature",
         )
         parser.add_argument(
             f"--exclude-{kind}", action="append", metavar="NAME[,...]", help=f"exceptions from --include-{kind}"

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
@@ -49,6 +49,7 @@ _MAPS = frozenset({"sasl.oauthbearer.parameters", "sasl.oauthbearer.extensions"}
 _IN_UPPER_CASE = frozenset({"security.protocol", "sasl.mechanism", "link.mode"})
 _WITH_LINES = frozenset({CAS, CERTIFICATE, KEY, "https.ca.pem"})
 _MODE = "link.mode"
+_REGEX = "regex:"
 _INCLUDE = "topic.config.sync.include"
 _READ_ONLY = frozenset({"cluster.link.prefix", "mirror.start.offset.spec"})
 _MODE_PREFIX = "LINK_MODE_"
@@ -106,17 +107,20 @@ def is_of_connection(name: str) -> bool:
     return _PATHS.get(name, "").startswith("remote_cluster.") and not name.startswith("proxy.")
 
 
-def selection(name: str, include: Iterable[str], exclude: Iterable[str]) -> str:
+def selection(name: str, include: Collection[str], exclude: Collection[str]) -> str:
     """Return the value of a property with filters.
 
     Args:
         name: Name of the property.
-        include: Names, separated by commas. An asterisk at the end means all names with this beginning.
+        include: Names, separated by commas. An asterisk at the end means all names with this beginning. A text
+            that begins with `regex:` is one regular expression.
         exclude: Exceptions, in the same form.
     """
     filters = []
     for kind, texts in (("INCLUDE", include), ("EXCLUDE", exclude)):
-        for part in (part.strip() for text in texts for part in text.split(",")):
+        patterns = [text.removeprefix(_REGEX) for text in texts if text.startswith(_REGEX)]
+        filters += [{"name": pattern, "patternType": "REGEX", "filterType": kind} for pattern in patterns]
+        for part in (part.strip() for text in texts if not text.startswith(_REGEX) for part in text.split(",")):
             is_prefix = part.endswith("*") and part != "*"
             pattern = "PREFIXED" if is_prefix else "LITERAL"
             filters.append({"name": part[:-1] if is_prefix else part, "patternType": pattern, "filterType": kind})

@@ -84,10 +84,10 @@ def with_line_breaks(text: str) -> str:
 
     def wrapped(block: re.Match[str]) -> str:
         body = "".join(block[2].split())
-        return "\n".join(["", block[1], *(body[at : at + _LINE] for at in range(0, len(body), _LINE)), block[3], ""])
+        return "\n".join([block[1], *(body[at : at + _LINE] for at in range(0, len(body), _LINE)), block[3], ""])
 
     text = text.replace("\\n", "\n")
-    return text if "-----\n" in text else _BLOCK.sub(wrapped, text).lstrip()
+    return text if "-----\n" in text else "".join(map(wrapped, _BLOCK.finditer(text))) or text
 
 
 def _pkcs12(data: bytes, password: str) -> pkcs12.PKCS12KeyAndCertificates:
