@@ -52,7 +52,10 @@ def test_a_file_works_however_it_was_saved(engine, tmp_path, capsys, encoding, l
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        (f"ssl.trust.store.password={SECRET}", "link.config:2: ssl.trust.store.password: unknown setting; did you mean"),
+        (
+            f"ssl.trust.store.password={SECRET}",
+            "link.config:2: ssl.trust.store.password: unknown setting; did you mean",
+        ),
         (SECRET, "link.config:2: unknown setting"),
         (f"{SECRET}=x", "link.config:2: unknown setting"),
         (f"sasl.password=\\u{SECRET}", "link.config:2: \\u must be followed"),
