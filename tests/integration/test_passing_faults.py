@@ -45,6 +45,7 @@ def test_a_permission_that_is_missing_for_a_while_fails_no_mirror(
     assert not engine.mirror(topic_name).state_detail
 
 
+@pytest.mark.slow
 def test_batches_that_settings_refuse_are_taken_later(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -122,6 +122,7 @@ def _wait_for_rounds(engine: EngineProcess, count: int) -> None:
     wait_until(passed, _SECONDS, f"{count} rounds")
 
 
+@pytest.mark.slow
 def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -153,6 +153,7 @@ def _denied(cluster: KafkaCluster, topic: str, *operations: AclOperation) -> Ite
         rights.delete(cluster.bootstrap_servers, denial)
 
 
+@pytest.mark.slow
 def test_a_refused_deletion_changes_nothing_and_refused_settings_do_not_hold_up_a_promote(
     secured: tuple[EngineProcess, KafkaCluster, KafkaCluster], topic_name: str
 ) -> None:
