@@ -10,7 +10,7 @@ from pathlib import Path
 from clusterlink_engine.cli.common import UsageError, add_properties, properties
 from clusterlink_engine.cli.output import print_warning
 from clusterlink_engine.configs import jaas, link_properties, text
-from clusterlink_engine.configs.link_properties import CLIENT_SECRET, KEY, KEYTAB, PASSWORD, USERNAME
+from clusterlink_engine.configs.link_properties import CAS, CLIENT_SECRET, KEY, KEYTAB, PASSWORD, USERNAME
 from clusterlink_engine.configs.properties import Properties
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.mechanisms import AWS_MSK_IAM, GSSAPI, OAUTHBEARER
@@ -19,6 +19,7 @@ from clusterlink_proto import v1
 PASSWORD_VARIABLE = "CLUSTERLINK_REMOTE_PASSWORD"  # noqa: S105 - the name of the variable
 
 _SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_cluster.proxy"
+_PROTOCOL, _MECHANISM = "security.protocol", "sasl.mechanism"
 # Kind of PEM block that each file must contain, by the beginning of the option's name.
 _PEM_FILES = {"ca": pem.CERTIFICATE, "certificate": pem.CERTIFICATE, "key": pem.PRIVATE_KEY}
 
@@ -142,10 +143,9 @@ def put(link: v1.Link, options: argparse.Namespace) -> list[str]:
             "other users of this machine can see a secret on the command line; use --password-file, "
             f"${PASSWORD_VARIABLE} or --config FILE."
         )
-    for name, value in _of_options(options, given).items():
+    for name, value in _of_options(options, given, has_login=bool(link.remote_cluster.sasl.mechanism)).items():
         given.put(name, value, "")
-    # Only on the command line does an empty value restore the default.
-    emptied = {name: "" for name, value in given.items() if not value and not given.where(name) and name != jaas.KEY}
+    emptied = _emptied(link, given)
     with given.located():
         translation = client.translate({name: value for name, value in given.items() if name not in emptied})
         fields = _put(link, emptied | files.with_contents(translation, given), options)
@@ -154,7 +154,19 @@ def put(link: v1.Link, options: argparse.Namespace) -> list[str]:
     return fields
 
 
-def _of_options(options: argparse.Namespace, configured: Properties) -> dict[str, str]:
+def _emptied(link: v1.Link, given: Properties) -> dict[str, str]:
+    """Return the properties that get their defaults back. Only on the command line does an empty value mean that."""
+    names = [name for name, value in given.items() if not value and not given.where(name) and name != jaas.KEY]
+    for name in names:
+        if name.startswith(("ssl.", "sasl.")) and name not in link_properties.NAMES:
+            raise UsageError(
+                f"the link has no property {name} to remove; `link configuration list` shows its properties"
+            )
+    is_without_login = given.where(_PROTOCOL) and not given[_PROTOCOL].strip().upper().startswith("SASL_")
+    return dict.fromkeys(names + [_MECHANISM] * bool(is_without_login and link.remote_cluster.sasl.mechanism), "")
+
+
+def _of_options(options: argparse.Namespace, configured: Properties, *, has_login: bool) -> dict[str, str]:
     """Return the properties that have options of their own. They override those that are configured."""
     found: dict[str, str] = {}
     for name in _FILTER_FILES:
@@ -176,8 +188,8 @@ def _of_options(options: argparse.Namespace, configured: Properties) -> dict[str
         PASSWORD: options.api_secret,
     }
     found |= {name: value for name, value in given.items() if value is not None}
-    if options.api_key is not None:
-        implied = {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN"}
+    if options.api_key is not None and not has_login:
+        implied = {_PROTOCOL: "SASL_SSL", _MECHANISM: "PLAIN"}
         found |= {name: value for name, value in implied.items() if name not in configured}
     if options.mode:
         found["link.mode"] = options.mode
@@ -188,6 +200,10 @@ def _put(link: v1.Link, wanted: dict[str, str], options: argparse.Namespace) -> 
     """Set properties, credentials and certificates of a link, and return the changed fields for the update mask."""
     fields = link_properties.put(link, wanted)
     sasl = link.remote_cluster.sasl
+    if wanted.get(PASSWORD) and not sasl.mechanism:
+        raise UsageError(f"the password has no effect; set {_PROTOCOL} and {_MECHANISM}, or add --source-api-key")
+    if any(map(wanted.get, (CAS, KEY))) and not link.remote_cluster.security_protocol.endswith("SSL"):
+        raise UsageError(f"certificates have no effect without TLS; set {_PROTOCOL} to SSL or SASL_SSL")
     if options.password_file is not None and not sasl.mechanism:
         raise UsageError(
             f"--password-file has no effect, because the link {link.name} does not use SASL; set security.protocol and "

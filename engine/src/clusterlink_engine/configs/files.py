@@ -60,10 +60,17 @@ def _value(provider: str, reference: str, beside: Path) -> str:
 def with_contents(translation: Translation, given: Properties) -> dict[str, str]:
     """Return the properties of a translation of `given`, with the contents of the stores and the keytab that it names.
 
+    References that `read` has left are added to the warnings of the translation.
+
     Raises:
         ConfigError: A file cannot be read or decrypted.
     """
     found = dict(translation.properties)
+    translation.warnings += [
+        f"{given.where(key)}: {key} has a reference to an unknown provider, which is used as plain text."
+        for key, value in given.items()
+        if given.where(key) and key not in translation.ignored and _REFERENCE.search(value)
+    ]
 
     @contextmanager
     def opened(path: str) -> Iterator[bytes]:

@@ -1,5 +1,6 @@
 """The format of `java.util.Properties`, with the line of each entry."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +14,9 @@ __all__ = ["Properties", "parse", "read"]
 
 _SPACE = " \t\f"
 
+# A stray backslash makes the next line a part of a value, which may be shown. Only options of JAAS look the same.
+_SECRET_LINE = re.compile(r"[\w.>-]{1,200}\.(password|secret|jaas\.config|keystore\.key)[ \t]*[=:]")
+
 
 def read(path: Path) -> Properties:
     """Read a file. See `parse`."""
@@ -23,10 +27,10 @@ def parse(data: bytes, source: str) -> Properties:
     """Return the entries of a file. What is not valid UTF-8 or UTF-16 is read as ISO 8859-1, as Java does.
 
     Raises:
-        ConfigError: The file is not text, or has an invalid escape.
+        ConfigError: The file is not text, has an invalid escape, or a line runs into a secret.
     """
     found = Properties()
-    for number, line in _logical_lines(text.decode(data, source, otherwise="iso-8859-1")):
+    for number, line in _logical_lines(text.decode(data, source, otherwise="iso-8859-1"), source):
         try:
             entries = javaproperties.loads(line)
         except javaproperties.InvalidUEscapeError:
@@ -37,7 +41,7 @@ def parse(data: bytes, source: str) -> Properties:
     return found
 
 
-def _logical_lines(content: str) -> Iterator[tuple[int, str]]:
+def _logical_lines(content: str, source: str) -> Iterator[tuple[int, str]]:
     """Yield continued lines as one, with the number of the first. The library would take quadratic time for a CA bundle."""
     parts: list[str] = []
     first = 0
@@ -45,6 +49,10 @@ def _logical_lines(content: str) -> Iterator[tuple[int, str]]:
         line = written.lstrip(_SPACE)
         if not parts and line.startswith(("#", "!")):
             continue
+        if parts and _SECRET_LINE.match(line) and "jaas.config" not in parts[0]:
+            raise ConfigError(
+                f"{source}:{number - 1}", "the line runs into a setting with a secret; remove its last backslash"
+            )
         first = first if parts else number
         if (len(line) - len(line.rstrip("\\"))) % 2:
             parts += filter(None, [line[:-1]])

@@ -72,6 +72,12 @@ def test_a_file_works_however_it_was_saved(engine, tmp_path, capsys, encoding, l
         ("ssl.truststore.location=link.config", "not a store in PEM, PKCS#12 or JKS"),
         ("ssl.cipher.suites=X", "ssl.cipher.suites: cannot be applied"),
         ("ssl.enabled.protocols=TLSv1.3", "cannot be applied"),
+        (
+            f"request.timeout.ms=1 \\\nssl.key.password={SECRET}",
+            "link.config:2: the line runs into a setting with a secret",
+        ),
+        (f"sasl.password={SECRET}", "the password has no effect"),
+        ("ssl.truststore.certificates=x", "certificates have no effect without TLS"),
         ("connection.mode=inbound", "proxy.url"),
         ("clusters=a,b", "clusterlink convert"),
         pytest.param("#" * text.MAX_BYTES, "is larger than 4 MiB", id="large"),
@@ -108,6 +114,17 @@ def test_references_are_resolved_and_only_a_file_switches_the_check_of_names_off
     assert "switches the check of host names off" in capsys.readouterr().err
     assert run("link", "update", "new", "--config", "ssl.endpoint.identification.algorithm=") == 0
     assert not engine.links["new"].remote_cluster.tls.accept_any_server_name
+
+
+def test_updates_change_the_login_only_as_they_say(engine, tmp_path, capsys):
+    assert _create(tmp_path, LINK.replace("PLAIN", "SCRAM-SHA-512").replace(SECRET, "${vault:kafka:password}")) == 0
+    assert "link.config:5: sasl.jaas.config has a reference to an unknown provider" in capsys.readouterr().err
+    assert run("link", "update", "new", "--source-api-key", "K", "--source-api-secret", "S") == 0
+    assert engine.links["new"].remote_cluster.sasl.mechanism == "SCRAM-SHA-512"
+    assert run("link", "update", "new", "--config", "ssl.truststore.location=") == 2
+    (tmp_path / "tls.properties").write_text("security.protocol=SSL\nsasl.mechanism=\n")
+    assert run("link", "update", "new", "--config-file", str(tmp_path / "tls.properties")) == 0
+    assert not engine.links["new"].remote_cluster.sasl.mechanism
 
 
 def test_logins_of_each_mechanism(engine, tmp_path):

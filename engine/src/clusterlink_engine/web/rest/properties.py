@@ -98,7 +98,10 @@ def write(link: v1.Link, values: Mapping[str, str | None]) -> Change:
         if (text := values[name]) is not None:
             link.property_texts[name] = text
     touched = {*fields, "property_texts", *(f"remote_cluster.{part}" for part in _PARTS)}
-    return Change(sorted(at for at in touched if attrgetter(at)(link) != attrgetter(at)(before)), translation.notes())
+    changed = {at for at in touched if attrgetter(at)(link) != attrgetter(at)(before)}
+    if KEY in values and link.remote_cluster.tls.certificate_pem:  # The link was read without its key.
+        changed.add("remote_cluster.tls")
+    return Change(sorted(changed), translation.notes())
 
 
 def _translated(values: Mapping[str, str | None]) -> Translation:
