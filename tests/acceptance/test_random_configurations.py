@@ -89,6 +89,7 @@ def test_links(tmp_path: Path, engine: Engine, resident: ResidentProvider, fake_
 
     @settings(
         max_examples=3,
+        derandomize=True,
         deadline=None,
         phases=[Phase.generate],  # simplifying a failure would take minutes
         suppress_health_check=list(HealthCheck),
@@ -101,7 +102,12 @@ def test_links(tmp_path: Path, engine: Engine, resident: ResidentProvider, fake_
         terraform.write("")
         fake_engine.links.clear()
         stored = Stored()
-        for number, (config, seen) in enumerate(steps):
+        # So few examples do not replace a link by chance.
+        last = steps[-1][0]
+        other = last | {"mirror_start_offset": "earliest" if last["mirror_start_offset"] == "latest" else "latest"}
+        for number, (config, unknown) in enumerate([*steps, (other, other)]):
+            # Elements of sets cannot be unknown here, so only the model would miss an error in them.
+            seen = config if _CORE.plan(stored, config).action == "error" else unknown
             (terraform.directory / "resources.tf.json").write_text(_document(config, seen, number))
             plan = _CORE.plan(stored, seen)
             planned = terraform.plan()

@@ -224,7 +224,7 @@ def test_mirror_topics_are_refused_at_plan_and_by_the_engine(
         (v1.MirrorTopic(source_topic="missing"), "does not exist", 'source_topic = "missing"'),
         (v1.MirrorTopic(source_topic="payments"), "not a detached mirror", 'source_topic = "payments"'),
         (v1.MirrorTopic(source_topic="x" * 248), "250 characters", f'source_topic = "{"x" * 248}"'),
-        (v1.MirrorTopic(source_topic="orders", name="q.orders"), "p.orders", 'name = "q.orders"'),
+        (v1.MirrorTopic(source_topic="orders", name="q orders"), "q orders", 'name = "q orders"'),
         (v1.MirrorTopic(source_topic="a b"), "", 'source_topic = "a b"'),
     ]
     for wanted, words, line in cases:
