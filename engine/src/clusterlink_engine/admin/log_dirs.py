@@ -1,6 +1,8 @@
 """Information about the log directories of brokers."""
 
+from collections import Counter
 from collections.abc import Collection
+from typing import Any
 
 from kafka.protocol.admin import DescribeLogDirsRequest, DescribeLogDirsResponse
 
@@ -40,21 +42,44 @@ async def log_sizes(cluster: Cluster, node: int, topic: str, partitions: Collect
     Raises:
         KafkaError: The request failed.
     """
+    topic_class = DescribeLogDirsRequest.DescribableLogDirTopic
+    logs = await _logs(cluster, node, [topic_class(topic=topic, partitions=sorted(partitions))])
+    if logs is None:
+        return None
+    return {index: size for (name, index), size in logs.items() if name == topic and index in partitions}
+
+
+async def topic_sizes(cluster: Cluster, node: int) -> dict[str, int] | None:
+    """Return the bytes that a broker has of each topic. See `log_sizes` for None and for errors."""
+    logs = await _logs(cluster, node, None)
+    if logs is None:
+        return None
+    sizes: Counter[str] = Counter()
+    for (name, _), size in logs.items():
+        sizes[name] += size
+    return sizes
+
+
+async def _logs(cluster: Cluster, node: int, topics: list[Any] | None) -> dict[tuple[str, int], int] | None:
+    """Return the log sizes by topic and partition, for some topics or for all (None)."""
+
+    def read(response: Any) -> dict[tuple[str, int], int] | None:
+        # Before version 3, a response without directories means that the permission is missing.
+        if response.error_code == Code.CLUSTER_AUTHORIZATION_FAILED or not (response.error_code or response.results):
+            return None
+        if response.error_code:
+            raise broker_error(response.error_code, f"DescribeLogDirs of broker {node}", cluster.side)
+        sizes: Counter[tuple[str, int]] = Counter()
+        for directory in response.results:
+            for found in directory.topics:
+                for partition in found.partitions:
+                    sizes[found.name, partition.partition_index] += partition.partition_size
+        return sizes
+
     if not await cluster.offers(node, DescribeLogDirsRequest.API_KEY):
         return None
-    topic_class = DescribeLogDirsRequest.DescribableLogDirTopic
-    request = DescribeLogDirsRequest(topics=[topic_class(topic=topic, partitions=sorted(partitions))])
-    response = await cluster.call(node, request, DescribeLogDirsResponse, _VERSIONS)
-    # Before version 3, a response without directories means that the permission is missing.
-    if response.error_code == Code.CLUSTER_AUTHORIZATION_FAILED or not (response.error_code or response.results):
-        return None
-    if response.error_code:
-        raise broker_error(response.error_code, f"DescribeLogDirs of broker {node}", cluster.side)
-    sizes: dict[int, int] = {}
-    for directory in response.results:
-        for found in directory.topics:
-            for partition in found.partitions:
-                if found.name == topic and partition.partition_index in partitions:
-                    size = sizes.get(partition.partition_index, 0)
-                    sizes[partition.partition_index] = size + partition.partition_size
-    return sizes
+    request = DescribeLogDirsRequest(topics=topics)
+    logs: dict[tuple[str, int], int] | None = await cluster.call(
+        node, request, DescribeLogDirsResponse, _VERSIONS, use=read
+    )
+    return logs
