@@ -261,6 +261,7 @@ def _links() -> list[timeseries.Panel]:
             [
                 (rate("clusterlink_link_limited_seconds_total"), "{{link}}: bandwidth limit"),
                 (rate("clusterlink_link_throttled_seconds_total"), "{{link}}: quota of the source"),
+                (rate("clusterlink_link_slowed_seconds_total"), "{{link}}: clients of the destination"),
                 (
                     rate("clusterlink_write_throttled_seconds_total", "cluster", _JOB),
                     "quota of the {{cluster}} cluster",

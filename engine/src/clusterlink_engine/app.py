@@ -60,7 +60,7 @@ from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.replication.throttle import Bucket
 from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.runtime.flow import ClusterHandle
-from clusterlink_engine.runtime.link import LinkRuntime, Local
+from clusterlink_engine.runtime.link import LinkRuntime, Local, is_mirrored
 from clusterlink_engine.runtime.roles import Listeners
 from clusterlink_engine.security import msk_iam
 from clusterlink_engine.settings import Settings
@@ -177,7 +177,7 @@ class Process:
         )
         self._local = Local(
             end=ClusterHandle(self._cluster, admin, self._topics),
-            destination=Destination(self._cluster, replication, self._tasks, gaps, self._local_seen),
+            destination=Destination(self._cluster, replication, self._tasks, gaps, self._local_seen, self._is_own),
             gaps=gaps,
             budget=Budget(replication.buffer_bytes),
             limit=Bucket(),
@@ -407,6 +407,11 @@ class Process:
 
     def _local_seen(self, metadata: Metadata) -> None:
         self._topic_watcher.mirror_seen(None, Direction.REMOTE_TO_LOCAL, metadata)
+
+    def _is_own(self, topic: str) -> bool:
+        return topic == self._settings.state.topic or is_mirrored(
+            self._local_worker.view, Direction.REMOTE_TO_LOCAL, topic
+        )
 
     def _limit(self, part: float) -> None:
         rate = self._settings.replication.max_bytes_per_second * part

@@ -219,6 +219,7 @@ _REGEX = (Filter(name="a.*", pattern_type="REGEX"),)
         ("detached/t", _DETACHED, 9),
         ("detached/t", _DETACHED.model_copy(update={"renamed_on": "l"}), 10),
         ("link/eu", LINK, 9),
+        ("link/eu", LINK.model_copy(update={"config": {"destination.clients.first": "0"}}), 10),
         ("link/eu", LINK.model_copy(update={"config": {"promote.group.wait.ms": "5"}}), 10),
         ("link/eu", LINK.model_copy(update={"topic_prefix": "x" * 12}), 9),
         ("link/eu", LINK.model_copy(update={"topic_prefix": "x" * 13}), 10),

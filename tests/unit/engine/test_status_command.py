@@ -57,12 +57,24 @@ def test_the_command_has_an_exit_code_for_scripts(
         "lag_seconds": 0.5,
         "last_heard_seconds": 0.0,
         "records_per_second": 1234.5,
+        "slowed_partitions": 0,
         "shown_state": "",
         "failover": None,
     }
     text = capsys.readouterr().out
     assert text.startswith("Everything is healthy." if code == 0 else "1 problem, the worst first:")
     assert "h (pid 7, 64 shards)" in text
+
+
+def test_a_slowed_backlog_is_shown_and_is_healthy(capsys: pytest.CaptureFixture[str]) -> None:
+    slowed = _status(0)
+    slowed.links[0].slowed_partitions = 2
+    with patch.object(status, "_read", return_value=slowed):
+        assert main.main(["status"]) == 0
+    assert (
+        "Link a slows down the backlog of 2 partitions for clients of the destination. For full speed:\n"
+        "  clusterlink link update a --config destination.clients.first=0\n"
+    ) in capsys.readouterr().out
 
 
 def test_each_problem_has_its_state_reason_and_command(capsys: pytest.CaptureFixture[str]) -> None:

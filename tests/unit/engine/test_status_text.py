@@ -14,6 +14,7 @@ from clusterlink_engine.model.states import MirrorError, MirrorTopicState
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lease import Lease, WriteGrant
 from clusterlink_engine.replication.roles import Watcher
+from clusterlink_engine.replication.sink import Sink
 from clusterlink_engine.replication.status import status_of
 from tests.support.fetches import response
 from tests.support.stored import with_fields
@@ -48,7 +49,7 @@ def cursor(index: int, log_end: int = 0, **attributes: Any) -> Cursor:
         splitter=SOMEWHERE,
     )
     core.probed(ProbeResult(log_end, log_end, 0, None, None, settled=True))
-    made.source = made.sink = SOMEWHERE
+    made.source, made.sink = SOMEWHERE, Sink(SOMEWHERE, 1, 1.0, SOMEWHERE)
     made.was_sought = made.was_placed = True
     for name, value in attributes.items():
         setattr(made, name, value)

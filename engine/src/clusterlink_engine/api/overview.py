@@ -192,6 +192,7 @@ def _summary(link: LinkNow, now: int, local_servers: Sequence[str]) -> v1.LinkSu
         shown_state=problem.state if problem is not None else link.entered.state,
         failover=after_failover(link, local_servers),
         records_per_second=link.records_per_second,
+        slowed_partitions=sum(topic.slowed for topic in link.topics),
         bootstrap_servers=link.link.remote.bootstrap_servers,
     )
     if link.lag is not None:

@@ -14,6 +14,7 @@ from clusterlink_engine.cli.common import CALL_SECONDS, UsageError, asks_engine
 from clusterlink_engine.cli.lag import short_lag, time_of
 from clusterlink_engine.cli.output import for_scripts, is_for_scripts, name_of, table, wrapped
 from clusterlink_engine.cli.parser import Parser
+from clusterlink_engine.model.properties import CLIENTS_FIRST
 from clusterlink_engine.printable import counted, describe_build, printable, some_of
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import Stub
@@ -97,6 +98,8 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
         if rows:
             print()
             table([("LINK", "STATE", "MIRROR TOPICS", "LAG", "RECORDS/S"), *rows])
+        for line in _slowed_lines(status.links):
+            print(line)
         print()
         processes = ", ".join(
             f"{printable(process.host)} (pid {process.pid}, {process.shards} shards)"
@@ -141,6 +144,16 @@ def _failover_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
                 yield from [f"     {printable(step.code)}"] * bool(step.code)
 
 
+def _slowed_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
+    """Yield which links copy more slowly than they could, and how to change that."""
+    for link in links:
+        if link.slowed_partitions:
+            name, count = printable(link.name), counted(link.slowed_partitions, "partition")
+            yield ""
+            yield f"Link {name} slows down the backlog of {count} for clients of the destination. For full speed:"
+            yield f"  clusterlink link update {name} --config {CLIENTS_FIRST}=0"
+
+
 def _paused(links: Iterable[v1.LinkSummary]) -> str:
     """Return the links and mirror topics that users have paused, and may have forgotten."""
     found = []
@@ -177,6 +190,7 @@ def _link_summary(link: v1.LinkSummary) -> dict[str, object]:
         "lag_seconds": link.lag.lag_ms / 1000 if is_known else None,
         "last_heard_seconds": link.lag.age_ms / 1000 if is_known else None,
         "records_per_second": link.records_per_second,
+        "slowed_partitions": link.slowed_partitions,
         "shown_state": link.shown_state,
         "failover": to_plain(link.failover) if link.HasField("failover") else None,
     }

@@ -29,6 +29,7 @@ class Property:
 
 # Cluster Linking does not have these properties.
 MAX_BYTES_PER_SECOND = "cluster.link.io.max.bytes.per.second"
+CLIENTS_FIRST = "destination.clients.first"
 GROUP_WAIT_MS = "promote.group.wait.ms"
 OFFSET_WAIT_MS = "consumer.offset.sync.max.wait.ms"
 REPLICATION_FACTOR = "mirror.topic.replication.factor"
@@ -91,6 +92,15 @@ PROPERTIES: Mapping[str, Property] = {
             0,
             _INT32,
             "limit for the bytes of records read per second by all processes; 0 means no limit",
+            is_live=True,
+        ),
+        Property(
+            CLIENTS_FIRST,
+            1,
+            0,
+            1,
+            "1 slows a backlog down while other clients write to a destination broker and its response times rise; "
+            "0 always copies at full speed",
             is_live=True,
         ),
         Property(

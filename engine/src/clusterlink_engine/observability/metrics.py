@@ -132,6 +132,11 @@ def _rates(runtimes: Iterable[LinkRuntime], local_paused: float) -> Iterator[Met
         "Seconds that fetches were throttled by quotas of the source cluster.",
         labels=labels,
     )
+    slowed = CounterMetricFamily(
+        "clusterlink_link_slowed_seconds",
+        "Seconds in which this process slowed down a backlog of a link for other clients of the destination.",
+        labels=labels,
+    )
     written = CounterMetricFamily(
         "clusterlink_write_throttled_seconds",
         "Seconds that writes were throttled by quotas of the cluster with the mirror, summed over the connections.",
@@ -145,7 +150,8 @@ def _rates(runtimes: Iterable[LinkRuntime], local_paused: float) -> Iterator[Met
         limit.add_metric([runtime.name], throttle.limit.rate)
         limited.add_metric([runtime.name], throttle.waited_seconds)
         paused.add_metric([runtime.name], throttle.paused_seconds)
-    yield from (fetched, limit, limited, paused, written)
+        slowed.add_metric([runtime.name], throttle.slowed_seconds)
+    yield from (fetched, limit, limited, paused, slowed, written)
 
 
 def _topics(view: View, states: StateTracker) -> Metric:

@@ -32,6 +32,7 @@ class Destination:
         tasks: Tasks,
         gaps: GapStrategy,
         on_metadata: Callable[[Metadata], None],
+        is_own: Callable[[str], bool] = lambda _: True,
     ) -> None:
         """Create the destination. It does not connect to the cluster before `start`.
 
@@ -41,6 +42,7 @@ class Destination:
             tasks: Owner of the started tasks.
             gaps: Strategy that fills gaps on this cluster.
             on_metadata: Called with the metadata each time they were read.
+            is_own: Function that returns whether the engine itself writes to a topic.
         """
         self.watch = MetadataWatch(cluster, _METADATA_SECONDS, self._refreshed, self._hold)
         gaps.on_change = self._gaps_changed
@@ -49,6 +51,7 @@ class Destination:
         self._settings = settings
         self._tasks = tasks
         self._on_metadata = on_metadata
+        self._is_own = is_own
         self._cursors: dict[tuple[str, int], Cursor] = {}
         self._sinks: PerBroker[Sink] = PerBroker(tasks, f"writing to {cluster.side} broker")
         self._probers: PerBroker[Prober] = PerBroker(tasks, f"reading log ends from {cluster.side} broker")
@@ -158,7 +161,7 @@ class Destination:
     def _sink(self, node: int) -> Sink:
         def make() -> Sink:
             timeout = self._settings.request_timeout_ms / 1000
-            return Sink(self.cluster, node, timeout, self.watch.hurry, self._settings.produce_connections)
+            return Sink(self.cluster, node, timeout, self.watch.hurry, self._settings.produce_connections, self._is_own)
 
         return self._sinks.get(node, make)
 

@@ -8,6 +8,7 @@ from typing import Generic, Protocol, TypeVar
 
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.replication.clients_first import ClientsFirst
 from clusterlink_engine.replication.memory_budget import BufferUsage
 
 C = TypeVar("C")
@@ -40,10 +41,11 @@ class Writer(Protocol[Served]):
 
 
 class BatchWriter(Writer[Served], Protocol[Served]):
-    """Writer of batches to one broker. `held` is the memory of the batches that wait for this broker."""
+    """Writer of batches to one broker. See `Sink` for the attributes."""
 
     node: int
     held: BufferUsage
+    clients: ClientsFirst
     on_moved: Callable[[], None]
 
 

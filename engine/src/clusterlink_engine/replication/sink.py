@@ -4,11 +4,13 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial
+from time import monotonic, time
 from zlib import crc32
 
 from clusterlink_engine.aio import run_all
 from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.replication.broker_writer import BrokerWriter, Sent
+from clusterlink_engine.replication.clients_first import ClientsFirst
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.memory_budget import BufferUsage
 from clusterlink_engine.replication.throttle import pause
@@ -44,10 +46,17 @@ class Sink:
         node: Node id of the broker.
         on_moved: Called when the broker may have lost the leadership of a partition.
         held: Memory of the batches that wait for the broker or are in flight.
+        clients: Limit with which backlogs give way to other clients of the broker.
     """
 
     def __init__(
-        self, cluster: Cluster, node: int, timeout: float, on_moved: Callable[[], None], connections: int = 1
+        self,
+        cluster: Cluster,
+        node: int,
+        timeout: float,
+        on_moved: Callable[[], None],
+        connections: int = 1,
+        is_own: Callable[[str], bool] = lambda _: True,
     ) -> None:
         """Create the sink. `run` opens each connection when it is first needed.
 
@@ -57,12 +66,16 @@ class Sink:
             timeout: Timeout of a request in seconds.
             on_moved: See the attribute.
             connections: Maximum number of connections, at least 1.
+            is_own: Function that returns whether the engine itself writes to a topic.
         """
         self.node = node
         self.on_moved = on_moved
         self.held = BufferUsage()
+        self.clients = ClientsFirst(cluster, node, is_own)
         self._routes: dict[Cursor, _Route] = {}
-        self._loops = [_ProduceLoop(cluster, node, timeout, on_moved, self._routes) for _ in range(connections)]
+        self._loops = [
+            _ProduceLoop(cluster, node, timeout, on_moved, self._routes, self.clients) for _ in range(connections)
+        ]
 
     @property
     def paused_seconds(self) -> float:
@@ -71,7 +84,7 @@ class Sink:
 
     async def run(self) -> None:
         """Write until the task is cancelled. Back off and reconnect after errors."""
-        await run_all([loop.run() for loop in self._loops])
+        await run_all([self.clients.run(), *(loop.run() for loop in self._loops)])
 
     def add(self, cursor: Cursor) -> None:
         """Start to write for a cursor."""
@@ -81,6 +94,7 @@ class Sink:
 
     def remove(self, cursor: Cursor) -> None:
         """Stop writing for a cursor."""
+        self.clients.turns.forget(cursor)
         route = self._routes.pop(cursor, None)
         if route is not None:
             route.current.remove(cursor)
@@ -113,10 +127,17 @@ class _ProduceLoop(BrokerWriter):
     """Produce loop of one connection. `sink_cursors` always has all cursors of its sink."""
 
     def __init__(
-        self, cluster: Cluster, node: int, timeout: float, on_moved: Callable[[], None], sink_cursors: Iterable[Cursor]
+        self,
+        cluster: Cluster,
+        node: int,
+        timeout: float,
+        on_moved: Callable[[], None],
+        sink_cursors: Iterable[Cursor],
+        clients: ClientsFirst,
     ) -> None:
         super().__init__(cluster, node, timeout, on_moved)
         self._sink_cursors = sink_cursors
+        self._clients = clients
 
     def _possible_cursors(self) -> Iterable[Cursor]:
         return self._sink_cursors
@@ -152,12 +173,12 @@ class _ProduceLoop(BrokerWriter):
         future = connection.send(
             produce.API_KEY, version, body, flexible=True, most=_MAX_RESPONSE_BYTES, timeout=timeout
         )
-        future.add_done_callback(partial(self._responded, connection, version, sent))
+        future.add_done_callback(partial(self._responded, connection, version, sent, monotonic()))
         for cursor, _ in sent:
             cursor.offer()
 
     def _responded(
-        self, connection: Connection, version: int, sent: Sent, future: "asyncio.Future[memoryview]"
+        self, connection: Connection, version: int, sent: Sent, sent_at: float, future: "asyncio.Future[memoryview]"
     ) -> None:
         """Pass the results in a response to the cursors."""
         self._wake_if_needed()
@@ -177,6 +198,9 @@ class _ProduceLoop(BrokerWriter):
             self._lose(sent)
             return
         self._pause(pause(throttle_ms))
+        rate = self._clients.rate
+        if rate.has_clients and sent_at >= self._paused_until:  # A delay by a quota says nothing about the load.
+            rate.responded(time(), monotonic() - sent_at)
         missing = [(cursor, generation) for cursor, generation, response in matched if response is None]
         if missing:
             log.warning(

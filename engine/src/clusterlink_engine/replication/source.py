@@ -60,6 +60,9 @@ _LOOK_AGAIN_SECONDS_EACH = 20e-6
 _SMALL_RESPONSE_BYTES = 64 * 1024
 _GATHER_SECONDS = 0.003
 
+# A partition has a backlog if its source has had the next record for this time, and one fetch was not enough.
+_BACKLOG_MS = 1000
+
 
 class _Pause(NamedTuple):
     """Pause before the next fetch: the broker's throttle time, and the earliest time on the loop's clock."""
@@ -101,7 +104,8 @@ class Source:
         self._lacks_ids = False
         self._cursors: dict[tuple[str, int], Cursor] = {}
         self._changed: dict[Cursor, None] = {}
-        # Cursors that are omitted only because the memory is full, or because enough was read ahead.
+        # Cursors that are omitted only because the memory is full, because enough was read ahead, or because their
+        # backlog gives way to clients.
         self._crowded: dict[Cursor, None] = {}
         self._look_again_at = 0.0
         # End of the time in which requests use a short wait, because new partitions are expected. On
@@ -109,6 +113,8 @@ class Source:
         self._short_until = 0.0
         # Cursors whose source has more records than the last response contained.
         self._behind: set[Cursor] = set()
+        # Those of them whose backlog may have to give way to clients of the destination.
+        self._backlogs: set[Cursor] = set()
         self._work = asyncio.Event()
         self._contact = Contact()
         self._session: FetchSession[Cursor] = FetchSession(fetch.HIGHEST)
@@ -132,6 +138,7 @@ class Source:
         """Stop fetching for a cursor."""
         self._starts.pop(cursor.key, None)
         self._behind.discard(cursor)
+        self._end_backlog(cursor)
         self._interrupt([cursor])
         cursor.lag.unfollow(self._contact)
         if self._cursors.pop(cursor.key, None) is not None:
@@ -216,10 +223,9 @@ class Source:
         self._work.clear()
         for cursor in changed:
             self._crowded.pop(cursor, None)
-            partition = self._partition(cursor)
             if cursor.source is self and cursor.may_fetch(now):
-                if cursor.has_room(self._budget) and not cursor.has_read_ahead(self._sizes.read_ahead_bytes):
-                    self._session.want(cursor, partition)
+                if allowed := self._allowance(cursor, now):
+                    self._session.want(cursor, self._partition(cursor, allowed))
                     cursor.lag.follow(self._contact)
                     if self._continuity is not None:
                         self._continuity.included(cursor)
@@ -227,19 +233,45 @@ class Source:
                 self._crowded[cursor] = None
             elif cursor.source is self and cursor.is_coming:
                 self._short_until = now + _COMING_SECONDS
-            self._session.drop(cursor, partition.key(self._version))
+            self._session.drop(cursor, self._partition(cursor).key(self._version))
             if self._continuity is not None:
                 self._continuity.left_out(cursor)
             cursor.lag.unfollow(self._contact)
 
-    def _partition(self, cursor: Cursor) -> fetch.FetchPartition:
+    def _allowance(self, cursor: Cursor, now: float) -> int:
+        """Return how many bytes of a partition the next fetch may request. 0 means that the partition has to wait."""
+        if not cursor.has_room(self._budget) or cursor.has_read_ahead(self._sizes.read_ahead_bytes):
+            return 0
+        most, sink = self._sizes.partition_bytes, cursor.sink
+        if sink is None or cursor not in self._behind or not self._gives_way(cursor):
+            self._end_backlog(cursor)
+            return most
+        self._backlogs.add(cursor)
+        allowed = sink.clients.allowance(cursor, _unfetched(cursor), most, now)
+        if sink.clients.slows(cursor):
+            self._throttle.slowed(now)
+        return allowed
+
+    def _gives_way(self, cursor: Cursor) -> bool:
+        """Return whether a partition that is behind has a backlog that gives way to clients of the destination."""
+        since = cursor.lag.since(cursor.core.log_end)
+        is_old = 0 < since <= time_ns() // 1_000_000 - _BACKLOG_MS
+        return is_old and _unfetched(cursor) > 0 and self._throttle.gives_way(cursor.topic)
+
+    def _end_backlog(self, cursor: Cursor) -> None:
+        if cursor in self._backlogs:
+            self._backlogs.remove(cursor)
+            if cursor.sink is not None:
+                cursor.sink.clients.turns.forget(cursor)
+
+    def _partition(self, cursor: Cursor, max_bytes: int = 0) -> fetch.FetchPartition:
         core = cursor.core
         return fetch.FetchPartition(
             cursor.source_topic,
             cursor.source_topic_id,
             cursor.index,
             core.fetch_offset,
-            self._sizes.partition_bytes,
+            max_bytes,
             core.last_fetched_epoch,
         )
 
@@ -368,7 +400,10 @@ class Source:
                     self._on_moved()
             else:
                 await self._deliver(cursor, asked.partition, entry, frame)
-            has_moved |= cursor.core.fetch_offset != offset
+            advanced = cursor.core.fetch_offset - offset
+            has_moved |= advanced != 0
+            if cursor in self._backlogs and cursor.sink is not None:
+                cursor.sink.clients.turns.fetched(cursor, len(entry.records), advanced, _unfetched(cursor))
             if not entry.error and cursor.source is self and cursor.core.fetch_offset < entry.high_watermark:
                 self._behind.add(cursor)
             else:
@@ -457,6 +492,11 @@ class Source:
                 self._on_moved()
             else:
                 cursor.out_of_range(start.offset, end.offset)
+
+
+def _unfetched(cursor: Cursor) -> int:
+    """Return the number of offsets that a partition could fetch at its last response, and has not fetched."""
+    return cursor.core.source_last_stable - cursor.core.fetch_offset
 
 
 def _has_old_format(response: fetch.FetchResponse) -> bool:

@@ -64,6 +64,7 @@ class PartitionStatus(NamedTuple):
         asks_source: Whether the source is asked for records. See `Cursor.asks_source`.
         end_since: Time since which the source has had its log end, as far as this process has seen. 0 if unknown.
         end_has_moved: Whether this process has seen a write to the source. Then `end_since` is the time of the last one.
+        is_slowed: Whether its backlog is slowed down for clients of the destination.
     """
 
     log_state: str
@@ -94,6 +95,7 @@ class PartitionStatus(NamedTuple):
     asks_source: bool = True
     end_since: int = 0
     end_has_moved: bool = False
+    is_slowed: bool = False
 
     @property
     def is_copying(self) -> bool:
@@ -159,6 +161,7 @@ class CopyStatus(NamedTuple):
         position: Sum of the log ends of the mirror. It changes with each record and gap.
         held: Number of partitions that wait only for an open transaction at the source.
         unwritable: Number of partitions whose mirror has no leader that responds.
+        slowed: Number of partitions whose backlog is slowed down for clients of the destination.
     """
 
     lag: TopicLag
@@ -168,6 +171,7 @@ class CopyStatus(NamedTuple):
     position: int = 0
     held: int = 0
     unwritable: int = 0
+    slowed: int = 0
 
 
 def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
@@ -175,7 +179,7 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
 
     `now` is in milliseconds since 1970.
     """
-    records = partitions = known = unknown = oldest = written = position = held = unwritable = 0
+    records = partitions = known = unknown = oldest = written = position = held = unwritable = slowed = 0
     since = now
     first_heard, last_heard = now + 1, -1
     for cursor in cursors:
@@ -199,10 +203,11 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
             records += missing
             partitions += 1
             held += core.is_held
+            slowed += _is_slowed(cursor)
         since = min(since, lag.since(log_end) or heard_at)
     total_lag = TopicLag(records, partitions, unknown, oldest, now - since if known else -1)
     heard = Heard(first_heard, last_heard) if last_heard >= 0 else None
-    return CopyStatus(total_lag, known, written, heard, position, held, unwritable)
+    return CopyStatus(total_lag, known, written, heard, position, held, unwritable, slowed)
 
 
 def copy_status_over(statuses: Collection[PartitionStatus], now: int) -> CopyStatus:
@@ -213,7 +218,8 @@ def copy_status_over(statuses: Collection[PartitionStatus], now: int) -> CopySta
     heard = Heard(min(times), max(times)) if times else None
     position, held = sum(status.log_end for status in statuses), sum(status.is_held for status in statuses)
     unwritable = sum(not status.has_sink for status in statuses)
-    return CopyStatus(lag, len(statuses) - lag.unknown_partitions, written, heard, position, held, unwritable)
+    known, slowed = len(statuses) - lag.unknown_partitions, sum(status.is_slowed for status in statuses)
+    return CopyStatus(lag, known, written, heard, position, held, unwritable, slowed)
 
 
 class Glance(NamedTuple):
@@ -287,6 +293,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         asks_source=cursor.asks_source,
         end_since=cursor.lag.end_since,
         end_has_moved=cursor.lag.has_moved,
+        is_slowed=_is_slowed(cursor),
     )
 
 
@@ -294,6 +301,10 @@ def _has_sink(cursor: Cursor) -> bool:
     if cursor.sink is None:
         return not cursor.was_placed
     return cursor.prober is None or cursor.prober.is_reachable
+
+
+def _is_slowed(cursor: Cursor) -> bool:
+    return cursor.sink is not None and cursor.sink.clients.slows(cursor)
 
 
 def _silent_since(heard_at: int) -> int:

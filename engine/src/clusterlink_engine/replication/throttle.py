@@ -1,6 +1,8 @@
 """Limit how fast a link reads: with limits in bytes per second, and with the throttle times of brokers (KIP-219)."""
 
 import asyncio
+from collections.abc import Callable
+from math import inf
 from time import monotonic
 
 # Unused bytes are kept for this time. So a link can catch up after a short pause, but does not start
@@ -16,6 +18,9 @@ _LOOK_AGAIN_SECONDS = 0.25
 # Maximum throttle time that is accepted. Kafka measures quotas over eleven windows of one second by
 # default, so a valid throttle time is shorter.
 _LONGEST_PAUSE_SECONDS = 30.0
+
+# A backlog that gives way to clients is checked more often than this. A longer time does not count.
+_SAME_WAIT_SECONDS = 1.0
 
 
 def pause(throttle_ms: int) -> float:
@@ -81,14 +86,19 @@ class Throttle:
         waited_seconds: Seconds that fetches were delayed by the limits, summed over the brokers.
         paused_seconds: Seconds that fetches were throttled by quotas of the source brokers, summed over
             the brokers.
+        gives_way: Function that returns whether a backlog of a mirror topic gives way to clients of the destination.
+        slowed_seconds: Seconds in which a backlog was slowed down for this reason.
     """
 
-    def __init__(self, process: Bucket) -> None:
+    def __init__(self, process: Bucket, gives_way: Callable[[str], bool] = lambda _: False) -> None:
         """Start without a limit of the link. All links share the bucket `process`."""
         self.limit = Bucket()
         self.fetched_bytes = 0
         self.waited_seconds = 0.0
         self.paused_seconds = 0.0
+        self.gives_way = gives_way
+        self.slowed_seconds = 0.0
+        self._slowed_at = -inf
         self._buckets = (process, self.limit)
 
     async def wait(self) -> None:
@@ -110,6 +120,12 @@ class Throttle:
         self.fetched_bytes += amount
         for bucket in self._buckets:
             bucket.consume(amount, now)
+
+    def slowed(self, now: float) -> None:
+        """Count the time since the last call, because a backlog still gives way to clients."""
+        if now - self._slowed_at < _SAME_WAIT_SECONDS:
+            self.slowed_seconds += now - self._slowed_at
+        self._slowed_at = now
 
     async def obey(self, throttle_ms: int) -> None:
         """Wait for the throttle time of a broker."""

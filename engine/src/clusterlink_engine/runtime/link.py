@@ -13,7 +13,7 @@ from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.errors import KafkaError, Side, WrongClusterError
 from clusterlink_engine.model.acls import Acl
-from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of, without_live
+from clusterlink_engine.model.properties import CLIENTS_FIRST, MAX_BYTES_PER_SECOND, value_of, without_live
 from clusterlink_engine.model.resources import (
     MIRRORED,
     Direction,
@@ -80,6 +80,12 @@ def open_remote(remote: RemoteCluster, config: dict[str, str], max_seconds: floa
     )
 
 
+def is_mirrored(view: View, direction: Direction, topic: str) -> bool:
+    """Return whether a link of this direction writes to a topic, so that other clients do not."""
+    mirror = view.mirrors.get(topic)
+    return mirror is not None and mirror.direction is direction and mirror.phase is not Phase.STOPPED
+
+
 class LinkRuntime:
     """One link in this process.
 
@@ -121,7 +127,7 @@ class LinkRuntime:
         self._listeners = listeners
         self._tasks = Tasks(lambda _: on_failure(self), link.name)
         self._leads = False
-        self.throttle = Throttle(local.limit)
+        self.throttle = Throttle(local.limit, self._gives_way)
         cluster = open_remote(link.remote, link.config)
         admin = TopicAdmin(cluster)
         self._remote = ClusterHandle(cluster, admin, Topics(cluster, admin))
@@ -145,7 +151,14 @@ class LinkRuntime:
     def _return_flow(self) -> ReplicationFlow:
         gaps = GapStrategy(self._remote.cluster, self._local.settings, self._tasks)
         seen = partial(self._listeners.topics.mirror_seen, self.name, Direction.LOCAL_TO_REMOTE)
-        writers = Destination(self._remote.cluster, self._local.settings, self._tasks, gaps, seen)
+        writers = Destination(
+            self._remote.cluster,
+            self._local.settings,
+            self._tasks,
+            gaps,
+            seen,
+            lambda topic: is_mirrored(self._view(), Direction.LOCAL_TO_REMOTE, topic),
+        )
         self._remote_destination = writers
         return self._flow(
             Direction.LOCAL_TO_REMOTE, self._local.end, self._remote, writers, start_writing=writers.start
@@ -239,6 +252,12 @@ class LinkRuntime:
         """Limit the reads of this process to a share, 0 to 1, of the current limit of the link."""
         rate = value_of(self._now().config, MAX_BYTES_PER_SECOND)
         self.throttle.limit.set_rate(rate * share, asyncio.get_running_loop().time())
+
+    def _gives_way(self, topic: str) -> bool:
+        """Return whether a backlog of a mirror topic gives way to clients. Applications wait for a promote or reverse."""
+        mirror = self._view().mirrors.get(topic)
+        is_awaited = mirror is not None and mirror.phase is Phase.PROMOTING
+        return not is_awaited and bool(value_of(self._now().config, CLIENTS_FIRST))
 
     def start(self) -> None:
         """Start the flow to the local cluster. The other one starts when it has partitions."""

@@ -17,7 +17,7 @@ from typing import Any
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from clusterlink_engine.errors import StateError, StateTooNewError
-from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR
+from clusterlink_engine.model.properties import CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR
 from clusterlink_engine.model.resources import (
     DetachedMirror,
     FormerMirror,
@@ -60,7 +60,7 @@ _NEW_FIELDS = {
     "renamed_on": "",
 }
 _NEW_WARNINGS = {MirrorWarning.GROUPS_STILL_ACTIVE}
-_NEW_PROPERTIES = {GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR}
+_NEW_PROPERTIES = {CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR}
 
 # Longest topic prefix before version 10, which also added filters of the type REGEX.
 _MAX_PLAIN_PREFIX = 12

@@ -65,6 +65,7 @@ class TopicNow:
         stalls: What has been failing for too long, the oldest first.
         lost: Number of offsets that the source deleted recently before they were mirrored.
         former_source: Records that only its former source has.
+        slowed: Number of partitions whose backlog is slowed down for clients of the destination.
     """
 
     mirror: MirrorTopic
@@ -77,6 +78,7 @@ class TopicNow:
     stalls: Sequence[Stall] = ()
     lost: int = 0
     former_source: FormerSource | None = None
+    slowed: int = 0
 
     def age_ms(self, now: int) -> float:
         """Return for how long it has had its state. `now` is in milliseconds since 1970."""
@@ -249,6 +251,7 @@ class Overview:
                     stalls.get(("", name), ()),
                     losses[mirror.link, name],
                     self._former_sources.of(mirror),
+                    sum(copy.slowed for copy in copies.values()),
                 )
             )
         self._topics = {topic.mirror.name: topic for some in topics.values() for topic in some}

@@ -2980,6 +2980,7 @@ class LinkSummary(google.protobuf.message.Message):
     SHOWN_STATE_FIELD_NUMBER: builtins.int
     DIRECTIONS_FIELD_NUMBER: builtins.int
     FAILOVER_FIELD_NUMBER: builtins.int
+    SLOWED_PARTITIONS_FIELD_NUMBER: builtins.int
     name: builtins.str
     state: global___LinkState.ValueType
     error_message: builtins.str
@@ -2987,6 +2988,10 @@ class LinkSummary(google.protobuf.message.Message):
     """Records per second that the link copies at the moment, measured over some seconds."""
     shown_state: builtins.str
     """The state, or for an ACTIVE link the state of its problem, such as SILENT. Show this one."""
+    slowed_partitions: builtins.int
+    """Number of partitions whose backlog is slowed down at the moment, because other clients write to the
+    destination. See the link property destination.clients.first.
+    """
     @property
     def mirror_topics(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.int]:
         """Number of mirror topics by the short name of their state, such as ACTIVE."""
@@ -3018,9 +3023,10 @@ class LinkSummary(google.protobuf.message.Message):
         shown_state: builtins.str = ...,
         directions: collections.abc.Mapping[builtins.str, builtins.int] | None = ...,
         failover: global___FailoverSummary | None = ...,
+        slowed_partitions: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["failover", b"failover", "lag", b"lag"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "shown_state", b"shown_state", "state", b"state"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
 
 global___LinkSummary = LinkSummary
 

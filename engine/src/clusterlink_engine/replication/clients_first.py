@@ -1,0 +1,105 @@
+"""Let the backlogs that are written to one broker give way to its other clients.
+
+Backlogs wait before they are fetched, not before they are written. So they hold no memory that live traffic needs.
+The rules are in `core.backlog_rate` and `core.backlog_turns`.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from math import inf
+from time import monotonic, time
+
+from clusterlink_engine.admin.log_dirs import topic_sizes
+from clusterlink_engine.core.backlog_rate import BacklogRate
+from clusterlink_engine.core.backlog_turns import BacklogTurns
+from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.wire.cluster import Cluster
+
+log = logging.getLogger(__name__)
+
+# The pause between two looks at the broker's logs doubles from the first value to the second. It is at least a
+# multiple of the time that a look takes, because a broker can have thousands of logs.
+_FIRST_PAUSE_SECONDS, _PAUSE_SECONDS = 0.25, 4.0
+_PAUSE_FACTOR = 10
+
+# Pause after the broker has refused to describe its logs. It may log each refusal.
+_REFUSED_SECONDS = 300.0
+
+# The logs are watched for this time after the last backlog.
+_WATCH_SECONDS = 30.0
+
+# Backlogs count as slowed down for this time after the rate was used up, so that their status is steady.
+_SLOWED_SECONDS = 2.0
+
+
+class ClientsFirst:
+    """Limit for the backlogs of one broker.
+
+    Attributes:
+        rate: Rate of the backlogs. The writers pass their response times to it.
+        turns: Turns of the partitions. The fetch loops pass their progress to it.
+    """
+
+    def __init__(self, cluster: Cluster, node: int, is_own: Callable[[str], bool]) -> None:
+        """Start without a limit. `is_own` returns whether the engine itself writes to a topic."""
+        self.rate = BacklogRate()
+        self.turns = BacklogTurns()
+        self._cluster = cluster
+        self._node = node
+        self._is_own = is_own
+        self._has_backlog = asyncio.Event()
+        self._backlog_at = self._used_up_at = -inf
+
+    def allowance(self, partition: object, lag: int, most: int, now: float) -> int:
+        """Return how many bytes of a backlog may be fetched now, or 0. See `BacklogTurns.allowance`."""
+        self._backlog_at = now
+        self._has_backlog.set()
+        if not self.rate.has_clients:
+            self.turns.forget(partition)
+            return most
+        allowed = self.turns.allowance(partition, lag, most, self.rate.at(time()), now)
+        if self.turns.is_used_up:
+            self._used_up_at = now
+            self.rate.reached()
+        return allowed
+
+    def slows(self, partition: object) -> bool:
+        """Return whether the backlog of a partition is being slowed down."""
+        return self.turns.has(partition) and monotonic() - self._used_up_at < _SLOWED_SECONDS
+
+    async def run(self) -> None:
+        """Find out whether other clients write to the broker, whenever there is a backlog. Run until cancelled."""
+        while True:
+            await self._has_backlog.wait()
+            await self._watch()
+            self.rate = BacklogRate()
+            self._has_backlog.clear()
+
+    async def _watch(self) -> None:
+        """Compare the sizes of the broker's logs from time to time, until there is no backlog any more."""
+        before: Mapping[str, int] = {}
+        pause = _FIRST_PAUSE_SECONDS
+        while (began := monotonic()) - self._backlog_at < _WATCH_SECONDS:
+            try:
+                sizes = await topic_sizes(self._cluster, self._node)
+            except KafkaError as error:
+                log.debug("cannot read the log sizes of broker %d: %s", self._node, error)
+                await asyncio.sleep(_PAUSE_SECONDS)
+                continue
+            if sizes is None:
+                log.info(
+                    "backlogs do not give way to the clients of broker %d of the %s cluster, because it does not "
+                    "describe its logs; the engine needs DESCRIBE on the cluster for this",
+                    self._node,
+                    self._cluster.side,
+                )
+                self.rate = BacklogRate()
+                await asyncio.sleep(_REFUSED_SECONDS)
+                return
+            # By convention, the names of internal topics begin with an underscore.
+            others = {name: size for name, size in sizes.items() if not name.startswith("_") and not self._is_own(name)}
+            self.rate.looked(time(), clients_wrote=any(size > before.get(name, size) for name, size in others.items()))
+            before = others
+            await asyncio.sleep(max(pause, _PAUSE_FACTOR * (monotonic() - began)))
+            pause = min(2 * pause, _PAUSE_SECONDS)

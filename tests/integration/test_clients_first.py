@@ -1,0 +1,111 @@
+"""A backlog gives way to a client of the destination, but live traffic and a promote do not."""
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from threading import Event, Thread
+
+import pytest
+from confluent_kafka import Producer
+
+from clusterlink_engine.devkit.kafka import KafkaCluster
+from clusterlink_engine.model.properties import CLIENTS_FIRST, MAX_BYTES_PER_SECOND
+from clusterlink_proto import v1
+from tests.support import produce, topics
+from tests.support.engine import EngineProcess
+from tests.support.equality import assert_becomes_equal
+from tests.support.waiting import wait_until
+
+_PARTITIONS = 4
+_RECORDS = 200_000
+# With this limit, the backlog lasts long enough on any machine. It is above the minimum rate of a backlog.
+_RATE = 8_000_000
+
+
+@contextmanager
+def _client(servers: str, topic: str) -> Iterator[None]:
+    """Write a hundred records per second, for at most five minutes."""
+    topics.create(servers, topic, partitions=1)
+    producer, stop = Producer({"bootstrap.servers": servers, "linger.ms": 0}), Event()
+
+    def write() -> None:
+        for _ in range(30_000):
+            producer.produce(topic, b"client")
+            producer.poll(0)
+            if stop.wait(0.01):
+                return
+
+    thread = Thread(target=write)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+        producer.flush(30)
+
+
+def _slowed_seconds(engine: EngineProcess) -> float:
+    return float(re.findall(r'(?m)^clusterlink_link_slowed_seconds_total\{link="link"\} (\S+)$', engine.metrics())[0])
+
+
+def _slowed_partitions(engine: EngineProcess) -> int:
+    return engine.status().links[0].slowed_partitions
+
+
+def _configure(engine: EngineProcess, config: dict[str, str]) -> None:
+    request = v1.UpdateLinkRequest(link=v1.Link(name="link", config={MAX_BYTES_PER_SECOND: str(_RATE), **config}))
+    request.update_mask.paths.append("config")
+    engine.links.UpdateLink(request, timeout=60)
+
+
+def _assert_not_slowed(engine: EngineProcess, copied: Callable[[], int]) -> None:
+    """Check that nothing waits for clients while a part of the backlog is copied."""
+    before, goal = _slowed_seconds(engine), copied() + 10_000
+    assert goal < _RECORDS
+    wait_until(lambda: copied() >= goal, 30, "more of the backlog")
+    assert (_slowed_seconds(engine), _slowed_partitions(engine)) == (before, 0)
+
+
+@pytest.mark.slow
+def test_a_backlog_gives_way_to_a_client_until_a_promote_waits(
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    start_engine: Callable[..., EngineProcess],
+    topic_name: str,
+) -> None:
+    source, destination = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
+    live = f"{topic_name}-live"
+    topics.create(source, live, partitions=1)
+    topics.create(source, topic_name, partitions=_PARTITIONS)
+    produce.write(source, topic_name, produce.random_bytes(_RECORDS, 1000, partitions=_PARTITIONS, seed=1))
+    engine = start_engine()
+    engine.create_link("link", source, config={MAX_BYTES_PER_SECOND: str(_RATE)})
+    engine.create_mirror("link", live)
+
+    def copied() -> int:
+        return sum(topics.log_ends(destination, topic_name).values())
+
+    with _client(destination, f"{topic_name}-client"):
+        engine.create_mirror("link", topic_name)
+        wait_until(lambda: _slowed_partitions(engine) == _PARTITIONS, 30, "the status to show the slowed backlog")
+        wait_until(lambda: _slowed_seconds(engine) > 0, 30, "the metric to show it")
+        assert not engine.status().problem_count
+
+        produce.write(source, live, produce.random_bytes(10, 1000, partitions=1, seed=2))
+        assert_becomes_equal(source_cluster, destination_cluster, live)
+
+        _configure(engine, {CLIENTS_FIRST: "0"})
+        wait_until(lambda: not _slowed_partitions(engine), 30, "the property to take effect")
+        _assert_not_slowed(engine, copied)
+
+        # The base delay is measured at the minimum rate twice a minute, so the backlog waits even on an idle broker.
+        _configure(engine, {MAX_BYTES_PER_SECOND: "5000000"})
+        wait_until(lambda: _slowed_partitions(engine) > 0, 40, "the backlog to be slowed again")
+        engine.promote(topic_name)
+        wait_until(lambda: not _slowed_partitions(engine), 30, "the promote to take effect")
+        _configure(engine, {})
+        _assert_not_slowed(engine, copied)
+        _configure(engine, {MAX_BYTES_PER_SECOND: "0"})
+        wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the promote to end")
+    assert copied() == _RECORDS + _PARTITIONS, "each partition has its records and its seal"
