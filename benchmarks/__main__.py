@@ -8,6 +8,7 @@ from dataclasses import fields
 
 from benchmarks import report
 from benchmarks.cases.alone import alone
+from benchmarks.cases.clients import clients
 from benchmarks.cases.cutover import cutover
 from benchmarks.cases.gaps import gaps
 from benchmarks.cases.live import commits, latency, many
@@ -29,6 +30,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "w7": far,
     "w8": tls,
     "alone": alone,
+    "clients": clients,
     "gaps": gaps,
     "syncs": syncs,
     "cutover": cutover,

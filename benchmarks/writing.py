@@ -6,6 +6,7 @@ import time
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from pathlib import Path
 from threading import Barrier
 from typing import Any
 
@@ -89,6 +90,37 @@ def write_steadily(bootstrap: str, topics: Topics, rate: float, seconds: float, 
         time.sleep(_SLICE_SECONDS)
     producer.finish()
     return written
+
+
+def time_writes(bootstrap: str, topic: str, rate: float, value_bytes: int, stop: Path) -> list[tuple[float, float]]:
+    """Write single records at a steady rate until the file `stop` exists.
+
+    Return the time of each acknowledgement, and the seconds that it took.
+    """
+    producer = Producer(
+        {
+            "bootstrap.servers": bootstrap,
+            "log_level": 0,
+            "linger.ms": 0,
+            "enable.idempotence": True,
+            "socket.nagle.disable": True,
+        }
+    )
+    times: list[tuple[float, float]] = []
+
+    def delivered(error: KafkaError | None, message: Message) -> None:
+        assert error is None, error
+        times.append((time.monotonic(), message.latency() or 0.0))
+
+    value = b"." * value_bytes
+    began, written = time.monotonic(), 0
+    while (passed := time.monotonic() - began) < TIMEOUT and not stop.exists():
+        while written < passed * rate:
+            producer.produce(topic, value, on_delivery=delivered)
+            written += 1
+        producer.poll(_SLICE_SECONDS)  # It returns at each acknowledgement, so that waiting does not add to the time.
+    assert producer.flush(TIMEOUT) == 0, "the cluster did not take all records"
+    return times
 
 
 def write_transactions(
