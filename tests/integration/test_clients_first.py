@@ -17,7 +17,7 @@ from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
 _PARTITIONS = 4
-_RECORDS = 200_000
+_RECORDS = 250_000
 # With this limit, the backlog lasts long enough on any machine. It is above the minimum rate of a backlog.
 _RATE = 8_000_000
 
@@ -86,8 +86,11 @@ def test_a_backlog_gives_way_to_a_client_until_a_promote_waits(
     def copied() -> int:
         return sum(topics.log_ends(destination, topic_name).values())
 
+    engine.create_mirror("link", topic_name)
+    wait_until(lambda: copied() > 30_000, 30, "some seconds of copying")
+    assert _slowed_seconds(engine) == 0, "there is no client yet"
+
     with _client(destination, f"{topic_name}-client"):
-        engine.create_mirror("link", topic_name)
         wait_until(lambda: _slowed_partitions(engine) == _PARTITIONS, 30, "the status to show the slowed backlog")
         wait_until(lambda: _slowed_seconds(engine) > 0, 30, "the metric to show it")
         assert not engine.status().problem_count
