@@ -35,7 +35,8 @@ _ALONE_SECONDS, _BESIDE_SECONDS = 3.0, 9.0
 _SETTLING_SECONDS = 4.0
 
 _OFF = {CLIENTS_FIRST: "0"}
-_NO_COPY, _BESIDE_OFF = "client: no copy", "client: copy, property off"
+_NO_COPY_OFF, _BESIDE_OFF = "client, property off: before the copy", "client, property off: copy"
+_NO_COPY = "client: before the copy"
 _BESIDE_START, _BESIDE = f"client: copy, first {_SETTLING_SECONDS:.0f} s", "client: copy, afterwards"
 _ALONE, _ALONE_OFF = "no client: copy", "no client: copy, property off"
 
@@ -52,18 +53,18 @@ def clients(options: Options) -> Result:
         source_topic = SourceTopic(clusters, _PARTITIONS, backlog)
         clusters.create(clusters.destination, {_CLIENT_TOPIC: 1})
         jobs: dict[str, Job] = {
+            _BESIDE_OFF: partial(_beside_client, source_topic, pool, _OFF),
+            _BESIDE: partial(_beside_client, source_topic, pool, {}),
             _ALONE: partial(measure_copy, _ALONE, source_topic, partial(_copier, {}), clusters.endpoints, ["mb_s"]),
             _ALONE_OFF: partial(
                 measure_copy, _ALONE_OFF, source_topic, partial(_copier, _OFF), clusters.endpoints, ["mb_s"]
             ),
-            _BESIDE_OFF: partial(_beside_client, source_topic, pool, _OFF),
-            _BESIDE: partial(_beside_client, source_topic, pool, {}),
         }
         rounds(result, options.runs, jobs, warm_up=(_BESIDE_OFF,))
     for text, row, base, key in (
         ("The client's p99 during a copy, to that without a copy", _BESIDE, _NO_COPY, "p99_ms"),
         (f"The same in the first {_SETTLING_SECONDS:.0f} s of the copy", _BESIDE_START, _NO_COPY, "p99_ms"),
-        (f"The same with `{CLIENTS_FIRST}=0`", _BESIDE_OFF, _NO_COPY, "p99_ms"),
+        (f"The same with `{CLIENTS_FIRST}=0`", _BESIDE_OFF, _NO_COPY_OFF, "p99_ms"),
         (f"The speed of a copy without clients, to that with `{CLIENTS_FIRST}=0`", _ALONE, _ALONE_OFF, "mb_s"),
     ):
         if (own := result.median(row, key)) and (other := result.median(base, key)):
@@ -88,7 +89,7 @@ def _beside_client(source_topic: SourceTopic, pool: Executor, config: Mapping[st
         times = client.result()
     clusters.delete(clusters.destination, source_topic.topics)
     during = [look for look in during if look.megabytes]
-    parts = {_NO_COPY: before, _BESIDE_OFF: during}
+    parts = {_NO_COPY_OFF: before, _BESIDE_OFF: during}
     if not config:
         settled = sum(look.at < during[0].at + _SETTLING_SECONDS for look in during)
         parts = {_NO_COPY: before, _BESIDE_START: during[:settled], _BESIDE: during[settled:]}
