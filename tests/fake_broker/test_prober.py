@@ -8,6 +8,7 @@ import pytest
 from kafka.protocol.admin import DescribeConfigsRequest, DescribeConfigsResponse
 from kafka.protocol.admin.transactions import DescribeProducersRequest, DescribeProducersResponse
 from kafka.protocol.consumer.fetch import FetchRequest
+from kafka.protocol.consumer.offsets import ListOffsetsRequest
 
 from clusterlink_engine import replication
 from clusterlink_engine.admin.partitions import producer_states
@@ -105,6 +106,22 @@ async def test_one_log_that_cannot_be_read_holds_up_no_other(broker: FakeBroker,
     await until(lambda: broker.count(FETCH) > seen + 1, "the damaged one to be looked at again, and again")
     assert damaged.core.log_state is LogState.PROBING
     assert damaged.probe.wanted is not None
+
+
+async def test_partitions_whose_logs_do_not_exist_yet_share_all_requests(broker: FakeBroker, prober: Prober) -> None:
+    refusals, sizes = 3, []
+
+    async def creating(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
+        (topic,) = ListOffsetsRequest.decode(request.body, version=request.version).topics
+        sizes.append(len(topic.partitions))
+        error = Code.NOT_LEADER_OR_FOLLOWER if len(sizes) <= refusals else 0
+        writer.write(frame(request.correlation, offsets_response(request, {}, error)))
+
+    broker.handlers[LIST_OFFSETS] = creating
+    cursors = [begun(index, prober) for index in range(200)]
+    await until(lambda: all(one.core.log_state is LogState.COPYING for one in cursors), "all logs to be read")
+    assert sizes == [200] * (refusals + 4)
+    assert broker.count(_DESCRIBE_PRODUCERS) == 1
 
 
 async def test_a_batch_is_refused_for_good_only_with_the_right_settings(

@@ -1,11 +1,18 @@
 """Decide when the log end of a mirror is read next. All times are in seconds, and use the same clock."""
 
+from collections.abc import Collection
+
 from clusterlink_engine.core.events import Probe
-from clusterlink_engine.retries import Backoff
+from clusterlink_engine.retries import Backoff, Delays
 
 # Number of probes with a moving log end after which the partition fails because of another client. Late
 # requests of this link are finished by then.
 _PATIENCE = 8
+
+# Seconds that each partition adds to the delay of a joint retry, and their limit. A broker needs at least this time to
+# create a log, so an earlier request would only slow it down.
+_RETRY_SECONDS_EACH = 1e-3
+_MAX_ADDED_SECONDS = 0.5
 
 
 class ProbeSchedule:
@@ -39,6 +46,10 @@ class ProbeSchedule:
         """Run the same probe again later, because the log could not be read."""
         self.request(Probe(settle=self.wanted is not None and self.wanted.settle, later=True), now)
 
+    def run_at(self, time: float) -> None:
+        """Replace the delay of the requested probe. A grace period is not shortened."""
+        self._not_before = time
+
     def moved(self) -> bool:
         """Register that the log end moved during the probe. Return whether this may still end by itself."""
         self._moved += 1
@@ -52,3 +63,38 @@ class ProbeSchedule:
     def written(self) -> None:
         """Register that a write succeeded, so the next probe does not have to wait."""
         self._backoff.reset()
+
+
+class JointRetry:
+    """Common time for the next probes of the partitions that a broker does not lead, or not yet.
+
+    A broker creates the logs of a new topic one by one, which can take seconds. With a delay for each partition, it
+    would get many small requests meanwhile, and the last partitions would wait long after their logs exist.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: set[ProbeSchedule] = set()
+        self._delays = Delays(0.05, 0.5)
+        self._due_at = 0.0
+
+    def responded(self, asked: Collection[ProbeSchedule], refused: Collection[ProbeSchedule], now: float) -> None:
+        """Register for which of the partitions in a request the broker is not the leader, and schedule these.
+
+        The delay grows only while the same partitions are refused.
+        """
+        before, self._waiting = self._waiting, self._waiting.difference(asked).union(refused)
+        if self._waiting != before:
+            self._delays.reset()
+        if not refused:
+            return
+        due_at = now + self._delays.next() + min(_RETRY_SECONDS_EACH * len(self._waiting), _MAX_ADDED_SECONDS)
+        # New partitions must not postpone the others again and again.
+        self._due_at = min(due_at, self._due_at) if self._due_at > now else due_at
+        for schedule in self._waiting:
+            schedule.run_at(self._due_at)
+
+    def remove(self, schedule: ProbeSchedule) -> None:
+        """Stop scheduling a partition, and end its delay, which does not apply to another broker."""
+        if schedule in self._waiting:
+            self._waiting.remove(schedule)
+            schedule.run_at(0.0)

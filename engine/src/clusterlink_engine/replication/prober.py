@@ -15,6 +15,7 @@ from clusterlink_engine.core.events import LogState, ProbeResult, Producer
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.topic_settings import allows
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.probe_schedule import JointRetry
 from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import is_moved, name_of, settings_behind
@@ -73,6 +74,7 @@ class Prober:
         self._cursors: dict[tuple[str, int], Cursor] = {}
         # Cursors that need a probe or a deletion. Some of them may not need it any more.
         self._wanting: dict[Cursor, None] = {}
+        self._retry = JointRetry()
         self._wake = asyncio.Event()
         self._watch_at = 0.0
 
@@ -86,6 +88,7 @@ class Prober:
     def remove(self, cursor: Cursor) -> None:
         """Stop reading the log end of a cursor."""
         self._wanting.pop(cursor, None)
+        self._retry.remove(cursor.probe)
         if self._cursors.pop(cursor.key, None) is not None:
             cursor.prober = None
 
@@ -140,6 +143,9 @@ class Prober:
         first = await partitions.log_ends(self._cluster, self.node, [cursor.key for cursor in cursors])
         self.is_reachable = True
         readable = [cursor for cursor in cursors if self._readable(cursor, first[cursor.key])]
+        # A cursor may have moved to another broker in the meantime.
+        refused = [cursor.probe for cursor in cursors if is_moved(first[cursor.key].error) and cursor.prober is self]
+        self._retry.responded([cursor.probe for cursor in cursors], refused, loop.time())
         settled = []
         for cursor in readable:
             probe = cursor.probe
