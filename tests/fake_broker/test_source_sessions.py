@@ -200,6 +200,29 @@ async def test_a_new_partition_does_not_wait_for_those_that_have_everything(
         await asyncio.gather(task, return_exceptions=True)
 
 
+async def test_a_large_session_is_asked_less_often_while_a_partition_is_coming(
+    cluster: Cluster, sessions: SessionBroker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each request makes the broker look at all partitions of the session."""
+    monkeypatch.setattr(source, "_COMING_SECONDS", 3600.0)
+    await cluster.metadata([TOPIC])
+    sessions.ends = 0
+    running = Running(cluster, max_wait_ms=500)
+    running.cursors[0].lost()
+    idle = [cursor(index) for index in range(2, 401)]
+    for one in idle:
+        running.source.add(one)
+    task = asyncio.ensure_future(running.source.run())
+    try:
+        await until(lambda: all(one.settled.is_set() for one in idle), "the ends to get a response")
+        begun = len(sessions.requests) + 1
+        await until(lambda: len(sessions.requests) > begun, "a request for nothing new")
+        assert sessions.requests[begun].max_wait_ms == 20
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
 async def test_a_cursor_that_replaced_another_one_is_requested_again(sessions: SessionBroker, running: Running) -> None:
     """It is the same topic and partition at the same offset, but it has not received anything yet."""
     sessions.ends = 0

@@ -43,6 +43,10 @@ _MAX_EXCESS = fetch.largest_response(0)
 _SHORT_WAIT_MS = 10
 _COMING_SECONDS = 1.0
 
+# A broker looks at all partitions of a session for each request, also at idle ones. So the wait for coming partitions
+# is this much longer for each of them. Otherwise empty responses would take a whole core of the broker.
+_COMING_WAIT_MS_EACH = 0.025
+
 # A response is decoded in a thread if it may contain more partitions than this. The second value is the
 # minimum size of a partition in a response.
 _DECODED_AT_ONCE = 5000
@@ -288,8 +292,7 @@ class Source:
         limits, session = self._limits, self._session
         request = session.request()
         max_bytes = self._throttle.at_once(max(1, min(self._sizes.response_bytes, self._budget.room)))
-        is_short = self._crowded or session.is_behind or monotonic() < self._short_until
-        max_wait_ms = min(limits.max_wait_ms, _SHORT_WAIT_MS) if is_short else limits.max_wait_ms
+        max_wait_ms = min(limits.max_wait_ms, self._longest_wait_ms())
         body = fetch.encode(
             self._version,
             request.partitions,
@@ -340,6 +343,14 @@ class Source:
         return _Pause(
             response.throttle_ms, came_at + (_GATHER_SECONDS if 0 < sum(sizes) < _SMALL_RESPONSE_BYTES else 0.0)
         )
+
+    def _longest_wait_ms(self) -> int:
+        """Return how long the broker may hold the next request without delaying partitions that are not in it."""
+        if self._crowded or self._session.is_behind:
+            return _SHORT_WAIT_MS
+        if monotonic() < self._short_until:
+            return _SHORT_WAIT_MS + int(_COMING_WAIT_MS_EACH * self._session.sent)
+        return self._limits.max_wait_ms
 
     async def _pause(self, pause: _Pause) -> None:
         if pause.throttle_ms:
