@@ -182,11 +182,8 @@ class Coordinator:
         mirror = self._state.mirrors.get(topic)
         if mirror is None or mirror.paused or self._state.links[mirror.link].paused:
             return True
-        statuses, failures = self.statuses(topic), self._state.failures(mirror)
-        return all(
-            index in failures or (index in statuses and statuses[index].is_settled)
-            for index in range(mirror.partition_count)
-        )
+        settled = set(self._state.failures(mirror)).union(*(member.settled(topic) for member in self._members.values()))
+        return settled.issuperset(range(mirror.partition_count))
 
     async def wait_until(self, holds: Callable[[], bool], seconds: float) -> bool:
         """Wait for a condition on the status of partitions for at most this time, and return whether it holds."""

@@ -74,6 +74,10 @@ class MemberProcess:
         """Return the status of its partitions of a topic."""
         return self._statuses.get(topic, {})
 
+    def settled(self, topic: str) -> set[int]:
+        """Return its settled partitions of a topic. See `PartitionStatus.is_settled`."""
+        return {index for index, status in self.statuses(topic).items() if status.is_settled}
+
     def glance(self, topic: str) -> Glance:
         """Return the summary of its partitions of a topic."""
         return glance_over(self.statuses(topic).values())
@@ -97,6 +101,10 @@ class ThisProcess(MemberProcess):
     def statuses(self, topic: str) -> Mapping[int, PartitionStatus]:
         """Return the current status of the partitions of a topic in this process."""
         return {cursor.index: status_of(cursor) for cursor in self._local_worker.cursors(topic)}
+
+    def settled(self, topic: str) -> set[int]:
+        """Return the settled partitions of a topic in this process, without building their statuses."""
+        return {cursor.index for cursor in self._local_worker.cursors(topic) if cursor.settled.is_set()}
 
     def glance(self, topic: str) -> Glance:
         """Return the current summary of the partitions of a topic in this process."""
