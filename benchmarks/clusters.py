@@ -75,7 +75,13 @@ class ClusterPair:
         for name, partitions in topics.items():
             new = NewTopic(name, num_partitions=partitions, replication_factor=1, config=dict(config or {}))
             self.admin(cluster).create_topics([new], operation_timeout=TIMEOUT)[name].result(TIMEOUT)
-        wait(lambda: self.ends(cluster, topics) is not None, "new topics can be used")
+        for name, partitions in topics.items():
+            self._wait_until_usable(cluster, name, partitions)
+
+    def _wait_until_usable(self, cluster: kafka.KafkaCluster, name: str, partitions: int) -> None:
+        # Asking often for many partitions would slow down the broker that creates their logs.
+        pause = 0.02 + 3e-4 * partitions
+        wait(lambda: self.ends(cluster, {name: partitions}) is not None, "new topics can be used", pause=pause)
 
     def delete(self, cluster: kafka.KafkaCluster, topics: Topics) -> None:
         """Delete topics, and wait until they no longer exist."""
