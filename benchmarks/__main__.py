@@ -91,6 +91,9 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
         help="numbers of partitions in w6 (default: 1000,10000)",
     )
     parser.add_argument(
+        "--start-only", action="store_true", help="measure only the start in w6, and no tuned MirrorMaker 2"
+    )
+    parser.add_argument(
         "--groups", type=int, default=default.groups, help=f"consumer groups in syncs (default: {default.groups})"
     )
     parser.add_argument(

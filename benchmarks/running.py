@@ -39,6 +39,7 @@ class Options:
         seconds: Duration of a load, or of an idle measurement.
         rates: Commits per second.
         partitions: Numbers of partitions, for the case with many partitions.
+        start_only: Whether that case measures only the start.
         groups: Number of consumer groups in the offset sync.
         topics: Number of topics that are mirrored automatically.
         plans: Numbers of resources in the Terraform plans.
@@ -52,6 +53,7 @@ class Options:
     seconds: float = 12.0
     rates: tuple[int, ...] = (10, 100, 1000)
     partitions: tuple[int, ...] = (1_000, 10_000)
+    start_only: bool = False
     groups: int = 1_000
     topics: int = 1_000
     plans: tuple[int, ...] = (1, 300, 1_000)

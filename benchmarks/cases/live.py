@@ -1,6 +1,7 @@
 """W4, W5 and W6: copying while the source is written, with commits, single records, and many partitions."""
 
 import math
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -11,7 +12,7 @@ from benchmarks.clusters import ClusterPair
 from benchmarks.contenders import Copier
 from benchmarks.contenders.engine import engine
 from benchmarks.live import Load, deleting_topics, running_copier
-from benchmarks.results import CLIENT_LOOP, DIRECT, ENGINE, Result
+from benchmarks.results import CLIENT_LOOP, DIRECT, ENGINE, MM2_TUNED, Result
 from benchmarks.running import Job, Options, Rows, rounds
 
 _PARTITIONS = 8
@@ -33,6 +34,7 @@ _TOPICS = 10
 # MirrorMaker 2 creates all topics in one request, and a controller refuses one with 10,000
 # partitions.
 _MAX_CREATED = 5_000
+_WITH_CREATION = "with topic creation"
 # Kafka preallocates 10 MB for each of the two indexes of every partition.
 _MANY = {"log.index.size.max.bytes": 1 << 16}
 
@@ -145,17 +147,21 @@ def _latency(options: Options, clusters: ClusterPair, name: str, copier: Copier)
 
 
 def many(options: Options) -> Result:
-    """Measure very many partitions, first idle, then with one record per second each (W6)."""
-    what = f"{options.seconds:.0f} s without a record, and {options.seconds:.0f} s with a record of {_VALUE_BYTES} B per second"
-    result = options.result("w6", "W6: many partitions", f"{_TOPICS} topics; {what} and partition")
+    """Measure very many partitions: the start, then idle, then with one record per second each (W6)."""
+    load = f"{options.seconds:.0f} s without a record, and {options.seconds:.0f} s with a record of {_VALUE_BYTES} B per second"
+    what = "only the start" if options.start_only else f"{load} and partition"
+    result = options.result("w6", "W6: many partitions", f"{_TOPICS} topics; {what}")
+    copiers = options.copiers(loop=False)
+    if options.start_only:
+        copiers.pop(MM2_TUNED, None)  # It starts as fast as with the defaults.
     for count in options.partitions:
-        jobs: dict[str, Job] = {}
-        for name, copier in options.copiers(loop=False).items():
-            jobs[name] = partial(_many, options, count, name, copier)
+        jobs: dict[str, Job] = {name: partial(_many, options, count, name, copier) for name, copier in copiers.items()}
         rounds(result, options.runs, jobs)
     result.notes.append(
-        "Each run starts new brokers. With 10,000 partitions, the topics are created before MirrorMaker 2 starts. Otherwise it "
-        "would create all of them in one request, which a controller refuses."
+        "Each run starts new brokers. `start s` is the time from the launch of a copier until each partition has its first "
+        f"record. With more than {_MAX_CREATED:,} partitions, the topics are created before MirrorMaker 2 is launched, because "
+        "it would create all of them in one request, and a controller refuses 10,000 partitions at once. So in the rows "
+        f"`idle`, only the engine's start includes the creation. In the rows `{_WITH_CREATION}`, both include it."
     )
     return result
 
@@ -168,10 +174,17 @@ def _many(options: Options, count: int, name: str, copier: Copier) -> Rows:
     topics = {f"many-{number}": count // _TOPICS for number in range(_TOPICS)}
     arguments = {"rate": count, "seconds": options.seconds, "value_bytes": _VALUE_BYTES}
     with pair.running(options.kafka, settings=_MANY) as clusters:
+        began = time.monotonic()
         if name != ENGINE and count > _MAX_CREATED:
             clusters.create(clusters.destination, topics)
+        creation_seconds = time.monotonic() - began
         with running_copier(clusters, copier, topics) as flow:
-            idle = {**flow.idle(options.seconds), "peak_mb": measuring.peak_mb(flow.pid), "start_s": flow.start_seconds}
-            run = flow.run_load(topics, Load(writing.write_steadily, arguments))
-            busy = {**run.values(), "peak_mb": measuring.peak_mb(flow.pid)}
-        return {f"{count:,} idle: {name}": idle, f"{count:,} at work: {name}": busy}
+            idle = {"start_s": flow.start_seconds}
+            found = {f"{count:,} idle: {name}": idle}
+            if not options.start_only:
+                idle |= {**flow.idle(options.seconds), "peak_mb": measuring.peak_mb(flow.pid)}
+                run = flow.run_load(topics, Load(writing.write_steadily, arguments))
+                found[f"{count:,} at work: {name}"] = {**run.values(), "peak_mb": measuring.peak_mb(flow.pid)}
+            if count > _MAX_CREATED:
+                found[f"{count:,} {_WITH_CREATION}: {name}"] = {"start_s": creation_seconds + flow.start_seconds}
+        return found

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.__main__ import CASES
-from benchmarks.cases import alone
+from benchmarks.cases import alone, live
 from benchmarks.clusters import ClusterPair, wait
 from benchmarks.contenders import mirror_maker
 from benchmarks.results import (
@@ -77,6 +77,18 @@ def test_a_case_measures_all_copiers(case: str) -> None:
     result = CASES[case](Options(**{**_TINY.__dict__, "mirror_maker": True}))
     assert list(result.runs) == _ROWS[case]
     assert not result.failures
+
+
+@pytest.mark.slow
+@pytest.mark.kafka
+def test_topics_that_are_created_for_mirror_maker_count_in_rows_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(live, "_MAX_CREATED", 10)
+    result = CASES["w6"](Options(**{**_TINY.__dict__, "mirror_maker": True, "start_only": True}))
+    assert not result.failures
+    starts = {row: columns["start_s"][0] for row, columns in result.runs.items()}
+    assert len(starts) == 4
+    assert starts[f"20 with topic creation: {ENGINE}"] == pytest.approx(starts[f"20 idle: {ENGINE}"], abs=0.001)
+    assert starts[f"20 with topic creation: {MM2_DEFAULT}"] > starts[f"20 idle: {MM2_DEFAULT}"]
 
 
 @pytest.mark.slow
