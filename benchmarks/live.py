@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 
 from benchmarks import measuring, subprocess_jobs, writing
 from benchmarks.clusters import ClusterPair, Topics, Unfinished, wait
@@ -153,13 +154,16 @@ def running_copier(pair: ClusterPair, copier: Copier, topics: Topics) -> Iterato
     writing.write_one_each(pair.source.bootstrap_servers, topics, b"first")
     began = time.monotonic()
     with copier(pair.endpoints, topics, pair.new_directory()) as pid:
-        wait(
-            lambda: all((pair.ends(pair.destination, topics) or {("", 0): 0}).values()),
-            "all partitions are copied",
-            _START_SECONDS,
-            0.2,
-        )
+        # One topic at a time. Asking for 10,000 log ends again and again would take half a core from the copier.
+        for name, count in topics.items():
+            wait(partial(_has_records, pair, {name: count}), "all partitions are copied", _START_SECONDS, 0.2)
         yield Flow(pair, pid, time.monotonic() - began)
+
+
+def _has_records(pair: ClusterPair, topics: Topics) -> bool:
+    """Return whether each partition at the destination has a record."""
+    ends = pair.ends(pair.destination, topics)
+    return ends is not None and all(ends.values())
 
 
 @contextmanager
