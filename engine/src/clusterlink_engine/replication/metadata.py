@@ -67,7 +67,8 @@ class MetadataWatch:
     def unwatch(self, topic: str) -> None:
         """Remove one watcher of a topic."""
         self._topics[topic] -= 1
-        self._topics += Counter()  # Removes topics without watchers.
+        if self._topics[topic] <= 0:
+            del self._topics[topic]
 
     def follow(self, follower: str, topics: Iterable[str]) -> None:
         """Watch exactly these topics for a follower. Other watchers of the topics are not affected."""
