@@ -33,6 +33,8 @@ EXIT_FAILURE = 1
 EXIT_WAITING = 3
 
 _FIRST_LOOK_SECONDS, _LOOK_SECONDS = 0.05, 0.5
+# Each look costs the engine time for each mirror topic that still waits. So with many of them, the pauses are longer.
+_LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS = 0.001, 5.0
 _LINE_SECONDS = 2.0  # Shortest time between two lines about the progress, if they are not shown on a terminal.
 
 # Time for which the engine may be unavailable while a command waits. Another process takes over meanwhile.
@@ -324,7 +326,7 @@ def _wait(
             if options.timeout is not None and time.monotonic() - began >= options.timeout:
                 break
             if waiting:
-                time.sleep(pause)
+                time.sleep(max(pause, min(len(waiting) * _LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS)))
                 pause = min(pause * 1.5, _LOOK_SECONDS)
     finally:
         line.end()

@@ -228,3 +228,23 @@ def test_a_script_fails_named_topics_over_without_a_question(engine, capsys, mon
     assert run("mirror", "failover", "orders") == 0
     assert "Failover of the mirror topic orders" in capsys.readouterr().err
     assert engine.topics["orders"].state == v1.MIRROR_TOPIC_STATE_STOPPED
+
+
+@pytest.mark.parametrize(("count", "seconds"), [(1, 0.05), (1_000, 1.0)])
+def test_many_waiting_topics_are_listed_less_often(
+    engine: FakeEngine, monkeypatch: pytest.MonkeyPatch, count: int, seconds: float
+) -> None:
+    engine.waits_for = "something"
+    for name in (f"topic-{number}" for number in range(count - 1)):
+        engine.topics[name] = v1.MirrorTopic(
+            link="dr", name=name, source_topic=name, state=v1.MIRROR_TOPIC_STATE_ACTIVE
+        )
+    pauses = []
+
+    def interrupted(pause: float) -> None:
+        pauses.append(pause)
+        raise KeyboardInterrupt
+
+    on_sleep(monkeypatch, interrupted)
+    run("mirror", "promote", "--link", "dr", "--all", "--yes")
+    assert pauses == [seconds]
