@@ -325,7 +325,7 @@ class StateStore(View):
             except Exception as error:
                 _tell(request.done, error)
                 continue
-            before = {**{key: self.get(key) for key in wanted}, **before}
+            before.update({key: self.get(key) for key in wanted if key not in before})
             self.put(wanted)
             changes.update(wanted)
             decided.append(request)
