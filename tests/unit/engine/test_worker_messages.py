@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusterlink_engine.coordination.messages import Command, ShardGrant, WorkerReport
+from clusterlink_engine.coordination.messages import Command, ShardGrant, WorkerReport, report_pauses
 from tests.support.statuses import STATUS
 
 
@@ -41,3 +41,10 @@ def test_a_report() -> None:
     )
     assert WorkerReport.decode(report.encode()) == report
     assert WorkerReport.decode(WorkerReport("m", "h", 1, "p").encode()) == WorkerReport("m", "h", 1, "p")
+
+
+@pytest.mark.parametrize(
+    ("partitions", "seconds"), [(0, (0.0, 0.3)), (500, (0.025, 0.3)), (3_000, (0.15, 1.5)), (50_000, (2.0, 2.0))]
+)
+def test_a_process_with_many_partitions_reports_less_often(partitions: int, seconds: tuple[float, float]) -> None:
+    assert report_pauses(partitions) == pytest.approx(seconds)

@@ -2,13 +2,24 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.retries import Stall
 
 Key = tuple[str, int]
+
+# A report costs its process about 10 µs for each partition, and the leader about as much for each changed one. So the
+# pauses between reports grow with the number of partitions, and both spend a few percent of a core on them.
+_SHORTEST_SECONDS, _SECONDS_EACH, _LONGEST_SECONDS = 0.3, 0.0005, 2.0
+_URGENT_SECONDS_EACH = 0.00005
+
+
+def report_pauses(partitions: int) -> tuple[float, float]:
+    """Return the seconds between two reports of a process: with news that the leader waits for, and without."""
+    regular = min(max(partitions * _SECONDS_EACH, _SHORTEST_SECONDS), _LONGEST_SECONDS)
+    return min(partitions * _URGENT_SECONDS_EACH, regular), regular
 
 
 class ShardGrant(NamedTuple):
@@ -25,8 +36,8 @@ class Command:
     Attributes:
         number: Sequence number. It grows with each command to a process.
         records: Changed records of the state by key, or None for a deleted one. Secrets are
-            included unencrypted.
-        is_snapshot: Whether `records` is the complete state, which replaces what the process knows.
+            included unencrypted. See `shared_records`.
+        is_snapshot: Whether `records` is all that the process needs, and replaces what it knows.
         slot: Slot of the process. It never changes.
         grants: Grants of all shards of the process.
         gap_producer_ids: All producer ids that fill gaps, or may have filled some.
@@ -45,7 +56,8 @@ class Command:
 
     def encode(self) -> bytes:
         """Encode the command for another process."""
-        values = {name: value for name, value in asdict(self).items() if value is not None and value is not False}
+        parts = ((name, getattr(self, name)) for name in self.__slots__)
+        values = {name: value for name, value in parts if value is not None and value is not False}
         if self.holds is not None:
             values["holds"] = [[*key, offset] for key, offset in self.holds.items()]
         return json.dumps(values).encode()

@@ -15,7 +15,7 @@ from grpc import aio
 from clusterlink_engine import __version__
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.messages import Command, Key, WorkerReport
+from clusterlink_engine.coordination.messages import Command, Key, WorkerReport, report_pauses
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError, StateFencedError
 from clusterlink_engine.model import events
@@ -30,7 +30,6 @@ log = logging.getLogger(__name__)
 
 _SERVICE = "clusterlink.peers.Work"
 _WORK, _STORE, _EVENTS = "Work", "Store", "Events"
-_REPORT_SECONDS = 0.3
 _STORE_SECONDS = 30.0
 _VERSION = "clusterlink-version"
 # Processes with different records or message fields cannot work together, even between two
@@ -203,7 +202,9 @@ class Following:
         while True:
             changed.clear()
             yield self._report().encode()
-            await wait_for(changed, _REPORT_SECONDS)
+            urgent, regular = report_pauses(len(self._reported))
+            await asyncio.sleep(urgent)
+            await wait_for(changed, regular - urgent)
 
     def _report(self) -> WorkerReport:
         statuses, reported = self._local_worker.statuses(), self._reported
