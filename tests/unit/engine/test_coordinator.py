@@ -4,19 +4,22 @@ import asyncio
 from collections.abc import Callable, Mapping
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from clusterlink_engine.coordination import coordinator
-from clusterlink_engine.coordination.assignment import SHARDS
+from clusterlink_engine.coordination.assignment import SHARDS, shard_of
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.group import GroupView, Member
 from clusterlink_engine.coordination.messages import Command, WorkerReport
 from clusterlink_engine.errors import Side
-from clusterlink_engine.model.resources import Stored
+from clusterlink_engine.model.resources import Failure, PartitionProgress, Stored
 from clusterlink_engine.model.shards import ShardAssignment
+from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from tests.support.statuses import STATUS
 from tests.support.waiting import until
 
 SESSION_SECONDS = 20.0  # of the process that does not lead
@@ -165,3 +168,92 @@ async def test_generations_rise_above_what_partitions_remember(scene: _Scene) ->
     leader.report(_report("other", number=orders[-1].number, outranked_by=5000))  # sent before the order arrived
     await leader.update()
     assert scene.state.allocations["all"].grants == grants
+
+
+def _progress(count: int, **fields: Any) -> list[PartitionProgress]:
+    return [PartitionProgress(name=f"t/{index}", topic_id="m", **fields) for index in range(count)]
+
+
+def _received(orders: list[Command]) -> list[str]:
+    """Return the keys of the progress in commands, and forget these."""
+    keys = [key for order in orders for key in order.records or () if key.startswith("partition/")]
+    orders.clear()
+    return keys
+
+
+def _owned(scene: _Scene, name: str, count: int) -> list[str]:
+    grants = scene.state.allocations["all"].grants
+    return [f"partition/t/{index}" for index in range(count) if grants[shard_of("t", index)].member_id == name]
+
+
+async def _fleet(scene: _Scene, count: int) -> tuple[Coordinator, _Membership, dict[str, list[Command]]]:
+    """Return a leader that shares the shards with other processes, and the commands that these have got."""
+    orders: dict[str, list[Command]] = {f"worker-{number}": [] for number in range(count)}
+    group = _Membership("leader", *orders)
+    leader = scene.lead("leader", group)
+    for name, own in orders.items():
+        leader.join(_report(name), own.append)
+    await leader.update()
+    return leader, group, orders
+
+
+async def test_progress_is_sent_only_to_the_owner_of_its_partition(scene: _Scene) -> None:
+    _, _, orders = await _fleet(scene, 15)
+    await scene.state.write(*_progress(1000))
+    for name, own in orders.items():
+        assert _received(own) == _owned(scene, name, 1000) != []
+
+
+async def test_failures_and_deletions_are_sent_to_all(scene: _Scene) -> None:
+    _, _, orders = await _fleet(scene, 3)
+    await scene.state.write(*_progress(1, failure=Failure(error=MirrorError.FOREIGN_WRITE, message="failed")))
+    await scene.state.write(gone=["partition/t/0"])
+    assert [_received(own) for own in orders.values()] == [["partition/t/0"] * 2] * 3
+
+
+async def test_a_process_gets_the_newest_progress_together_with_a_shard(scene: _Scene) -> None:
+    leader, group, orders = await _fleet(scene, 2)
+    await scene.state.write(*_progress(200, trimmed_to=7))
+    before = _received(orders["worker-0"])
+    await group.remove("worker-1")
+    await leader.update()
+    (order,) = orders["worker-0"]
+    assert order.grants is not None
+    assert all('"trimmed_to": 7' in (record or "") for record in (order.records or {}).values())
+    assert set(_received([order])) == set(_owned(scene, "worker-0", 200)) - set(before) != set()
+
+
+async def test_a_process_gets_the_progress_of_its_shards_from_a_new_leader(scene: _Scene) -> None:
+    _, group, _ = await _fleet(scene, 2)
+    await scene.state.write(*_progress(200))
+    orders: list[Command] = []
+    scene.lead("worker-1", group).join(_report("worker-0"), orders.append)
+    assert _received(orders) == _owned(scene, "worker-0", 200)
+
+
+@pytest.mark.parametrize(
+    "news",
+    [
+        {"number": 1},
+        {"leaving": True},
+        {"claimed": (1,)},
+        {"undrained": (1,)},
+        {"outranked_by": 9},
+        {"gone": (("t", 0),)},
+    ],
+    ids=lambda news: next(iter(news)),
+)
+async def test_new_offsets_alone_do_not_cause_a_new_assignment(
+    scene: _Scene, monkeypatch: pytest.MonkeyPatch, news: dict[str, Any]
+) -> None:
+    leader, _, _ = await _fleet(scene, 1)
+    monkeypatch.setattr(coordinator, "_LOOK_SECONDS", 3600.0)
+    monkeypatch.setattr(leader, "update", updates := AsyncMock())
+    running = asyncio.create_task(leader.run())
+    for end in range(100):
+        leader.report(_report("worker-0", changed={("t", 0): STATUS._replace(log_end=end)}))
+        await asyncio.sleep(0)
+    assert updates.await_count == 1
+    leader.report(_report("worker-0", **news))
+    await until(lambda: updates.await_count == 2, "the assignment to be checked")
+    running.cancel()

@@ -8,6 +8,7 @@ fenced.
 
 import asyncio
 import logging
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -26,6 +27,7 @@ from clusterlink_engine.coordination.group import Membership
 from clusterlink_engine.coordination.lost_processes import LostProcess, LostProcesses
 from clusterlink_engine.coordination.members import MemberProcess, ThisProcess
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, WorkerReport
+from clusterlink_engine.coordination.shared_records import encoded, is_for_all, progress_in, shard_of_record
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, KafkaError, NotLeadingError, StateFencedError, is_retriable
 from clusterlink_engine.model.resources import MirrorTopic, PartitionProgress, Stored
@@ -39,7 +41,6 @@ from clusterlink_engine.replication.status import (
     PartitionStatus,
 )
 from clusterlink_engine.retries import Backoff, Stall, stalls
-from clusterlink_engine.state.records import encode, key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
 
@@ -57,9 +58,6 @@ _POLL_SECONDS = 0.05
 
 # Part of the time between two checks for each caller that waits. A check takes about a tenth of it.
 _TURN_SECONDS = 0.0005
-
-# Key prefixes of the records that other processes need.
-_SHARED = ("link/", "mirror/", "partition/")
 
 
 class Coordinator:
@@ -230,21 +228,17 @@ class Coordinator:
         member.update(report)
         member.applied = -1
         self._lost.join(report.member_id, member.about)
-        records: dict[str, Stored] = {
-            **{key_of("link", link.name): link for link in self._state.links.values()},
-            **{key_of("mirror", mirror.name): mirror for mirror in self._state.mirrors.values()},
-            **{key_of("partition", progress.name): progress for progress in self._state.partitions.values()},
-        }
         own = {
             shard: ShardGrant(grant.generation, grant.settled)
             for shard, grant in self._assignment.grants.items()
             if grant.member_id == report.member_id
         }
+        records = {key: value for key, value in self._state.everything().items() if is_for_all(key, value)}
         # The same command contains grants and records. So the process continues without a break with
         # the partitions that it got from an earlier leader.
         member.grants = own
         member.send(
-            records={key: encode(key, value).decode() for key, value in records.items()},
+            records=encoded({**records, **progress_in(own, self._state)}),
             is_snapshot=True,
             grants=own,
             gap_producer_ids=self._assignment.gap_producer_ids,
@@ -255,9 +249,11 @@ class Coordinator:
 
     def report(self, report: WorkerReport) -> None:
         """Process a report of a process that has joined."""
-        self._members[report.member_id].update(report)
+        member = self._members[report.member_id]
+        if member.changes_assignment(report):
+            self._wake.set()
+        member.update(report)
         self._news.set()
-        self._wake.set()
 
     def disconnected(self, member_id: str, send: Callable[[Command], None]) -> None:
         """Note that the connection to a process broke. The process keeps its shards for now."""
@@ -279,9 +275,7 @@ class Coordinator:
 
         def check() -> None:
             for record in records:
-                topic, _, index = record.name.rpartition("/")
-                grant = self._assignment.grants.get(shard_of(topic, int(index)))
-                if grant is None or grant.member_id != member_id:
+                if self._owner_of(record) != member_id:
                     raise StateFencedError(f"The partition {record.name} belongs to another engine process.")
 
         # Ignore late records of topics that have been deleted.
@@ -294,13 +288,20 @@ class Coordinator:
         if present:
             await self._state.write(*present, guard=check)
 
+    def _owner_of(self, progress: PartitionProgress) -> str:
+        grant = self._assignment.grants.get(shard_of_record(progress))
+        return grant.member_id if grant is not None else ""
+
     def _send_changes(self, changes: Mapping[str, Stored | None]) -> None:
-        shared = {key: value for key, value in changes.items() if key.startswith(_SHARED)}
-        if not shared or len(self._members) == 1:
+        if not (others := [member for member in self._members.values() if member is not self._self]):
             return
-        records = {key: encode(key, value).decode() if value is not None else None for key, value in shared.items()}
-        for member in self._members.values():
-            if member is not self._self:
+        common = encoded({key: value for key, value in changes.items() if is_for_all(key, value)})
+        owned: defaultdict[str, dict[str, Stored]] = defaultdict(dict)
+        for key, value in changes.items():
+            if isinstance(value, PartitionProgress):
+                owned[self._owner_of(value)][key] = value
+        for member in others:
+            if records := {**common, **encoded(owned[member.member_id])}:
                 member.send(records=records)
 
     # Assignment of shards.
@@ -411,6 +412,8 @@ class Coordinator:
                 parts["slot"] = worker.slot
             if grants != member.grants or not member.grants_sent_in:
                 parts["grants"] = grants
+            if member is not self._self and (new := grants.keys() - member.grants.keys()):
+                parts["records"] = encoded(progress_in(new, self._state))
             if assignment.gap_producer_ids != member.gap_producer_ids_sent:
                 parts["gap_producer_ids"] = assignment.gap_producer_ids
             if parts:

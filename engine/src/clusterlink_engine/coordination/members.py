@@ -52,6 +52,12 @@ class MemberProcess:
         """Return whether the process still uses this connection, and has not connected again."""
         return self._send is send
 
+    def changes_assignment(self, report: WorkerReport) -> bool:
+        """Return whether a new report has anything on which the assignment of shards depends."""
+        known = self.applied, self.leaving, self.claimed, self.undrained, self.outranked_by
+        new = report.number, report.leaving, report.claimed, report.undrained, report.outranked_by
+        return bool(report.gone) or new != known
+
     def update(self, report: WorkerReport) -> None:
         """Update the description from a report."""
         for (topic, index), status in report.changed.items():

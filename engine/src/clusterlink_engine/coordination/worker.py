@@ -128,8 +128,8 @@ class LocalWorker:
                 self.use(view)
             else:
                 self.view.apply(records)
-        elif command.grants is not None:
-            self._align()
+        if command.grants is not None and not command.is_snapshot:
+            self._align()  # After the records, because they have the progress of the new partitions.
         for (topic, index), hold_at in (command.holds or {}).items():
             self._hold(topic, index, hold_at)
         if command.goodbye:
