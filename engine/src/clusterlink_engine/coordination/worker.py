@@ -2,14 +2,14 @@
 
 import asyncio
 import logging
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.coordination.assignment import shard_of
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant
+from clusterlink_engine.coordination.partition_counts import PartitionCounts
 from clusterlink_engine.errors import KafkaError, Side
-from clusterlink_engine.model.resources import MIRRORED, Link, MirrorTopic, Phase, Stored
+from clusterlink_engine.model.resources import MIRRORED, Direction, Link, MirrorTopic, PartitionProgress, Phase, Stored
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
 from clusterlink_engine.replication.lease import Lease, WriteGrant
@@ -24,9 +24,6 @@ log = logging.getLogger(__name__)
 
 # Pause before a link starts again after an unexpected error, which will probably occur again.
 _PAUSE_SECONDS = 10.0
-
-# Time after which the read limits are shared again when partitions have stopped.
-_SHARE_SECONDS = 0.1
 
 
 class LocalWorker:
@@ -72,7 +69,9 @@ class LocalWorker:
         self._grants: dict[int, WriteGrant] = {}
         self._former: dict[int, WriteGrant] = {}
         self._stopped = False
-        self._shares_limits_soon = False
+        self._counts = PartitionCounts()
+        # The mirror topics whose metadata the leader watches, each with its link, direction and source topic.
+        self._watched: dict[str, tuple[str, Direction, str]] = {}
         self._doubts: dict[str, dict[str, str]] = {}
         self.use(self.view)
 
@@ -158,23 +157,35 @@ class LocalWorker:
     # Links and partitions.
 
     def _changed(self, changes: Mapping[str, Stored | None]) -> None:
-        kinds = {key.partition("/")[0] for key in changes}
-        if "link" in kinds:
+        if any(key.startswith("link/") for key in changes):
             self._align()
-        elif "mirror" in kinds:
-            gone = [key.partition("/")[2] for key, value in changes.items() if key.startswith("mirror/") and not value]
-            for name in gone:
+            return
+        links: set[str] = set()
+        for key, value in changes.items():
+            kind, _, name = key.partition("/")
+            if isinstance(value, MirrorTopic):
+                self._align_mirror(value)
+            elif kind == "mirror":
                 self._doubts.pop(name, None)
+                self._counts.remove(name)
                 for runtime in self._runtimes.values():
                     runtime.retire(name)
-            links = {value.link for value in changes.values() if isinstance(value, MirrorTopic)}
-            mirrors = [value for value in changes.values() if isinstance(value, MirrorTopic)]
-            for mirror in mirrors:
-                self._align_mirror(mirror)
-            if self.leads:
-                for link in links:
-                    self._lead(link)
-            self._share_limits()
+            elif isinstance(value, PartitionProgress) and value.failure is not None:
+                self._count(self.view.mirrors.get(name.rpartition("/")[0]))
+            if kind == "mirror":
+                links |= self._watch(name)
+        # This looks at all mirror topics, so it must not happen in each step of each one.
+        for link in links if self.leads else ():
+            self._lead(link)
+        self._share_limits()
+
+    def _watch(self, name: str) -> set[str]:
+        """Note whether the leader has to watch a mirror topic, and return the links for which that is a change."""
+        before, mirror = self._watched.pop(name, None), self.view.mirrors.get(name)
+        if mirror is not None and mirror.phase in MIRRORED:
+            self._watched[name] = mirror.link, mirror.direction, mirror.source_topic
+        now = self._watched.get(name)
+        return {watched[0] for watched in (before, now) if watched is not None and before != now}
 
     def _align(self) -> None:
         """Start, replace and stop links and partitions as the view and the grants require."""
@@ -196,22 +207,24 @@ class LocalWorker:
                     runtime.retire(topic)
             if self.leads:
                 self._lead(link_name)
+        self._counts, self._watched = PartitionCounts(), {}
         for mirror in self.view.mirrors.values():
             self._align_mirror(mirror)
+            self._watch(mirror.name)
         self._share_limits()
 
     def _share_limits(self) -> None:
         """Set the read limits of each link and of the process, in proportion to its part of all partitions."""
-        self._shares_limits_soon = False
-        total: Counter[str] = Counter()
-        own: Counter[str] = Counter()
-        for mirror in self.view.mirrors.values():
-            if self._is_copied(mirror):
-                total[mirror.link] += mirror.partition_count - len(self.view.failures(mirror))
         for link, runtime in self._runtimes.items():
-            own[link] = sum(len(runtime.cursors(topic)) for topic in runtime.topics())
-            runtime.limit(_share(own[link], total[link]))
-        self._limit(_share(own.total(), total.total()))
+            runtime.limit(self._counts.share(link))
+        self._limit(self._counts.share())
+
+    def _count(self, mirror: MirrorTopic | None) -> None:
+        if mirror is not None:
+            total = mirror.partition_count - len(self.view.failures(mirror)) if self._is_copied(mirror) else 0
+            runtime = self._runtimes.get(mirror.link)
+            own = len(runtime.cursors(mirror.name)) if runtime is not None else 0
+            self._counts.put(mirror.name, mirror.link, own=own, total=total)
 
     def _is_copied(self, mirror: MirrorTopic) -> bool:
         """Return whether the partitions of a mirror topic are copied, in this process or another."""
@@ -263,8 +276,11 @@ class LocalWorker:
     def _align_mirror(self, mirror: MirrorTopic) -> None:
         self._doubts.pop(mirror.name, None)  # The next metadata repeats the reasons that still apply.
         runtime = self._runtimes.get(mirror.link)
-        if runtime is None or not runtime.is_started:
-            return
+        if runtime is not None and runtime.is_started:
+            self._align_cursors(mirror, runtime)
+        self._count(mirror)
+
+    def _align_cursors(self, mirror: MirrorTopic, runtime: LinkRuntime) -> None:
         grants: dict[int, WriteGrant] = {}
         if self._is_copied(mirror):
             failures = self.view.failures(mirror)
@@ -290,9 +306,7 @@ class LocalWorker:
         mirror = self.view.mirrors.get(cursor.topic)
         if mirror is not None and not self._stopped:
             self._align_mirror(mirror)  # The partition may have been assigned to this process again.
-            if not self._shares_limits_soon:  # Many partitions may stop at once, and this looks at all of them.
-                self._shares_limits_soon = True
-                asyncio.get_running_loop().call_later(_SHARE_SECONDS, self._share_limits)
+            self._share_limits()
         self.on_change()
 
     # Status.
@@ -356,7 +370,3 @@ class LocalWorker:
         """Stop all links. Wait up to `timeout` seconds for the responses to batches in flight."""
         self._stopped = True
         await asyncio.gather(*(runtime.stop(timeout) for runtime in self._runtimes.values()))
-
-
-def _share(own: int, total: int) -> float:
-    return min(own / total, 1.0) if total else 1.0
