@@ -1,5 +1,7 @@
 """What is known of stored objects: which partitions stopped for good."""
 
+from unittest.mock import Mock
+
 from clusterlink_engine.model.resources import Failure, MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.state.view import View
@@ -54,3 +56,14 @@ def test_fillers_are_known_before_a_process_has_looked_at_the_partitions() -> No
     assert view.has_fillers(_MIRROR)
     view.put({"partition/a/b/0": seeded})
     assert not view.has_fillers(_MIRROR)
+
+
+def test_the_keys_of_a_topic_are_found_without_a_scan() -> None:
+    view = View()
+    view.put({f"partition/a/b/{index}": progress(index) for index in range(3)} | {"partition/c/0": progress(0)})
+    view.put(dict.fromkeys(["group/c/g/1", "group/c/h", "group/d/g"], Mock()))
+    view.put({"partition/a/b/1": None, "group/c/h": None, "partition/unknown/0": None})
+    view.partitions = view.groups = Mock()  # It cannot be iterated.
+    assert view.partition_keys("a/b") == ["partition/a/b/0", "partition/a/b/2"]
+    assert view.group_keys({"c", "unknown"}) == ["group/c/g/1"]
+    assert view.partition_keys("unknown") == []

@@ -45,6 +45,8 @@ class View:
         self.listeners: list[Listener] = []
         # Partitions that have failed, or have warnings or fillers, by mirror topic and partition number.
         self._notable: dict[str, dict[int, PartitionProgress]] = {}
+        # Keys of the records of partitions and of groups, by their kind and mirror topic.
+        self._keys: dict[tuple[str, str], dict[str, None]] = {}
         self._tables: dict[str, dict[str, Any]] = {
             "link": self.links,
             "mirror": self.mirrors,
@@ -74,6 +76,19 @@ class View:
                 self._tables[kind][name] = value
             if kind == "partition":
                 self._note(name)
+                self._index((kind, name.rpartition("/")[0]), key, exists=value is not None)
+            elif kind == "group":
+                self._index((kind, name.partition("/")[0]), key, exists=value is not None)
+
+    def _index(self, place: tuple[str, str], key: str, *, exists: bool) -> None:
+        """Update the keys by mirror topic. Without them, a deletion of each topic would look at all records."""
+        keys = self._keys.setdefault(place, {})
+        if exists:
+            keys[key] = None
+        else:
+            keys.pop(key, None)
+            if not keys:
+                del self._keys[place]
 
     def _note(self, name: str) -> None:
         """Update the index of notable partitions. The states of mirror topics read it twice per second."""
@@ -106,11 +121,11 @@ class View:
 
     def partition_keys(self, topic: str) -> list[str]:
         """Return the keys of the stored progress of a mirror topic's partitions."""
-        return [key_of("partition", name) for name in self.partitions if name.rpartition("/")[0] == topic]
+        return list(self._keys.get(("partition", topic), ()))
 
     def group_keys(self, topics: Collection[str]) -> list[str]:
         """Return the keys of the stored consumer groups on mirror topics."""
-        return [key_of("group", name) for name in self.groups if name.partition("/")[0] in topics]
+        return [key for topic in topics for key in self._keys.get(("group", topic), ())]
 
     def failures(self, mirror: MirrorTopic) -> dict[int, Failure]:
         """Return the permanent failures of a mirror topic's partitions, by partition."""
