@@ -241,13 +241,15 @@ def key_ids(key: str, data: bytes) -> set[str]:
     authenticating the fields next to it.
     """
     found: set[str] = set()
+    if (kind := KINDS[key.partition("/")[0]]) not in SECRET_FIELDS:
+        return found
     envelope = _Envelope.model_validate_json(data)
 
     def look(_: SecretField, secret: Any) -> Any:
         found.add(key_id_of(secret) if envelope.version >= _BOUND_VERSION else "")
         return secret
 
-    replace_secrets(KINDS[key.partition("/")[0]], envelope.value, look)
+    replace_secrets(kind, envelope.value, look)
     return found
 
 

@@ -106,11 +106,15 @@ class StateTopic:
                 an invalid record.
         """
         values: Values = {}
-        former = (await self._read_whole(values, timeout)).get(CLAIM_KEY)
+        before = await self._read_whole(values, timeout)
+        former, known = before.get(CLAIM_KEY), dict(values)
         self.former_claim = former if isinstance(former, Claim) else None
         await self._run(self._writing, self._writer.claim, claim, self._keyring, timeout)
         await self._run(self._reading, self._reader.read, values, claim.instance_id, timeout)
-        records = await self._run(self._reading, self._decode, values)
+        # All other processes wait for this, so only what has changed since the first read is decoded again.
+        changed = {key: data for key, data in values.items() if data != known.get(key)}
+        records = {key: before[key] for key in values if key not in changed}
+        records |= await self._run(self._reading, self._decode, changed)
         await self._run(self._writing, self._writer.reencrypt, values, records)
         loop = asyncio.get_running_loop()
         loop.run_in_executor(self._reading, self._follow, claim, loop)
