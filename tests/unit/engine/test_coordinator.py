@@ -13,6 +13,7 @@ from clusterlink_engine.coordination.assignment import SHARDS, shard_of
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.group import GroupView, Member
 from clusterlink_engine.coordination.messages import Command, WorkerReport
+from clusterlink_engine.coordination.shared_records import decoded
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.resources import Failure, PartitionProgress, Stored
 from clusterlink_engine.model.shards import ShardAssignment
@@ -219,7 +220,7 @@ async def test_a_process_gets_the_newest_progress_together_with_a_shard(scene: _
     await leader.update()
     (order,) = orders["worker-0"]
     assert order.grants is not None
-    assert all('"trimmed_to": 7' in (record or "") for record in (order.records or {}).values())
+    assert all(record == scene.state.get(key) for key, record in decoded(order.records or {}).items())
     assert set(_received([order])) == set(_owned(scene, "worker-0", 200)) - set(before) != set()
 
 
@@ -228,7 +229,7 @@ async def test_a_process_gets_the_progress_of_its_shards_from_a_new_leader(scene
     await scene.state.write(*_progress(200))
     orders: list[Command] = []
     scene.lead("worker-1", group).join(_report("worker-0"), orders.append)
-    assert _received(orders) == _owned(scene, "worker-0", 200)
+    assert sorted(_received(orders)) == sorted(_owned(scene, "worker-0", 200))
 
 
 @pytest.mark.parametrize(
@@ -257,3 +258,20 @@ async def test_new_offsets_alone_do_not_cause_a_new_assignment(
     leader.report(_report("worker-0", **news))
     await until(lambda: updates.await_count == 2, "the assignment to be checked")
     running.cancel()
+
+
+async def test_a_process_is_not_silent_while_others_are_still_joining_a_new_leader(scene: _Scene) -> None:
+    """A process that connects again and again does not keep a silent one in the group."""
+    _, group, _ = await _fleet(scene, 4)
+    await group.remove("leader")
+    leader = scene.lead("worker-0", group)
+    await leader.update()
+    for name in ("worker-1", "worker-2", "worker-2"):
+        assert "worker-3" in group.group_view.members
+        scene.time += 9.0
+        leader.join(_report(name), [].append)
+        await leader.update()
+    assert "worker-3" in group.group_view.members
+    scene.time += 2.0
+    await leader.update()
+    assert "worker-3" not in group.group_view.members

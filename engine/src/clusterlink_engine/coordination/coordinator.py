@@ -27,7 +27,7 @@ from clusterlink_engine.coordination.group import Membership
 from clusterlink_engine.coordination.lost_processes import LostProcess, LostProcesses
 from clusterlink_engine.coordination.members import MemberProcess, ThisProcess
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, WorkerReport
-from clusterlink_engine.coordination.shared_records import encoded, is_for_all, progress_in, shard_of_record
+from clusterlink_engine.coordination.shared_records import SharedRecords, encoded, is_for_all, shard_of_progress
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, KafkaError, NotLeadingError, StateFencedError, is_retriable
 from clusterlink_engine.model.resources import MirrorTopic, PartitionProgress, Stored
@@ -102,12 +102,14 @@ class Coordinator:
         # when a removed member may write.
         self._heard: dict[str, float] = {}
         self._expelled: dict[str, float] = {}
+        self._awaited = set(self._assignment.workers)  # Processes of the former leader that have not joined yet.
         self._lost = LostProcesses()
         self._lost.start(self._assignment.workers, self._self.member_id, self._self.about, datetime.now(UTC))
         self._updating = asyncio.Lock()
         self._wake = asyncio.Event()
         self._news = asyncio.Event()
         self._waiting = 0  # Callers that wait for a condition.
+        self._shared = SharedRecords(state.everything())
         state.listeners.append(self._send_changes)
         local_worker.on_change = self._changed
 
@@ -227,18 +229,21 @@ class Coordinator:
         member = self._members[report.member_id] = MemberProcess(report, send)
         member.update(report)
         member.applied = -1
+        if report.member_id in self._awaited:
+            # After a takeover, all processes join at once. The others may only be waiting for their turn.
+            self._awaited.remove(report.member_id)
+            self._heard.update(dict.fromkeys(self._awaited & self._heard.keys(), clock()))
         self._lost.join(report.member_id, member.about)
         own = {
             shard: ShardGrant(grant.generation, grant.settled)
             for shard, grant in self._assignment.grants.items()
             if grant.member_id == report.member_id
         }
-        records = {key: value for key, value in self._state.everything().items() if is_for_all(key, value)}
         # The same command contains grants and records. So the process continues without a break with
         # the partitions that it got from an earlier leader.
         member.grants = own
         member.send(
-            records=encoded({**records, **progress_in(own, self._state)}),
+            records=self._shared.snapshot(own),
             is_snapshot=True,
             grants=own,
             gap_producer_ids=self._assignment.gap_producer_ids,
@@ -289,10 +294,11 @@ class Coordinator:
             await self._state.write(*present, guard=check)
 
     def _owner_of(self, progress: PartitionProgress) -> str:
-        grant = self._assignment.grants.get(shard_of_record(progress))
+        grant = self._assignment.grants.get(shard_of_progress(progress.name))
         return grant.member_id if grant is not None else ""
 
     def _send_changes(self, changes: Mapping[str, Stored | None]) -> None:
+        self._shared.put(changes)
         if not (others := [member for member in self._members.values() if member is not self._self]):
             return
         common = encoded({key: value for key, value in changes.items() if is_for_all(key, value)})
@@ -413,7 +419,7 @@ class Coordinator:
             if grants != member.grants or not member.grants_sent_in:
                 parts["grants"] = grants
             if member is not self._self and (new := grants.keys() - member.grants.keys()):
-                parts["records"] = encoded(progress_in(new, self._state))
+                parts["records"] = self._shared.progress_in(new)
             if assignment.gap_producer_ids != member.gap_producer_ids_sent:
                 parts["gap_producer_ids"] = assignment.gap_producer_ids
             if parts:

@@ -8,6 +8,7 @@ from clusterlink_engine.aio import Tasks
 from clusterlink_engine.coordination.assignment import shard_of
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant
 from clusterlink_engine.coordination.partition_counts import PartitionCounts
+from clusterlink_engine.coordination.shared_records import decoded
 from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.resources import MIRRORED, Direction, Link, MirrorTopic, PartitionProgress, Phase, Stored
 from clusterlink_engine.replication.cursor import Cursor
@@ -17,7 +18,6 @@ from clusterlink_engine.replication.replicator import DRAIN_SECONDS
 from clusterlink_engine.replication.status import PartitionStatus, status_of
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.runtime.link import LinkRuntime
-from clusterlink_engine.state.records import decode
 from clusterlink_engine.state.view import View
 
 log = logging.getLogger(__name__)
@@ -120,7 +120,7 @@ class LocalWorker:
         if command.grants is not None:
             self._grant(command.grants)
         if command.records is not None:
-            records = {key: decode(key, data.encode()) if data else None for key, data in command.records.items()}
+            records = decoded(command.records)
             if command.is_snapshot:
                 view = View()
                 view.apply(records)
@@ -305,7 +305,9 @@ class LocalWorker:
         """Continue after a cursor has stopped and has no more requests in flight."""
         mirror = self.view.mirrors.get(cursor.topic)
         if mirror is not None and not self._stopped:
-            self._align_mirror(mirror)  # The partition may have been assigned to this process again.
+            if shard_of(*cursor.key) in self._grants:
+                self._align_mirror(mirror)  # The partition may have been assigned to this process again.
+            self._count(mirror)
             self._share_limits()
         self.on_change()
 
