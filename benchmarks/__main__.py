@@ -10,10 +10,12 @@ from benchmarks import report
 from benchmarks.cases.alone import alone
 from benchmarks.cases.clients import clients
 from benchmarks.cases.cutover import cutover
+from benchmarks.cases.failover import failover
 from benchmarks.cases.gaps import gaps
 from benchmarks.cases.live import commits, latency, many
 from benchmarks.cases.provider import provider
 from benchmarks.cases.round_trip import far
+from benchmarks.cases.scale import scale
 from benchmarks.cases.syncs import syncs
 from benchmarks.cases.throughput import compressed, large, tiny
 from benchmarks.cases.tls import tls
@@ -34,6 +36,8 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "gaps": gaps,
     "syncs": syncs,
     "cutover": cutover,
+    "failover": failover,
+    "scale": scale,
     "provider": provider,
 }
 
@@ -97,7 +101,10 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
         "--groups", type=int, default=default.groups, help=f"consumer groups in syncs (default: {default.groups})"
     )
     parser.add_argument(
-        "--topics", type=int, default=default.topics, help=f"mirror topics in syncs (default: {default.topics})"
+        "--topics",
+        type=int,
+        default=default.topics,
+        help=f"mirror topics in syncs and failover (default: {default.topics})",
     )
     parser.add_argument(
         "--plans", type=_numbers, default=default.plans, help="numbers of resources in provider (default: 1,300,1000)"

@@ -41,7 +41,7 @@ class Options:
         partitions: Numbers of partitions, for the case with many partitions.
         start_only: Whether that case measures only the start.
         groups: Number of consumer groups in the offset sync.
-        topics: Number of topics that are mirrored automatically.
+        topics: Number of topics that are mirrored automatically, or failed over.
         plans: Numbers of resources in the Terraform plans.
         mirror_maker: Whether to measure MirrorMaker too.
     """
