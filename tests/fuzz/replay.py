@@ -16,7 +16,7 @@ from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
-from clusterlink_engine.wire.output import Output
+from clusterlink_engine.wire.output import output_of
 
 RECORDED = Path(__file__).with_name("responses.jsonl")
 TIMEOUT = 5.0
@@ -67,9 +67,9 @@ class _Replay(asyncio.Transport):
     """
 
     def __init__(self, recording: Recording, hurt: Callable[[Response], bytes | bytearray]) -> None:
-        super().__init__()
+        super().__init__({"sslcontext": object()})  # So each request arrives as one piece.
         self.connection = connection = Connection(Side.REMOTE, "replay:9092", TIMEOUT)
-        connection._transport, connection._output = self, Output(self)
+        connection._transport, connection.output = self, output_of(self, connection.writable)
         self._waiting: dict[tuple[int, int], list[Response]] = defaultdict(list)
         for response in recording.responses:
             self._waiting[response.api_key, response.version].append(response)
@@ -83,6 +83,9 @@ class _Replay(asyncio.Transport):
         responses = self._waiting[struct.unpack_from(">4xhh", data)]
         body = self._hurt(responses.pop(0) if len(responses) > 1 else responses[0])
         request.future.set_result(memoryview(body if isinstance(body, bytearray) else bytearray(body))[: request.most])
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        pass
 
     def abort(self) -> None:
         del self.connection  # Otherwise only the garbage collector would free long responses.

@@ -34,7 +34,7 @@ from clusterlink_engine.wire.arrivals import Arrival, Arrivals, Share
 from clusterlink_engine.wire.dialing import Dialer
 from clusterlink_engine.wire.frames import FrameBuffer, FramePool
 from clusterlink_engine.wire.framing import SIZE, Framing
-from clusterlink_engine.wire.output import Buffer, Output
+from clusterlink_engine.wire.output import Buffer, Output, output_of
 from clusterlink_engine.wire.protocol.api_names import api_name
 from clusterlink_engine.wire.tls import explained
 
@@ -54,9 +54,6 @@ _MAX_FIRST_BYTES = 64 * 1024
 # process.
 _SHARED_BYTES = 256 * 1024
 
-# If more bytes than this wait in the process, `drain` waits.
-_HIGH_WATER_BYTES = 8 * 1024 * 1024
-
 Authenticate = Callable[["Connection"], Awaitable[None]]
 
 # SaslHandshake and SaslAuthenticate.
@@ -68,8 +65,9 @@ _TLS_ALERT = 0x1503
 # A host name has at most 253 characters.
 _LONGEST_ADDRESS = 270
 
-_HEADER = struct.Struct(">hhih")  # API key, API version, correlation id, length of the client id.
-_CLIENT_ID = CLIENT_ID.encode()
+_HEADER = struct.Struct(">ihhi")  # Size, API key, API version, correlation id.
+_CLIENT = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
+_FLEXIBLE_CLIENT = _CLIENT + b"\0"  # No tagged fields.
 
 
 class _Pending:
@@ -116,10 +114,12 @@ class _Protocol(asyncio.BufferedProtocol):
         self._connection.lost(exc)
 
     def pause_writing(self) -> None:
-        self._connection.writable.clear()
+        if self._connection.output is not None:
+            self._connection.output.pause()
 
     def resume_writing(self) -> None:
-        self._connection.writable.set()
+        if self._connection.output is not None:
+            self._connection.output.resume()
 
 
 class Connection:
@@ -129,6 +129,7 @@ class Connection:
         side: Cluster of the broker, for error messages.
         address: `host:port` of the broker.
         versions: Lowest and highest supported version by API key. Set once by `Cluster`.
+        output: Output of the transport, or None before the connection is open.
         writable: Cleared while too many bytes wait to be sent.
         response_began_at: Time at which the last response started to arrive, on the clock of `now`.
         arrival: Large response that is being received, or None.
@@ -152,13 +153,14 @@ class Connection:
         self.writable.set()
         self._timeout = timeout
         self._transport: asyncio.Transport | None = None
-        self._output: Output | None = None
+        self.output: Output | None = None
         self._readable = select.poll()
         self._error: KafkaError | None = None
         self._correlation = 0
         # In the order in which they were sent.
         self._pending: deque[_Pending] = deque()
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = 0.0
         # Time of the next authentication on the loop's clock, its function, and its running task.
         self._renew_at: float | None = None
         self._authenticate: Authenticate | None = None
@@ -231,8 +233,7 @@ class Connection:
                 raise explained(error, address, side) from error
             reason = error.strerror or str(error)
             raise ClusterUnavailableError(f"Cannot connect to {address}: {reason}.", side=side) from error
-        connection._transport, connection._output = transport, Output(transport)
-        transport.set_write_buffer_limits(high=_HIGH_WATER_BYTES)
+        connection._transport, connection.output = transport, output_of(transport, connection.writable)
         transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection._readable.register(transport.get_extra_info("socket").fileno(), select.POLLIN)
         return connection
@@ -265,6 +266,7 @@ class Connection:
         flexible: bool,
         most: int = MAX_RESPONSE_BYTES,
         timeout: float | None = None,
+        flush: bool = True,
     ) -> asyncio.Future[memoryview]:
         """Send a request, and return a future for the body of the response, a view into a buffer of its own.
 
@@ -282,29 +284,35 @@ class Connection:
                 then has version 1).
             most: Maximum size of the response in bytes. A larger one is not received.
             timeout: Time limit in seconds, or None for the default of the connection.
+            flush: Whether to write the request now. Otherwise call `flush` before awaiting anything.
 
         Raises:
             KafkaError: The connection is closed.
         """
         assert self._renewing is None or api_key in _AUTHENTICATING, "not drained"  # noqa: S101
-        if self._output is None or self._error is not None:
+        if self.output is None or self._error is not None:
             closed = ClusterUnavailableError(f"{self.address}: the connection is closed.", side=self.side)
             raise (self._error or closed).again()
         self._correlation = (self._correlation + 1) & 0x7FFFFFFF
-        header = _HEADER.pack(api_key, api_version, self._correlation, len(_CLIENT_ID)) + _CLIENT_ID
-        if flexible:
-            header += b"\0"
-        size = len(header) + sum(map(len, body))
-        loop = asyncio.get_running_loop()
-        future: asyncio.Future[memoryview] = loop.create_future()
+        client = _FLEXIBLE_CLIENT if flexible else _CLIENT
+        size = _HEADER.size - SIZE.size + len(client)
+        for part in body:
+            size += len(part)
+        self.output.add([_HEADER.pack(size, api_key, api_version, self._correlation) + client, *body])
+        future: asyncio.Future[memoryview] = asyncio.Future()
         most = _MAX_FIRST_BYTES if api_key in _FIRST_CALLS else most
-        end = self._output.position + SIZE.size + size
-        pending = _Pending(api_key, self._correlation, timeout or self._timeout, most, end, future)
+        pending = _Pending(api_key, self._correlation, timeout or self._timeout, most, self.output.position, future)
         self._pending.append(pending)
-        if self._timer is None or pending.deadline < self._timer.when():
+        if self._timer is None or pending.deadline < self._timer_at:
             self._watch_deadlines()
-        self._output.write([SIZE.pack(size) + header, *body])
+        if flush:
+            self.flush()
         return future
+
+    def flush(self) -> None:
+        """Write the requests that `send` has kept, with one call to the kernel."""
+        if self.output is not None and self._error is None:
+            self.output.flush()
 
     async def drain(self) -> None:
         """Wait until the connection accepts more bytes. Re-authenticate if the session is about to end.
@@ -382,7 +390,7 @@ class Connection:
             self.violated(f"announced a response of {size} bytes")
         elif size > self._pending[0].most:
             self.violated(f"announced a response of {size} bytes, but at most {self._pending[0].most} are accepted")
-        elif self._output is not None and self._output.uses_buffers_before(self._pending[0].end):
+        elif self.output is not None and self.output.uses_buffers_before(self._pending[0].end):
             # A response frees the buffers of its request for reuse. If the transport still sent from them, this
             # broker could receive records of another link.
             self.violated("responded to a request that it has not received completely")
@@ -455,7 +463,7 @@ class Connection:
             text = f"{self.address} did not respond in time to {api_name(oldest.api_key)}."
             self._fail(ClusterTimeoutError(text, side=self.side, waited=waited))
         else:
-            self._timer = loop.call_at(deadline, self._watch_deadlines)
+            self._timer, self._timer_at = loop.call_at(deadline, self._watch_deadlines), deadline
 
     def _fail(self, error: KafkaError, *, is_lost: bool = True) -> None:
         if self._error is not None:
@@ -469,8 +477,8 @@ class Connection:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if self._transport is not None:
-            self._transport.abort()
+        if self.output is not None:
+            self.output.abort()
         self.writable.set()
         pending, self._pending = self._pending, deque()
         for request in pending:
