@@ -60,7 +60,12 @@ class Stall(NamedTuple):
 
 
 class Trouble:
-    """Something that can go wrong again and again, such as a change that another client keeps undoing."""
+    """Something that can go wrong again and again, such as a change that another client keeps undoing.
+
+    Attributes:
+        has_failed: Whether there was a failure since the last `reset`. Compiled code reads it much faster than it
+            calls `reset`.
+    """
 
     __slots__ = (
         "__weakref__",
@@ -72,6 +77,7 @@ class Trouble:
         "_over_at",
         "_stall",
         "_topic",
+        "has_failed",
     )
 
     def __init__(self, interval: float, *, topic: str = "", activity: str = "", code: str = RETRYING) -> None:
@@ -87,6 +93,7 @@ class Trouble:
         self._topic, self._activity, self._code = topic, activity, code
         self._stall: Stall | None = None
         self._began = self._failed_at = self._over_at = 0.0
+        self.has_failed = False
 
     def failed(self, cause: BaseException | str) -> None:
         """Register a failure. An empty cause keeps the last one."""
@@ -97,7 +104,7 @@ class Trouble:
         since = before.since if before else round((time.time() - waited) * 1000)
         text = str(cause) or (type(cause).__name__ if cause else before.cause if before else "The cause is unknown.")
         self._stall = Stall(since, self._code, work.link, self._topic, self._activity or work.activity, text)
-        self._failed_at = now
+        self._failed_at, self.has_failed = now, True
         # The next attempt may wait as long for its response.
         self._over_at = max(now + self._interval + waited + _SLACK_SECONDS, self._over_at if before else 0.0)
         if before is None:
@@ -106,7 +113,7 @@ class Trouble:
 
     def reset(self) -> None:
         """Register that it works again."""
-        self._stall = None
+        self._stall, self.has_failed = None, False
 
     def stall(self, now: float) -> Stall | None:
         """Return the trouble if it has lasted too long and is not over. `now` is on the monotonic clock."""
@@ -165,7 +172,7 @@ class Backoff(Trouble):
 
     def reset(self) -> None:
         """Register a successful attempt, and restart with the first delay."""
-        self._stall = None
+        super().reset()
         self._delays.reset()
 
     def next(self) -> float:

@@ -207,7 +207,7 @@ class BrokerWriter(ReadyQueue, ABC):
 
     @abstractmethod
     def _send(self, connection: Connection) -> None:
-        """Send one request for some of the ready cursors, and remove them from the queue.
+        """Send requests for some of the ready cursors, and remove them from the queue.
 
         There must be no `await` between the check whether a cursor may write and the sending. Call
         `_wake_if_needed` after every response.

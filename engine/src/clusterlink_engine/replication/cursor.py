@@ -200,8 +200,13 @@ class Cursor:
     @property
     def may_send(self) -> bool:
         """Whether `next` can return a batch."""
+        return self._has_batch_to_send and self.grant.holds()
+
+    @property
+    def _has_batch_to_send(self) -> bool:
+        """Whether a batch may be sent if the write lease holds. The sink checks the lease when it sends."""
         end = self._queue.next_batch_end
-        return end is not None and not self._stopping and self.core.may_send(end) and self.grant.holds()
+        return end is not None and not self._stopping and self.core.may_send(end)
 
     @property
     def may_fill(self) -> bool:
@@ -506,7 +511,7 @@ class Cursor:
 
     def offer(self) -> None:
         """Notify the sink or the gap writer if the next batch or gap may be written."""
-        if self.sink is not None and self.may_send:
+        if self.sink is not None and self._has_batch_to_send:
             self.sink.ready(self)
         elif self.gap_writer is not None and self.may_fill:
             self.gap_writer.ready(self)

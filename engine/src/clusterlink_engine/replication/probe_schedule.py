@@ -62,7 +62,8 @@ class ProbeSchedule:
 
     def written(self) -> None:
         """Register that a write succeeded, so the next probe does not have to wait."""
-        self._backoff.reset()
+        if self._backoff.has_failed:
+            self._backoff.reset()
 
 
 class JointRetry:

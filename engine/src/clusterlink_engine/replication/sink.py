@@ -24,6 +24,9 @@ log = logging.getLogger(__name__)
 # broker accepts at most 100 MB by default.
 _REQUEST_BYTES = 4 * 1024 * 1024
 
+# Requests are passed to the kernel together until they have this size, because a call costs as much as copying it.
+_TOGETHER_BYTES = 128 * 1024
+
 # Maximum size of a response, which can contain an error message for each refused record.
 _MAX_RESPONSE_BYTES = 8 * 1024 * 1024
 
@@ -151,7 +154,16 @@ class _ProduceLoop(BrokerWriter):
         return connection.pending < WINDOW
 
     def _send(self, connection: Connection) -> None:
-        """Send one produce request."""
+        """Send one large produce request, or as many small ones as the window allows."""
+        size = 0
+        try:
+            while self._ready and size < _TOGETHER_BYTES and self._may_send(connection):
+                size += self._add_request(connection)
+        finally:
+            connection.flush()
+
+    def _add_request(self, connection: Connection) -> int:
+        """Add one produce request to the output of the connection, and return the size of its batches."""
         version = choose_version(connection, produce.API_KEY, produce.LOWEST, produce.HIGHEST)
         sent: list[tuple[Cursor, int]] = []
         entries: list[produce.ProducePartition] = []
@@ -165,17 +177,18 @@ class _ProduceLoop(BrokerWriter):
             entries.append(entry)
             size += len(entry.batch)
         if not entries:
-            return
+            return 0
         entries.sort(key=lambda entry: entry.topic)
         body = produce.encode(version, entries, timeout_ms=int(self._timeout * 1000))
         # The broker responds after the timeout at the latest. The response needs some time to arrive.
         timeout = self._timeout + 5
         future = connection.send(
-            produce.API_KEY, version, body, flexible=True, most=_MAX_RESPONSE_BYTES, timeout=timeout
+            produce.API_KEY, version, body, flexible=True, most=_MAX_RESPONSE_BYTES, timeout=timeout, flush=False
         )
         future.add_done_callback(partial(self._responded, connection, version, sent, monotonic()))
         for cursor, _ in sent:
             cursor.offer()
+        return size
 
     def _responded(
         self, connection: Connection, version: int, sent: Sent, sent_at: float, future: "asyncio.Future[memoryview]"
@@ -207,7 +220,7 @@ class _ProduceLoop(BrokerWriter):
                 "%s",
                 connection.violated(f"sent a Produce response without {len(missing)} of {len(sent)} partitions"),
             )
-        else:
+        elif self._backoff.has_failed:
             self._backoff.reset()
         for cursor, generation, response in matched:
             if response is not None and cursor.generation == generation:

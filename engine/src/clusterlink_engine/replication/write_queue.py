@@ -23,18 +23,19 @@ _SMALL_BATCH_BYTES = 16 * 1024
 
 
 class Waiting:
-    """Batch that waits to be sent. `part` holds its bytes, or is None if the batch has its own buffer."""
+    """Batch that waits to be sent.
 
-    __slots__ = ("batch", "part")
+    Attributes:
+        part: Holder of its bytes, or None if the batch has its own buffer.
+        end: Offset after the batch.
+    """
+
+    __slots__ = ("batch", "end", "part")
 
     def __init__(self, batch: Batch, part: Part | None) -> None:
         self.batch = batch
         self.part = part
-
-    @property
-    def end(self) -> int:
-        """Offset after the batch."""
-        return self.batch.header.last_offset + 1
+        self.end: int = batch.header.last_offset + 1
 
 
 class Postponed(NamedTuple):
