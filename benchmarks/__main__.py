@@ -12,6 +12,7 @@ from benchmarks.cases.clients import clients
 from benchmarks.cases.cutover import cutover
 from benchmarks.cases.failover import failover
 from benchmarks.cases.gaps import gaps
+from benchmarks.cases.headline import headline
 from benchmarks.cases.live import commits, latency, many
 from benchmarks.cases.provider import provider
 from benchmarks.cases.round_trip import far
@@ -19,10 +20,11 @@ from benchmarks.cases.scale import scale
 from benchmarks.cases.syncs import syncs
 from benchmarks.cases.throughput import compressed, large, tiny
 from benchmarks.cases.tls import tls
-from benchmarks.results import Result
+from benchmarks.results import HEADLINE, Result
 from benchmarks.running import Options
 
 CASES: dict[str, Callable[[Options], Result]] = {
+    HEADLINE: headline,
     "w1": large,
     "w2": compressed,
     "w3": tiny,
@@ -47,7 +49,7 @@ def main() -> None:
     given_up = False
     options = _parse(sys.argv[1:])
     chosen = Options(**{field.name: getattr(options, field.name) for field in fields(Options)})
-    for case in options.cases or [name for name in CASES if name.startswith("w")]:
+    for case in options.cases or [name for name in CASES if name == HEADLINE or name.startswith("w")]:
         began = time.monotonic()
         print(f"{case}: {CASES[case].__doc__}", file=sys.stderr, flush=True)
         result = CASES[case](chosen)
@@ -69,7 +71,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     )
     default = Options()
     parser.add_argument(
-        "cases", nargs="*", type=str.lower, metavar="CASE", help="cases to run; default: all whose names begin with w"
+        "cases", nargs="*", type=str.lower, metavar="CASE", help="cases to run; default: headline and w1 to w8"
     )
     parser.add_argument("--kafka", default=default.kafka, help=f"version of Kafka (default: {default.kafka})")
     parser.add_argument("--runs", type=int, default=default.runs, help=f"runs of each job (default: {default.runs})")

@@ -1,4 +1,4 @@
-"""Two clusters with one broker each, and the administration of their topics."""
+"""Two clusters, usually with one broker each, and the administration of their topics."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -14,6 +14,7 @@ from clusterlink_engine.devkit import guard, kafka
 from clusterlink_engine.devkit.settings import Listener, Value
 
 TIMEOUT = 180.0
+SCRAM = "SCRAM-SHA-512"
 
 Topics = Mapping[str, int]
 """Number of partitions by topic."""
@@ -25,11 +26,24 @@ class Unfinished(Exception):  # noqa: N818 - it says what it is
 
 @dataclass(frozen=True)
 class Endpoints:
-    """Bootstrap addresses of both clusters for a copier, and the CA certificates (PEM) if it uses TLS."""
+    """Bootstrap addresses of both clusters for a copier, and how it connects.
+
+    Attributes:
+        ca_pem: CA certificates, if the copier uses TLS.
+        scram: User and password for SCRAM-SHA-512, if the copier authenticates. This requires TLS.
+        replicas: Replication factor of the copies. It is the default of the destination.
+    """
 
     source: str
     destination: str
     ca_pem: str = field(default="", repr=False)
+    scram: tuple[str, str] | None = field(default=None, repr=False)
+    replicas: int = 1
+
+    @property
+    def protocol(self) -> str:
+        """Security protocol of both clusters."""
+        return "SASL_SSL" if self.scram else "SSL" if self.ca_pem else "PLAINTEXT"
 
 
 class ClusterPair:
@@ -126,13 +140,14 @@ def running(
     listeners: Mapping[str, Listener] | None = None,
     settings: Mapping[str, Value] | None = None,
     users: Mapping[str, str] | None = None,
+    destination_nodes: int = 1,
 ) -> Iterator[ClusterPair]:
     """Start two clusters as in `KafkaCluster`, with a heap for long runs."""
     source, destination = (
         kafka.KafkaCluster(
-            version, name=name, listeners=listeners, settings=settings, users=users, java_options=kafka.LARGE
+            version, nodes, settings, name=name, listeners=listeners, users=users, java_options=kafka.LARGE
         )
-        for name in ("source", "destination")
+        for name, nodes in (("source", 1), ("destination", destination_nodes))
     )
     directory = guard.scratch_directory("bench")
     try:

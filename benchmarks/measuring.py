@@ -15,7 +15,7 @@ _SPINS = 2_000_000
 
 @dataclass(frozen=True)
 class Usage:
-    """CPU seconds (user and system) of the copier and of the two brokers."""
+    """CPU seconds (user and system) of the copier and of the brokers of each cluster."""
 
     copier: float
     source: float
@@ -30,8 +30,8 @@ def usage(pair: ClusterPair, pid: int | None = None) -> Usage:
     """Return the usage so far. The copier, if any, is a process with all its children."""
     return Usage(
         sum(_seconds(process) for process in _tree(pid)) if pid is not None else 0.0,
-        _seconds(psutil.Process(pair.source.nodes[0].pid)),
-        _seconds(psutil.Process(pair.destination.nodes[0].pid)),
+        sum(_seconds(psutil.Process(node.pid)) for node in pair.source.nodes),
+        sum(_seconds(psutil.Process(node.pid)) for node in pair.destination.nodes),
     )
 
 

@@ -3,9 +3,11 @@
 from collections.abc import Mapping
 from html import escape
 
-from benchmarks.results import CLIENT_LOOP, COLUMNS, ENGINE, MM2_DEFAULT, MM2_TUNED, Result
+from benchmarks.results import CLIENT_LOOP, COLUMNS, ENGINE, HEADLINE, MM2_DEFAULT, MM2_TUNED, Result
 
 _PANELS = (
+    (HEADLINE, "mb_s"),
+    (HEADLINE, "copier_cpu_gb"),
     ("w1", "mb_s"),
     ("w1", "copier_cpu_gb"),
     ("w2", "mb_s"),

@@ -15,6 +15,7 @@ ENGINE_NEARBY = "engine, no delay"
 FETCH_ONLY, PRODUCE_ONLY = "fetch only", "produce only"
 KERNEL = "kernel only"
 DIRECT = "direct consumer"
+HEADLINE = "headline"
 LONG_RUN = "memory"
 """Case of `benchmarks.memory`. It has a row for each minute."""
 
@@ -56,7 +57,9 @@ COLUMNS = {
 """
 
 _SUMMARY = (
-    ("full batches, MB/s", "w1", "mb_s"),
+    ("**TLS and SCRAM, 3 replicas, 200 partitions, lz4:** MB/s", HEADLINE, "mb_s"),
+    ("the same, CPU time, s/GB", HEADLINE, "copier_cpu_gb"),
+    ("**Without TLS, one replica:** full batches, MB/s", "w1", "mb_s"),
     ("batches with lz4, MB/s", "w2", "mb_s"),
     ("batches of one record, records/s", "w3", "records_s"),
     ("one partition, 50 ms away, MB/s", "w7", "mb_s"),

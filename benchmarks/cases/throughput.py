@@ -19,20 +19,20 @@ _PARTITIONS = 8
 _RECORD_BYTES = 1000
 _TINY_BYTES = 152  # plus 70 bytes for the batch
 
-_BY_SIZE = ("mb_s", "copier_cpu_gb", "source_cpu_gb", "destination_cpu_gb", "peak_mb", "start_s")
+BY_SIZE = ("mb_s", "copier_cpu_gb", "source_cpu_gb", "destination_cpu_gb", "peak_mb", "start_s")
 _BY_COUNT = ("records_s", "copier_cpu_million", "source_cpu_million", "destination_cpu_million", "peak_mb", "start_s")
 
 
 def large(options: Options) -> Result:
     """Measure incompressible records of 1 KB, in batches of 64 KB (W1)."""
     backlog = Backlog(int(options.gigabytes * 1e9 / _RECORD_BYTES), _RECORD_BYTES)
-    return _measure(options, "w1", "W1: records of 1 KB, full batches", backlog, _BY_SIZE)
+    return _measure(options, "w1", "W1: records of 1 KB, full batches", backlog, BY_SIZE)
 
 
 def compressed(options: Options) -> Result:
     """Measure the same number of records, compressed with lz4 to less than half of their size (W2)."""
     backlog = Backlog(int(options.gigabytes * 1e9 / _RECORD_BYTES), _RECORD_BYTES, 0.42, "lz4")
-    keys = (*_BY_SIZE[:2], *_BY_COUNT)
+    keys = (*BY_SIZE[:2], *_BY_COUNT)
     return _measure(options, "w2", "W2: records of 1 KB, lz4", backlog, keys, {"producer.compression.type": "lz4"})
 
 

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from benchmarks import builds
-from benchmarks.clusters import TIMEOUT, Endpoints, Topics
+from benchmarks.clusters import SCRAM, TIMEOUT, Endpoints, Topics
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_proto import v1
 
@@ -53,7 +53,9 @@ def describe(
     """
     local: dict[str, object] = {}
     if endpoints.ca_pem:
-        local = {"security_protocol": "SSL", "tls": {"ca_pem": endpoints.ca_pem}}
+        local = {"security_protocol": endpoints.protocol, "tls": {"ca_pem": endpoints.ca_pem}}
+    if endpoints.scram:
+        local["sasl"] = {"mechanism": SCRAM, "username": endpoints.scram[0], "password": endpoints.scram[1]}
     sections: dict[str, Mapping[str, object]] = {
         "local_cluster": local,
         "state": {"topic": state or f"_state-{directory.name}"},
@@ -66,8 +68,11 @@ def mirror(api: EngineApi, endpoints: Endpoints, topics: Topics) -> None:
     """Create a link to the source, and mirror topics."""
     remote = v1.RemoteCluster(bootstrap_servers=endpoints.source.split(","))
     if endpoints.ca_pem:
-        remote.security_protocol = "SSL"
+        remote.security_protocol = endpoints.protocol
         remote.tls.ca_pem = endpoints.ca_pem
+    if endpoints.scram:
+        remote.sasl.mechanism = SCRAM
+        remote.sasl.username, remote.sasl.password = endpoints.scram
     link = v1.Link(name=LINK, mode=v1.LINK_MODE_DESTINATION, remote_cluster=remote)
     api.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=TIMEOUT)
     for topic in topics:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from benchmarks.clusters import Endpoints, Topics
+from benchmarks.clusters import SCRAM, Endpoints, Topics
 from benchmarks.contenders import Copier
 from clusterlink_engine.devkit import jars, java, kafka
 from clusterlink_engine.devkit.settings import Value, render
@@ -21,8 +21,9 @@ _MAIN = "org.apache.kafka.connect.mirror.MirrorMaker"
 # The default heap of Kafka's script, and the garbage collector of all Kafka scripts.
 _JAVA = ("-Xms256m", "-Xmx2g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35")
 
+_SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
+
 _INTERNAL_TOPICS = (
-    "replication.factor",
     "checkpoints.topic.replication.factor",
     "heartbeats.topic.replication.factor",
     "offset-syncs.topic.replication.factor",
@@ -103,12 +104,17 @@ def properties(endpoints: Endpoints, topics: Topics, name: str, settings: Mappin
         f"{flow}.topics": ",".join(topics),
         "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
         "emit.heartbeats.enabled": False,
-        "sync.topic.acls.enabled": False,  # there is no authorizer
+        "sync.topic.acls.enabled": False,  # The engine does not sync them either.
+        "replication.factor": endpoints.replicas,
         **dict.fromkeys(_INTERNAL_TOPICS, 1),
     }
-    if endpoints.ca_pem:
-        for cluster in (source, destination):
-            common[f"{cluster}.security.protocol"] = "SSL"
+    for cluster in (source, destination):
+        if endpoints.scram:
+            user, password = endpoints.scram
+            common[f"{cluster}.sasl.mechanism"] = SCRAM
+            common[f"{cluster}.sasl.jaas.config"] = f'{_SCRAM_MODULE} required username="{user}" password="{password}";'
+        if endpoints.ca_pem:
+            common[f"{cluster}.security.protocol"] = endpoints.protocol
             common[f"{cluster}.ssl.truststore.type"] = "PEM"
             common[f"{cluster}.ssl.truststore.certificates"] = endpoints.ca_pem
     # The consumer belongs to the connector of the flow. The producer belongs to the worker, which

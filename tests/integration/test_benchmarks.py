@@ -43,6 +43,7 @@ _COLD = ["restarted destination", "new brokers"]
 _W4_CONDITIONS = [*_COLD, "light writer", *(f"light writer, {when}" for when in _COLD)]
 
 _ROWS = {
+    "headline": _NO_LOOP,
     "w1": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON, KERNEL],
     "w2": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON, KERNEL],
     "w3": [FETCH_ONLY, PRODUCE_ONLY, *_ALL, ENGINE_IN_PYTHON, ENGINE_WITHOUT_C],

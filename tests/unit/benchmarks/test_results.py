@@ -102,9 +102,10 @@ def test_pages_and_plot_are_made_of_the_results() -> None:
 
 
 def test_the_summary_has_the_medians_of_each_copier() -> None:
-    lines = results.summary({"w1": _result()})
+    lines = results.summary({results.HEADLINE: _result(), "w1": _result()})
     assert lines[0] == "|  | clusterlink | MirrorMaker 2, tuned | MirrorMaker 2, defaults |"
-    assert lines[2].startswith("| full batches, MB/s | 200 | 80 |")
+    assert lines[2].startswith("| **TLS and SCRAM, 3 replicas, 200 partitions, lz4:** MB/s | 200 | 80 |")
+    assert lines[4].startswith("| **Without TLS, one replica:** full batches, MB/s | 200 | 80 |")
 
 
 def test_the_summary_has_the_memory_of_the_engine_in_the_long_run() -> None:
