@@ -32,6 +32,7 @@ def _names(client: EngineClient) -> set[str]:
     return {link.name for link in client.list_links()}
 
 
+@pytest.mark.slow
 def test_at_the_limit(terraform: Terraform, engine: Engine, client: EngineClient) -> None:
     """With ten links of ten, every plan with an eleventh fails, and all other plans work."""
     nine = links(engine, NAMES[:9])

@@ -34,6 +34,7 @@ def _tick(browser: Browser, label: str) -> None:
     browser.driver.find_element(By.XPATH, f"//label[starts-with(normalize-space(), '{label}')]").click()
 
 
+@pytest.mark.slow
 def test_a_promote_names_the_groups_and_blocks_the_producers(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
 ) -> None:

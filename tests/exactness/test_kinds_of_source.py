@@ -23,6 +23,7 @@ def test_every_kind_of_source(
     mirror_everything(source_cluster, destination_cluster, start_engine, topic_name)
 
 
+@pytest.mark.slow
 def test_every_kind_of_source_with_the_python_modules(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

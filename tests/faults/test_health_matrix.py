@@ -210,7 +210,7 @@ def results(request, _secured_clusters, log_directory):
 
 @pytest.mark.kafka
 @pytest.mark.timeout(1800)
-@pytest.mark.slow_except("^(local-WriteTxnMarkers-refused|local-OffsetCommit-no-effect)$")
+@pytest.mark.slow_except("^local-OffsetCommit-no-effect$")
 @pytest.mark.parametrize("cell", _CELLS)
 def test_work_gets_done_or_status_names_the_cause(results, cell):
     if cell not in results:

@@ -261,6 +261,7 @@ async def test_a_missing_permission_delays_changes_and_ends_nothing(
             await topic.close()
 
 
+@pytest.mark.slow
 def test_a_process_that_may_not_take_over_yet_tries_again(
     source_cluster: KafkaCluster, creative: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -178,6 +178,7 @@ def test_the_mirror_topic_is_deleted_by_another_client(
         assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 0}
 
 
+@pytest.mark.slow
 def test_the_source_comes_and_goes(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

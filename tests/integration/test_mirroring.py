@@ -69,6 +69,7 @@ def test_settings_of_a_mirror_topic_follow_the_source_except_for_what_mirroring_
     assert 'clusterlink_mirror_settings_corrected_total{link="link"} 2.0' in engine.metrics()
 
 
+@pytest.mark.slow
 def test_settings_that_the_link_does_not_sync_are_the_mirrors_own(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

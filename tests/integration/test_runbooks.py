@@ -77,6 +77,7 @@ def _open_transaction(cluster: KafkaCluster, topic: str, count: int) -> Iterator
     yield
 
 
+@pytest.mark.slow
 def test_the_source_is_down(
     source_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path, topic_name: str
 ) -> None:

@@ -83,6 +83,7 @@ def _demo(commands, place, **variables):
 
 
 @pytest.mark.kafka
+@pytest.mark.slow
 def test_from_a_git_url_the_demo_mirrors_a_topic_without_terraform(sources, locked, tmp_path):
     commands = _install("uv", f"clusterlink[demo] @ git+{sources.as_uri()}", tmp_path, locked)
     assert _run(commands / "terraform-provider-clusterlink", "--version", cwd=tmp_path) == "0.1.0\n"
