@@ -7,9 +7,12 @@ from pathlib import Path
 from benchmarks import builds
 from benchmarks.clusters import SCRAM, TIMEOUT, Endpoints, Topics
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
+from clusterlink_engine.state.keyring import new_key
 from clusterlink_proto import v1
 
 LINK = "benchmark"
+
+_STATE_KEY = new_key()
 
 
 class MeasuredEngine(EngineProcess):
@@ -58,7 +61,7 @@ def describe(
         local["sasl"] = {"mechanism": SCRAM, "username": endpoints.scram[0], "password": endpoints.scram[1]}
     sections: dict[str, Mapping[str, object]] = {
         "local_cluster": local,
-        "state": {"topic": state or f"_state-{directory.name}"},
+        "state": {"topic": state or f"_state-{directory.name}", **({"key": _STATE_KEY} if endpoints.scram else {})},
         **(settings or {}),
     }
     return MeasuredEngine(endpoints.destination, directory, settings=sections)
