@@ -65,8 +65,9 @@ class ClientsFirst:
         return allowed
 
     def slows(self, partition: object) -> bool:
-        """Return whether the backlog of a partition is being slowed down."""
-        return self.turns.has(partition) and monotonic() - self._used_up_at < _SLOWED_SECONDS
+        """Return whether the backlog of a partition is being slowed down, and does not wait for another reason."""
+        since = monotonic() - _SLOWED_SECONDS
+        return self._used_up_at >= since and self.turns.has_asked(partition, since)
 
     async def run(self) -> None:
         """Find out whether other clients write to the broker, whenever there is a backlog. Run until cancelled."""

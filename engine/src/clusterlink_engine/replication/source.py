@@ -260,7 +260,10 @@ class Source:
         """Return whether a partition that is behind has a backlog that gives way to clients of the destination."""
         since = cursor.lag.since(cursor.core.log_end)
         is_old = 0 < since <= time_ns() // 1_000_000 - _BACKLOG_MS
-        return is_old and _unfetched(cursor) > 0 and self._throttle.gives_way(cursor.topic)
+        # Records that arrive while a backlog waits are seen late, so they would seem new, and end the backlog early.
+        return (
+            (is_old or cursor in self._backlogs) and _unfetched(cursor) > 0 and self._throttle.gives_way(cursor.topic)
+        )
 
     def _end_backlog(self, cursor: Cursor) -> None:
         if cursor in self._backlogs:
