@@ -48,3 +48,7 @@ def test_a_report() -> None:
 )
 def test_a_process_with_many_partitions_reports_less_often(partitions: int, seconds: tuple[float, float]) -> None:
     assert report_pauses(partitions) == pytest.approx(seconds)
+
+
+def test_a_promote_gets_recent_log_ends_from_a_process_of_any_size():
+    assert [report_pauses(partitions, is_promoting=True)[1] for partitions in (0, 3_000, 50_000)] == [0.3] * 3

@@ -16,9 +16,15 @@ _SHORTEST_SECONDS, _SECONDS_EACH, _LONGEST_SECONDS = 0.3, 0.0005, 2.0
 _URGENT_SECONDS_EACH = 0.00005
 
 
-def report_pauses(partitions: int) -> tuple[float, float]:
-    """Return the seconds between two reports of a process: with news that the leader waits for, and without."""
-    regular = min(max(partitions * _SECONDS_EACH, _SHORTEST_SECONDS), _LONGEST_SECONDS)
+def report_pauses(partitions: int, *, is_promoting: bool = False) -> tuple[float, float]:
+    """Return the seconds between two reports of a process: with news that the leader waits for, and without.
+
+    A promote or reverse compares the reported log ends with the source. With old reports, a busy topic would never
+    seem to have caught up.
+    """
+    regular = min(
+        max(partitions * _SECONDS_EACH, _SHORTEST_SECONDS), _SHORTEST_SECONDS if is_promoting else _LONGEST_SECONDS
+    )
     return min(partitions * _URGENT_SECONDS_EACH, regular), regular
 
 
