@@ -5,6 +5,7 @@ waits until the engine has finished, and prints a summary.
 """
 
 import argparse
+import math
 import shutil
 import sys
 import time
@@ -323,10 +324,11 @@ def _wait(
                 waiting = [name for name in waiting if results[name].reason == UNFINISHED]
                 if waiting:
                     line.print(change_report.progress([results[name] for name in before]))
-            if options.timeout is not None and time.monotonic() - began >= options.timeout:
+            left = math.inf if options.timeout is None else began + options.timeout - time.monotonic()
+            if left <= 0:
                 break
             if waiting:
-                time.sleep(max(pause, min(len(waiting) * _LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS)))
+                time.sleep(min(left, max(pause, min(len(waiting) * _LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS))))
                 pause = min(pause * 1.5, _LOOK_SECONDS)
     finally:
         line.end()

@@ -64,3 +64,5 @@ def configure(level: str, worker: int = 0) -> None:
     # The libraries log the errors that they also raise, so the engine would report them twice.
     logging.getLogger("clusterlink_engine.state.librdkafka").setLevel(logging.CRITICAL)
     logging.getLogger("kafka").setLevel(logging.ERROR)
+    # This is repeated for each write to a broken connection, until the event loop reports its end.
+    logging.getLogger("asyncio").addFilter(lambda record: record.msg != "socket.send() raised exception.")
