@@ -18,7 +18,8 @@ from typing import Final
 # Bytes per second that backlogs always get.
 MIN_RATE: Final = 4 * 1024 * 1024.0
 
-# The rate changes once in each interval, by the mean response time of the interval.
+# The rate changes once in each interval, by the longest response time in it. The mean would hide short stalls of the
+# broker, which make up the p99 of its clients.
 _INTERVAL_SECONDS: Final = 0.25
 
 # Period and duration of the measurements of the base delay. Records that were fetched before are still written at
@@ -51,10 +52,9 @@ class BacklogRate:
         self.base_delay = inf
         self._rate = MIN_RATE
         self._first_write_at = self._last_write_at = 0.0
-        # Current interval: its start, its responses, and whether the rate was used up in it.
+        # Current interval: its start, its longest response time, and whether the rate was used up in it.
         self._began_at = 0.0
-        self._responses = 0
-        self._seconds = 0.0
+        self._longest = 0.0
         self._was_reached = False
         self._measured: list[float] = []  # Intervals of the current measurement.
 
@@ -82,20 +82,19 @@ class BacklogRate:
     def responded(self, now: float, seconds: float) -> None:
         """Register the time from sending a write to its response."""
         if not 0 <= now - self._began_at < _INTERVAL_SECONDS:
-            if self._responses:
-                self._adapt(self._seconds / self._responses)
+            if self._longest:
+                self._adapt(self._longest)
             self._begin_interval(now)
-        self._responses += 1
-        self._seconds += seconds
+        self._longest = max(self._longest, seconds)
 
     def _measures(self, now: float) -> bool:
         return now % _PERIOD_SECONDS < _MEASURING_SECONDS or 0 <= now - self._first_write_at < _MEASURING_SECONDS
 
     def _begin_interval(self, now: float) -> None:
-        self._began_at, self._responses, self._seconds, self._was_reached = now, 0, 0.0, False
+        self._began_at, self._longest, self._was_reached = now, 0.0, False
 
     def _adapt(self, delay: float) -> None:
-        """Adapt the base delay or the rate to the mean response time of the interval that has ended."""
+        """Adapt the base delay or the rate to the longest response time of the interval that has ended."""
         if self._measures(self._began_at) or self.base_delay == inf:
             self._measured.append(delay)
             self.base_delay = median_low(self._measured)
