@@ -3,6 +3,7 @@
 import pytest
 
 from clusterlink_engine.coordination.messages import Command, ShardGrant, WorkerReport, report_pauses
+from clusterlink_engine.model.resources import MirrorTopic, Phase
 from tests.support.statuses import STATUS
 
 
@@ -47,8 +48,19 @@ def test_a_report() -> None:
     ("partitions", "seconds"), [(0, (0.0, 0.3)), (500, (0.025, 0.3)), (3_000, (0.15, 1.5)), (50_000, (2.0, 2.0))]
 )
 def test_a_process_with_many_partitions_reports_less_often(partitions: int, seconds: tuple[float, float]) -> None:
-    assert report_pauses(partitions) == pytest.approx(seconds)
+    assert report_pauses(partitions, []) == pytest.approx(seconds)
+
+
+def _mirrors(phase, partitions):
+    return [MirrorTopic.model_construct(phase=phase, partition_count=partitions)]
+
+
+def test_many_small_processes_do_not_report_more_than_a_few_large_ones():
+    mirrors = _mirrors(Phase.ACTIVE, 50_000)
+    assert report_pauses(50_000 // 64, mirrors)[1] == pytest.approx(1.5)
+    assert report_pauses(3_000, mirrors)[1] == pytest.approx(1.5)
 
 
 def test_a_promote_gets_recent_log_ends_from_a_process_of_any_size():
-    assert [report_pauses(partitions, is_promoting=True)[1] for partitions in (0, 3_000, 50_000)] == [0.3] * 3
+    mirrors = _mirrors(Phase.PROMOTING, 50_000)
+    assert [report_pauses(partitions, mirrors)[1] for partitions in (0, 3_000, 50_000)] == [0.3] * 3

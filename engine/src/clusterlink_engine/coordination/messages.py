@@ -1,30 +1,37 @@
 """Messages between the leader and the other engine processes: commands one way, reports the other, encoded as JSON."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.retries import Stall
 
 Key = tuple[str, int]
 
 # A report costs its process about 10 µs for each partition, and the leader about as much for each changed one. So the
-# pauses between reports grow with the number of partitions, and both spend a few percent of a core on them.
-_SHORTEST_SECONDS, _SECONDS_EACH, _LONGEST_SECONDS = 0.3, 0.0005, 2.0
+# pauses between reports grow with the partitions of the process, which spends 2 % of a core on them. They also grow with
+# the partitions of the engine, so that the leader spends at most a third of a core, however many processes there are.
+_SHORTEST_SECONDS, _LONGEST_SECONDS = 0.3, 2.0
+_SECONDS_EACH, _SECONDS_EACH_OF_ALL = 0.0005, 0.00003
 _URGENT_SECONDS_EACH = 0.00005
 
 
-def report_pauses(partitions: int, *, is_promoting: bool = False) -> tuple[float, float]:
+def report_pauses(partitions: int, mirrors: Collection[MirrorTopic]) -> tuple[float, float]:
     """Return the seconds between two reports of a process: with news that the leader waits for, and without.
 
-    A promote or reverse compares the reported log ends with the source. With old reports, a busy topic would never
-    seem to have caught up.
+    Args:
+        partitions: Number of partitions of the process.
+        mirrors: All mirror topics of the engine.
     """
-    regular = min(
-        max(partitions * _SECONDS_EACH, _SHORTEST_SECONDS), _SHORTEST_SECONDS if is_promoting else _LONGEST_SECONDS
-    )
+    # A promote or reverse compares the reported log ends with the source. With old reports, a busy topic would never
+    # seem to have caught up.
+    regular = _SHORTEST_SECONDS
+    if not any(mirror.phase is Phase.PROMOTING for mirror in mirrors):
+        of_all = sum(mirror.partition_count for mirror in mirrors if mirror.phase is not Phase.STOPPED)
+        regular = min(max(partitions * _SECONDS_EACH, of_all * _SECONDS_EACH_OF_ALL, regular), _LONGEST_SECONDS)
     return min(partitions * _URGENT_SECONDS_EACH, regular), regular
 
 

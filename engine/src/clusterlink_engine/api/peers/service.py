@@ -20,7 +20,7 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError, StateFencedError
 from clusterlink_engine.model import events
 from clusterlink_engine.model.events import Event
-from clusterlink_engine.model.resources import PartitionProgress, Phase
+from clusterlink_engine.model.resources import PartitionProgress
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.retries import stalls
 from clusterlink_engine.state.records import VERSION as STATE_VERSION
@@ -202,8 +202,7 @@ class Following:
         while True:
             changed.clear()
             yield self._report().encode()
-            is_promoting = any(mirror.phase is Phase.PROMOTING for mirror in self._local_worker.view.mirrors.values())
-            urgent, regular = report_pauses(len(self._reported), is_promoting=is_promoting)
+            urgent, regular = report_pauses(len(self._reported), self._local_worker.view.mirrors.values())
             await asyncio.sleep(urgent)
             await wait_for(changed, regular - urgent)
 
