@@ -532,6 +532,91 @@ VERIFICATION_STATE_INCOMPLETE: VerificationState.ValueType  # 5
 """No difference was found, but not everything was compared. `detail` and `not_compared` explain why."""
 global___VerificationState = VerificationState
 
+class _RouteSide:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _RouteSideEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_RouteSide.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    ROUTE_SIDE_UNSPECIFIED: _RouteSide.ValueType  # 0
+    ROUTE_SIDE_REMOTE: _RouteSide.ValueType  # 1
+    ROUTE_SIDE_LOCAL: _RouteSide.ValueType  # 2
+
+class RouteSide(_RouteSide, metaclass=_RouteSideEnumTypeWrapper): ...
+
+ROUTE_SIDE_UNSPECIFIED: RouteSide.ValueType  # 0
+ROUTE_SIDE_REMOTE: RouteSide.ValueType  # 1
+ROUTE_SIDE_LOCAL: RouteSide.ValueType  # 2
+global___RouteSide = RouteSide
+
+class _RoutePhase:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _RoutePhaseEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_RoutePhase.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    ROUTE_PHASE_UNSPECIFIED: _RoutePhase.ValueType  # 0
+    ROUTE_PHASE_READY: _RoutePhase.ValueType  # 1
+    """No switchover runs."""
+    ROUTE_PHASE_PREPARING: _RoutePhase.ValueType  # 2
+    """Groups and transactional ids are prepared on the target. Clients work."""
+    ROUTE_PHASE_DRAINING: _RoutePhase.ValueType  # 3
+    """New transactions are held until none is open."""
+    ROUTE_PHASE_HOLDING: _RoutePhase.ValueType  # 4
+    """All writes of producers are held until the mirror topics have all records."""
+    ROUTE_PHASE_COMMITTING: _RoutePhase.ValueType  # 5
+    """The gateways have to promise not to release the writes by themselves. Then the mirror topics start to reverse."""
+    ROUTE_PHASE_ROLLING_BACK: _RoutePhase.ValueType  # 6
+    """The reverse is cancelled, and the writes are held until the old cluster accepts them again."""
+    ROUTE_PHASE_REVERSING: _RoutePhase.ValueType  # 7
+    """The point of no return has passed. The topics of the target become writable."""
+    ROUTE_PHASE_COPYING_GROUPS: _RoutePhase.ValueType  # 8
+    """Commits and joins of groups are held too, and their offsets are copied."""
+    ROUTE_PHASE_SETTLING: _RoutePhase.ValueType  # 9
+    """Clients work on the target, and the members of their groups are handed over."""
+
+class RoutePhase(_RoutePhase, metaclass=_RoutePhaseEnumTypeWrapper): ...
+
+ROUTE_PHASE_UNSPECIFIED: RoutePhase.ValueType  # 0
+ROUTE_PHASE_READY: RoutePhase.ValueType  # 1
+"""No switchover runs."""
+ROUTE_PHASE_PREPARING: RoutePhase.ValueType  # 2
+"""Groups and transactional ids are prepared on the target. Clients work."""
+ROUTE_PHASE_DRAINING: RoutePhase.ValueType  # 3
+"""New transactions are held until none is open."""
+ROUTE_PHASE_HOLDING: RoutePhase.ValueType  # 4
+"""All writes of producers are held until the mirror topics have all records."""
+ROUTE_PHASE_COMMITTING: RoutePhase.ValueType  # 5
+"""The gateways have to promise not to release the writes by themselves. Then the mirror topics start to reverse."""
+ROUTE_PHASE_ROLLING_BACK: RoutePhase.ValueType  # 6
+"""The reverse is cancelled, and the writes are held until the old cluster accepts them again."""
+ROUTE_PHASE_REVERSING: RoutePhase.ValueType  # 7
+"""The point of no return has passed. The topics of the target become writable."""
+ROUTE_PHASE_COPYING_GROUPS: RoutePhase.ValueType  # 8
+"""Commits and joins of groups are held too, and their offsets are copied."""
+ROUTE_PHASE_SETTLING: RoutePhase.ValueType  # 9
+"""Clients work on the target, and the members of their groups are handed over."""
+global___RoutePhase = RoutePhase
+
+class _SwitchoverResult:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _SwitchoverResultEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_SwitchoverResult.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    SWITCHOVER_RESULT_UNSPECIFIED: _SwitchoverResult.ValueType  # 0
+    SWITCHOVER_RESULT_RUNNING: _SwitchoverResult.ValueType  # 1
+    SWITCHOVER_RESULT_COMPLETED: _SwitchoverResult.ValueType  # 2
+    SWITCHOVER_RESULT_ROLLED_BACK: _SwitchoverResult.ValueType  # 3
+
+class SwitchoverResult(_SwitchoverResult, metaclass=_SwitchoverResultEnumTypeWrapper): ...
+
+SWITCHOVER_RESULT_UNSPECIFIED: SwitchoverResult.ValueType  # 0
+SWITCHOVER_RESULT_RUNNING: SwitchoverResult.ValueType  # 1
+SWITCHOVER_RESULT_COMPLETED: SwitchoverResult.ValueType  # 2
+SWITCHOVER_RESULT_ROLLED_BACK: SwitchoverResult.ValueType  # 3
+global___SwitchoverResult = SwitchoverResult
+
 @typing.final
 class ListLocalTopicsRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
@@ -3726,3 +3811,750 @@ class NotCompared(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic", "reason", b"reason"]) -> None: ...
 
 global___NotCompared = NotCompared
+
+@typing.final
+class Route(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    @typing.final
+    class BrokerPortsEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.int
+        value: builtins.int
+        def __init__(
+            self,
+            *,
+            key: builtins.int = ...,
+            value: builtins.int = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
+    NAME_FIELD_NUMBER: builtins.int
+    LINK_FIELD_NUMBER: builtins.int
+    ADVERTISE_FIELD_NUMBER: builtins.int
+    TOPICS_FIELD_NUMBER: builtins.int
+    MAX_PAUSE_MS_FIELD_NUMBER: builtins.int
+    ACTIVE_FIELD_NUMBER: builtins.int
+    PHASE_FIELD_NUMBER: builtins.int
+    GENERATION_FIELD_NUMBER: builtins.int
+    BROKER_PORTS_FIELD_NUMBER: builtins.int
+    GATEWAYS_FIELD_NUMBER: builtins.int
+    SWITCHOVER_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    link: builtins.str
+    """A link of the mode BIDIRECTIONAL. Immutable."""
+    advertise: builtins.str
+    """`host:port` at which clients reach the gateways. The ports of the brokers follow this port. Immutable."""
+    max_pause_ms: builtins.int
+    """Default time limit for the pause before the point of no return. 0 means 5 seconds."""
+    active: global___RouteSide.ValueType
+    """Output only: the cluster that the clients use."""
+    phase: global___RoutePhase.ValueType
+    """Output only."""
+    generation: builtins.int
+    """Output only: 1, plus the number of completed switchovers."""
+    @property
+    def topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Mirror topics that move together. Empty for all of the link."""
+
+    @property
+    def broker_ports(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
+        """Output only: advertised ports by broker id."""
+
+    @property
+    def gateways(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Gateway]:
+        """Output only."""
+
+    @property
+    def switchover(self) -> global___Switchover:
+        """Output only: the running switchover, or the last one."""
+
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        link: builtins.str = ...,
+        advertise: builtins.str = ...,
+        topics: collections.abc.Iterable[builtins.str] | None = ...,
+        max_pause_ms: builtins.int = ...,
+        active: global___RouteSide.ValueType = ...,
+        phase: global___RoutePhase.ValueType = ...,
+        generation: builtins.int = ...,
+        broker_ports: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
+        gateways: collections.abc.Iterable[global___Gateway] | None = ...,
+        switchover: global___Switchover | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["switchover", b"switchover"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["active", b"active", "advertise", b"advertise", "broker_ports", b"broker_ports", "gateways", b"gateways", "generation", b"generation", "link", b"link", "max_pause_ms", b"max_pause_ms", "name", b"name", "phase", b"phase", "switchover", b"switchover", "topics", b"topics"]) -> None: ...
+
+global___Route = Route
+
+@typing.final
+class Gateway(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    IS_SILENT_FIELD_NUMBER: builtins.int
+    CONNECTIONS_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    is_silent: builtins.bool
+    """Whether it has not reported for several seconds."""
+    connections: builtins.int
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        is_silent: builtins.bool = ...,
+        connections: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["connections", b"connections", "is_silent", b"is_silent", "name", b"name"]) -> None: ...
+
+global___Gateway = Gateway
+
+@typing.final
+class Switchover(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ATTEMPT_FIELD_NUMBER: builtins.int
+    TO_FIELD_NUMBER: builtins.int
+    RESULT_FIELD_NUMBER: builtins.int
+    MESSAGE_FIELD_NUMBER: builtins.int
+    PAUSE_MS_FIELD_NUMBER: builtins.int
+    WARNINGS_FIELD_NUMBER: builtins.int
+    attempt: builtins.int
+    """Number of the switchovers that were started on the route, including this one."""
+    to: global___RouteSide.ValueType
+    result: global___SwitchoverResult.ValueType
+    message: builtins.str
+    """What it waits for, or why it was rolled back."""
+    pause_ms: builtins.int
+    """Time for which writes were held."""
+    @property
+    def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """One sentence for each group that was not handed over cleanly."""
+
+    def __init__(
+        self,
+        *,
+        attempt: builtins.int = ...,
+        to: global___RouteSide.ValueType = ...,
+        result: global___SwitchoverResult.ValueType = ...,
+        message: builtins.str = ...,
+        pause_ms: builtins.int = ...,
+        warnings: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["attempt", b"attempt", "message", b"message", "pause_ms", b"pause_ms", "result", b"result", "to", b"to", "warnings", b"warnings"]) -> None: ...
+
+global___Switchover = Switchover
+
+@typing.final
+class CreateRouteRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ROUTE_FIELD_NUMBER: builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    validate_only: builtins.bool
+    @property
+    def route(self) -> global___Route: ...
+    def __init__(
+        self,
+        *,
+        route: global___Route | None = ...,
+        validate_only: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["route", b"route"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["route", b"route", "validate_only", b"validate_only"]) -> None: ...
+
+global___CreateRouteRequest = CreateRouteRequest
+
+@typing.final
+class GetRouteRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["name", b"name"]) -> None: ...
+
+global___GetRouteRequest = GetRouteRequest
+
+@typing.final
+class ListRoutesRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___ListRoutesRequest = ListRoutesRequest
+
+@typing.final
+class ListRoutesResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ROUTES_FIELD_NUMBER: builtins.int
+    @property
+    def routes(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Route]: ...
+    def __init__(
+        self,
+        *,
+        routes: collections.abc.Iterable[global___Route] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["routes", b"routes"]) -> None: ...
+
+global___ListRoutesResponse = ListRoutesResponse
+
+@typing.final
+class UpdateRouteRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ROUTE_FIELD_NUMBER: builtins.int
+    UPDATE_MASK_FIELD_NUMBER: builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    validate_only: builtins.bool
+    @property
+    def route(self) -> global___Route: ...
+    @property
+    def update_mask(self) -> google.protobuf.field_mask_pb2.FieldMask:
+        """`topics` and `max_pause_ms` can change."""
+
+    def __init__(
+        self,
+        *,
+        route: global___Route | None = ...,
+        update_mask: google.protobuf.field_mask_pb2.FieldMask | None = ...,
+        validate_only: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["route", b"route", "update_mask", b"update_mask"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["route", b"route", "update_mask", b"update_mask", "validate_only", b"validate_only"]) -> None: ...
+
+global___UpdateRouteRequest = UpdateRouteRequest
+
+@typing.final
+class DeleteRouteRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    FORCE_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    force: builtins.bool
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        force: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["force", b"force", "name", b"name"]) -> None: ...
+
+global___DeleteRouteRequest = DeleteRouteRequest
+
+@typing.final
+class DeleteRouteResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___DeleteRouteResponse = DeleteRouteResponse
+
+@typing.final
+class ListRouteClientsRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["name", b"name"]) -> None: ...
+
+global___ListRouteClientsRequest = ListRouteClientsRequest
+
+@typing.final
+class ListRouteClientsResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    CLIENTS_FIELD_NUMBER: builtins.int
+    @property
+    def clients(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RouteClient]: ...
+    def __init__(
+        self,
+        *,
+        clients: collections.abc.Iterable[global___RouteClient] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["clients", b"clients"]) -> None: ...
+
+global___ListRouteClientsResponse = ListRouteClientsResponse
+
+@typing.final
+class RouteClient(google.protobuf.message.Message):
+    """Connections with one client id from one host, and what they have used recently."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    CLIENT_ID_FIELD_NUMBER: builtins.int
+    HOST_FIELD_NUMBER: builtins.int
+    SOFTWARE_FIELD_NUMBER: builtins.int
+    GATEWAY_FIELD_NUMBER: builtins.int
+    WRITTEN_TOPICS_FIELD_NUMBER: builtins.int
+    READ_TOPICS_FIELD_NUMBER: builtins.int
+    GROUPS_FIELD_NUMBER: builtins.int
+    MEMBER_IDS_FIELD_NUMBER: builtins.int
+    TRANSACTIONAL_IDS_FIELD_NUMBER: builtins.int
+    USES_ACKS_ZERO_FIELD_NUMBER: builtins.int
+    LACKS_IDEMPOTENCE_FIELD_NUMBER: builtins.int
+    PRODUCER_IDS_FIELD_NUMBER: builtins.int
+    client_id: builtins.str
+    """Empty for a producer past the gateways, because brokers do not tell it."""
+    host: builtins.str
+    software: builtins.str
+    """Name and version of the client library."""
+    gateway: builtins.str
+    """Name of the gateway. Empty for a client that goes past the gateways."""
+    uses_acks_zero: builtins.bool
+    lacks_idempotence: builtins.bool
+    @property
+    def written_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def read_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def groups(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def member_ids(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def transactional_ids(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def producer_ids(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """Only for a producer past the gateways."""
+
+    def __init__(
+        self,
+        *,
+        client_id: builtins.str = ...,
+        host: builtins.str = ...,
+        software: builtins.str = ...,
+        gateway: builtins.str = ...,
+        written_topics: collections.abc.Iterable[builtins.str] | None = ...,
+        read_topics: collections.abc.Iterable[builtins.str] | None = ...,
+        groups: collections.abc.Iterable[builtins.str] | None = ...,
+        member_ids: collections.abc.Iterable[builtins.str] | None = ...,
+        transactional_ids: collections.abc.Iterable[builtins.str] | None = ...,
+        uses_acks_zero: builtins.bool = ...,
+        lacks_idempotence: builtins.bool = ...,
+        producer_ids: collections.abc.Iterable[builtins.int] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["client_id", b"client_id", "gateway", b"gateway", "groups", b"groups", "host", b"host", "lacks_idempotence", b"lacks_idempotence", "member_ids", b"member_ids", "producer_ids", b"producer_ids", "read_topics", b"read_topics", "software", b"software", "transactional_ids", b"transactional_ids", "uses_acks_zero", b"uses_acks_zero", "written_topics", b"written_topics"]) -> None: ...
+
+global___RouteClient = RouteClient
+
+@typing.final
+class SwitchoverRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    TO_FIELD_NUMBER: builtins.int
+    MAX_PAUSE_MS_FIELD_NUMBER: builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    ACCEPT_RISKS_FIELD_NUMBER: builtins.int
+    DEAD_GATEWAYS_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    to: global___RouteSide.ValueType
+    """Required."""
+    max_pause_ms: builtins.int
+    """0 for the default of the route."""
+    validate_only: builtins.bool
+    """Only run the checks."""
+    accept_risks: builtins.bool
+    """Start although there are findings that only ask."""
+    @property
+    def dead_gateways(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Names of gateways that are known to be dead. They are removed from the route."""
+
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        to: global___RouteSide.ValueType = ...,
+        max_pause_ms: builtins.int = ...,
+        validate_only: builtins.bool = ...,
+        accept_risks: builtins.bool = ...,
+        dead_gateways: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "dead_gateways", b"dead_gateways", "max_pause_ms", b"max_pause_ms", "name", b"name", "to", b"to", "validate_only", b"validate_only"]) -> None: ...
+
+global___SwitchoverRequest = SwitchoverRequest
+
+@typing.final
+class SwitchoverResponse(google.protobuf.message.Message):
+    """Nothing is started if a finding refuses, or if there are findings and `accept_risks` is not set."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ROUTE_FIELD_NUMBER: builtins.int
+    FINDINGS_FIELD_NUMBER: builtins.int
+    IS_STARTED_FIELD_NUMBER: builtins.int
+    is_started: builtins.bool
+    @property
+    def route(self) -> global___Route: ...
+    @property
+    def findings(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SwitchoverFinding]: ...
+    def __init__(
+        self,
+        *,
+        route: global___Route | None = ...,
+        findings: collections.abc.Iterable[global___SwitchoverFinding] | None = ...,
+        is_started: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["route", b"route"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["findings", b"findings", "is_started", b"is_started", "route", b"route"]) -> None: ...
+
+global___SwitchoverResponse = SwitchoverResponse
+
+@typing.final
+class SwitchoverFinding(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    CODE_FIELD_NUMBER: builtins.int
+    MESSAGE_FIELD_NUMBER: builtins.int
+    REFUSES_FIELD_NUMBER: builtins.int
+    code: builtins.str
+    """Stable code, such as CLIENT_PAST_GATEWAY."""
+    message: builtins.str
+    """What is in the way, with the name of the client, and what to do."""
+    refuses: builtins.bool
+    """Whether the switchover is refused. Otherwise the user is asked."""
+    def __init__(
+        self,
+        *,
+        code: builtins.str = ...,
+        message: builtins.str = ...,
+        refuses: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["code", b"code", "message", b"message", "refuses", b"refuses"]) -> None: ...
+
+global___SwitchoverFinding = SwitchoverFinding
+
+@typing.final
+class CancelSwitchoverRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["name", b"name"]) -> None: ...
+
+global___CancelSwitchoverRequest = CancelSwitchoverRequest
+
+@typing.final
+class GatewayReport(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ROUTE_FIELD_NUMBER: builtins.int
+    NAME_FIELD_NUMBER: builtins.int
+    INCARNATION_FIELD_NUMBER: builtins.int
+    NUMBER_FIELD_NUMBER: builtins.int
+    KNOWN_REVISION_FIELD_NUMBER: builtins.int
+    CONFIRMS_FIELD_NUMBER: builtins.int
+    ABANDONED_ATTEMPT_FIELD_NUMBER: builtins.int
+    IS_LEAVING_FIELD_NUMBER: builtins.int
+    WAIT_MS_FIELD_NUMBER: builtins.int
+    CONNECTIONS_FIELD_NUMBER: builtins.int
+    CLIENTS_FIELD_NUMBER: builtins.int
+    HAS_MORE_CLIENTS_FIELD_NUMBER: builtins.int
+    ARRIVED_GUESTS_FIELD_NUMBER: builtins.int
+    route: builtins.str
+    name: builtins.str
+    """It stays the same after a restart, so that the new process replaces the old one."""
+    incarnation: builtins.str
+    """Random id of the process."""
+    number: builtins.int
+    """Number that grows with each report of the process, because reports can overtake each other."""
+    known_revision: builtins.int
+    """Revision of the orders that the process has. 0 if it has none."""
+    confirms: builtins.bool
+    """Whether the process has done what the phase of these orders demands: nothing that it holds is in flight."""
+    abandoned_attempt: builtins.int
+    """Last attempt in which the process has released the writes by itself, because the time limit passed."""
+    is_leaving: builtins.bool
+    """Whether the process has closed all connections, and ends."""
+    wait_ms: builtins.int
+    connections: builtins.int
+    has_more_clients: builtins.bool
+    """Whether there are more clients than a report can list."""
+    @property
+    def clients(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RouteClient]: ...
+    @property
+    def arrived_guests(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Guests of the orders' generation that have joined the active cluster, have given up their partitions, or have left."""
+
+    def __init__(
+        self,
+        *,
+        route: builtins.str = ...,
+        name: builtins.str = ...,
+        incarnation: builtins.str = ...,
+        number: builtins.int = ...,
+        known_revision: builtins.int = ...,
+        confirms: builtins.bool = ...,
+        abandoned_attempt: builtins.int = ...,
+        is_leaving: builtins.bool = ...,
+        wait_ms: builtins.int = ...,
+        connections: builtins.int = ...,
+        clients: collections.abc.Iterable[global___RouteClient] | None = ...,
+        has_more_clients: builtins.bool = ...,
+        arrived_guests: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "route", b"route", "wait_ms", b"wait_ms"]) -> None: ...
+
+global___GatewayReport = GatewayReport
+
+@typing.final
+class GatewayOrders(google.protobuf.message.Message):
+    """All that a gateway needs to know. If the revision is the known one, the other fields are empty."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    @typing.final
+    class BrokerPortsEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.int
+        value: builtins.int
+        def __init__(
+            self,
+            *,
+            key: builtins.int = ...,
+            value: builtins.int = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
+    REVISION_FIELD_NUMBER: builtins.int
+    PHASE_FIELD_NUMBER: builtins.int
+    ACTIVE_FIELD_NUMBER: builtins.int
+    GENERATION_FIELD_NUMBER: builtins.int
+    ATTEMPT_FIELD_NUMBER: builtins.int
+    RELEASE_AFTER_MS_FIELD_NUMBER: builtins.int
+    ADVERTISE_FIELD_NUMBER: builtins.int
+    BROKER_PORTS_FIELD_NUMBER: builtins.int
+    CLUSTER_ID_FIELD_NUMBER: builtins.int
+    BOOTSTRAP_SERVERS_FIELD_NUMBER: builtins.int
+    APIS_FIELD_NUMBER: builtins.int
+    TOPICS_FIELD_NUMBER: builtins.int
+    SEQUENCES_FIELD_NUMBER: builtins.int
+    TRANSACTIONAL_IDS_FIELD_NUMBER: builtins.int
+    HANDOVERS_FIELD_NUMBER: builtins.int
+    revision: builtins.int
+    """It grows with each change of the route."""
+    phase: global___RoutePhase.ValueType
+    active: global___RouteSide.ValueType
+    generation: builtins.int
+    attempt: builtins.int
+    release_after_ms: builtins.int
+    """In DRAINING and HOLDING: time after which the gateway releases the writes by itself."""
+    advertise: builtins.str
+    cluster_id: builtins.str
+    """Cluster id that clients see."""
+    @property
+    def broker_ports(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]: ...
+    @property
+    def bootstrap_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Addresses with which the engine reaches the active cluster. The settings of a gateway can replace them."""
+
+    @property
+    def apis(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ApiRange]:
+        """Requests that both clusters support."""
+
+    @property
+    def topics(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RouteTopic]: ...
+    @property
+    def sequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ProducerSequence]: ...
+    @property
+    def transactional_ids(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MovedTransactionalId]: ...
+    @property
+    def handovers(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___GroupHandover]: ...
+    def __init__(
+        self,
+        *,
+        revision: builtins.int = ...,
+        phase: global___RoutePhase.ValueType = ...,
+        active: global___RouteSide.ValueType = ...,
+        generation: builtins.int = ...,
+        attempt: builtins.int = ...,
+        release_after_ms: builtins.int = ...,
+        advertise: builtins.str = ...,
+        broker_ports: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
+        cluster_id: builtins.str = ...,
+        bootstrap_servers: collections.abc.Iterable[builtins.str] | None = ...,
+        apis: collections.abc.Iterable[global___ApiRange] | None = ...,
+        topics: collections.abc.Iterable[global___RouteTopic] | None = ...,
+        sequences: collections.abc.Iterable[global___ProducerSequence] | None = ...,
+        transactional_ids: collections.abc.Iterable[global___MovedTransactionalId] | None = ...,
+        handovers: collections.abc.Iterable[global___GroupHandover] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["active", b"active", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "generation", b"generation", "handovers", b"handovers", "phase", b"phase", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
+
+global___GatewayOrders = GatewayOrders
+
+@typing.final
+class ApiRange(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    API_KEY_FIELD_NUMBER: builtins.int
+    MIN_VERSION_FIELD_NUMBER: builtins.int
+    MAX_VERSION_FIELD_NUMBER: builtins.int
+    api_key: builtins.int
+    min_version: builtins.int
+    max_version: builtins.int
+    def __init__(
+        self,
+        *,
+        api_key: builtins.int = ...,
+        min_version: builtins.int = ...,
+        max_version: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["api_key", b"api_key", "max_version", b"max_version", "min_version", b"min_version"]) -> None: ...
+
+global___ApiRange = ApiRange
+
+@typing.final
+class RouteTopic(google.protobuf.message.Message):
+    """Both ids are hexadecimal digits."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    SHOWN_ID_FIELD_NUMBER: builtins.int
+    ACTIVE_ID_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    shown_id: builtins.str
+    """Id that clients see. It never changes."""
+    active_id: builtins.str
+    """Id on the active cluster."""
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        shown_id: builtins.str = ...,
+        active_id: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["active_id", b"active_id", "name", b"name", "shown_id", b"shown_id"]) -> None: ...
+
+global___RouteTopic = RouteTopic
+
+@typing.final
+class ProducerSequence(google.protobuf.message.Message):
+    """Last sequence number that a producer wrote to a partition before a switchover. All values are those of the client."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    PRODUCER_ID_FIELD_NUMBER: builtins.int
+    EPOCH_FIELD_NUMBER: builtins.int
+    LAST_SEQUENCE_FIELD_NUMBER: builtins.int
+    HAS_CONTINUED_FIELD_NUMBER: builtins.int
+    topic: builtins.str
+    partition: builtins.int
+    producer_id: builtins.int
+    epoch: builtins.int
+    last_sequence: builtins.int
+    has_continued: builtins.bool
+    """Whether the active cluster has the batch after it."""
+    def __init__(
+        self,
+        *,
+        topic: builtins.str = ...,
+        partition: builtins.int = ...,
+        producer_id: builtins.int = ...,
+        epoch: builtins.int = ...,
+        last_sequence: builtins.int = ...,
+        has_continued: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["epoch", b"epoch", "has_continued", b"has_continued", "last_sequence", b"last_sequence", "partition", b"partition", "producer_id", b"producer_id", "topic", b"topic"]) -> None: ...
+
+global___ProducerSequence = ProducerSequence
+
+@typing.final
+class MovedTransactionalId(google.protobuf.message.Message):
+    """Producer id and epoch that a client got before a switchover, and those that replace them on the active cluster."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    SHOWN_ID_FIELD_NUMBER: builtins.int
+    SHOWN_EPOCH_FIELD_NUMBER: builtins.int
+    ACTIVE_ID_FIELD_NUMBER: builtins.int
+    ACTIVE_EPOCH_FIELD_NUMBER: builtins.int
+    HAS_COMMITTED_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    shown_id: builtins.int
+    shown_epoch: builtins.int
+    active_id: builtins.int
+    active_epoch: builtins.int
+    has_committed: builtins.bool
+    """Whether its last transaction was committed. The client may not have received that response."""
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        shown_id: builtins.int = ...,
+        shown_epoch: builtins.int = ...,
+        active_id: builtins.int = ...,
+        active_epoch: builtins.int = ...,
+        has_committed: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["active_epoch", b"active_epoch", "active_id", b"active_id", "has_committed", b"has_committed", "name", b"name", "shown_epoch", b"shown_epoch", "shown_id", b"shown_id"]) -> None: ...
+
+global___MovedTransactionalId = MovedTransactionalId
+
+@typing.final
+class GroupHandover(google.protobuf.message.Message):
+    """Group whose members have joined on the other cluster. They are guests on the active one."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: builtins.int
+    USES_CONSUMER_PROTOCOL_FIELD_NUMBER: builtins.int
+    GUESTS_FIELD_NUMBER: builtins.int
+    SEAT_MEMBER_ID_FIELD_NUMBER: builtins.int
+    SEAT_GENERATION_FIELD_NUMBER: builtins.int
+    IS_COMPLETE_FIELD_NUMBER: builtins.int
+    group: builtins.str
+    uses_consumer_protocol: builtins.bool
+    """Whether the group uses the consumer protocol of KIP-848. Otherwise it is a classic group."""
+    seat_member_id: builtins.str
+    """Member with which the engine has joined a classic group on the active cluster, and its generation."""
+    seat_generation: builtins.int
+    is_complete: builtins.bool
+    """Whether all guests have arrived, or were given up."""
+    @property
+    def guests(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        group: builtins.str = ...,
+        uses_consumer_protocol: builtins.bool = ...,
+        guests: collections.abc.Iterable[builtins.str] | None = ...,
+        seat_member_id: builtins.str = ...,
+        seat_generation: builtins.int = ...,
+        is_complete: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["group", b"group", "guests", b"guests", "is_complete", b"is_complete", "seat_generation", b"seat_generation", "seat_member_id", b"seat_member_id", "uses_consumer_protocol", b"uses_consumer_protocol"]) -> None: ...
+
+global___GroupHandover = GroupHandover
