@@ -35,6 +35,7 @@ from clusterlink_engine.model.resources import (
     SyncedGroup,
     Terms,
 )
+from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, replace_secrets
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
@@ -114,6 +115,7 @@ KINDS: dict[str, type[Stored]] = {
     "denial": GuardAcl,
     "group": SyncedGroup,
     "former": FormerMirror,
+    "route": Route,
     "claim": Claim,
 }
 
@@ -144,7 +146,7 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
         content = _without_unused(content)
     elif isinstance(value, Link) and not value.property_texts:
         del content["property_texts"]
-    version = VERSION if _is_new(content) else PLAIN_VERSION
+    version = VERSION if isinstance(value, Route) or _is_new(content) else PLAIN_VERSION
     if keyring.current:
         use = _use(type(value), content)
         replace_secrets(type(value), content, lambda field, secret: keyring.encrypt(secret, _place(key, field), use))

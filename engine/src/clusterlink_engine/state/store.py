@@ -40,6 +40,7 @@ from clusterlink_engine.model.resources import (
     SyncedAcls,
     SyncedGroup,
 )
+from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.printable import duration, some_of
@@ -70,6 +71,7 @@ _KINDS: dict[type[Stored], str] = {
     GuardAcl: "denial",
     SyncedGroup: "group",
     FormerMirror: "former",
+    Route: "route",
 }
 
 
@@ -228,6 +230,20 @@ class StateStore(View):
             known = f"The links are: {some_of(sorted(self.links), 10)}." if self.links else "There are no links yet."
             raise NotFoundError(f'There is no link "{name}". {known}', field=field, reason="LINK_NOT_FOUND")
         return link
+
+    def route(self, name: str, field: str = "name") -> Route:
+        """Return a route.
+
+        Raises:
+            NotFoundError: The route does not exist. The message lists those that do.
+        """
+        route = self.routes.get(name)
+        if route is None:
+            known = (
+                f"The routes are: {some_of(sorted(self.routes), 10)}." if self.routes else "There are no routes yet."
+            )
+            raise NotFoundError(f'There is no route "{name}". {known}', field=field, reason="ROUTE_NOT_FOUND")
+        return route
 
     def mirror(self, name: str, link: str = "") -> MirrorTopic:
         """Return a mirror topic, optionally only if it belongs to a link.

@@ -16,6 +16,7 @@ from clusterlink_engine.model.resources import (
     SyncedAcls,
     SyncedGroup,
 )
+from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.state.records import key_of
@@ -42,6 +43,7 @@ class View:
         self.denials: dict[str, GuardAcl] = {}
         self.groups: dict[str, SyncedGroup] = {}
         self.former: dict[str, FormerMirror] = {}
+        self.routes: dict[str, Route] = {}
         self.listeners: list[Listener] = []
         # Partitions that have failed, or have warnings or fillers, by mirror topic and partition number.
         self._notable: dict[str, dict[int, PartitionProgress]] = {}
@@ -58,6 +60,7 @@ class View:
             "denial": self.denials,
             "group": self.groups,
             "former": self.former,
+            "route": self.routes,
         }
 
     def apply(self, changes: Mapping[str, Stored | None]) -> None:

@@ -1,0 +1,1 @@
+"""Routes: their commands, the reports of their gateways, and their switchovers."""

@@ -1,0 +1,121 @@
+"""Latest reports of the gateways. They are only in memory, because gateways repeat them every second."""
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+from clusterlink_engine.model.resources import Stored
+from clusterlink_engine.model.routes import Route
+from clusterlink_engine.state.view import View
+
+SILENT_SECONDS = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class RouteClient:
+    """Connections with one client id from one host. The .proto file describes the fields."""
+
+    client_id: str = ""
+    host: str = ""
+    software: str = ""
+    gateway: str = ""
+    written_topics: tuple[str, ...] = ()
+    read_topics: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
+    member_ids: tuple[str, ...] = ()
+    transactional_ids: tuple[str, ...] = ()
+    uses_acks_zero: bool = False
+    lacks_idempotence: bool = False
+    producer_ids: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayReport:
+    """What a gateway process says about itself. The .proto file describes the fields."""
+
+    route: str
+    name: str
+    incarnation: str
+    number: int = 0
+    known_revision: int = 0
+    confirms: bool = False
+    abandoned_attempt: int = 0
+    is_leaving: bool = False
+    connections: int = 0
+    clients: tuple[RouteClient, ...] = ()
+    has_more_clients: bool = False
+    arrived_guests: frozenset[str] = frozenset()
+
+
+class Gateways:
+    """Reports of the gateways of all routes. Only those of the processes that a route has stored count."""
+
+    def __init__(self, state: View, clock: Callable[[], float] = time.monotonic) -> None:
+        self._state = state
+        self._clock = clock
+        # Report and its time, by route and gateway.
+        self._latest: dict[tuple[str, str], tuple[GatewayReport, float]] = {}
+        self._news = asyncio.Event()
+        state.listeners.append(self._on_change)
+
+    def take(self, report: GatewayReport) -> None:
+        """Remember a report, unless a later one has overtaken it."""
+        key = report.route, report.name
+        last, _ = self._latest.get(key, (report, 0.0))
+        if last.incarnation != report.incarnation or last.number <= report.number:
+            self._latest[key] = report, self._clock()
+            self._announce()
+
+    async def news(self, seconds: float) -> None:
+        """Wait until a report arrives or a route changes, but not longer than `seconds`."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._news.wait()
+
+    def reports(self, route: Route) -> dict[str, GatewayReport]:
+        """Return the latest reports by gateway. A gateway that this leader has not heard yet is missing."""
+        return {name: report for name, (report, _) in self._heard(route).items()}
+
+    def silent(self, route: Route) -> list[str]:
+        """Return the gateways that have not reported for several seconds, or not to this leader."""
+        oldest = self._clock() - SILENT_SECONDS
+        return sorted(route.gateways.keys() - {name for name, (_, at) in self._heard(route).items() if at >= oldest})
+
+    def unconfirmed(self, route: Route) -> list[str]:
+        """Return the gateways that have not confirmed the current phase."""
+        confirmed = {report.name for report in self._in_phase(route) if report.confirms}
+        return sorted(route.gateways.keys() - confirmed)
+
+    def abandoning(self, route: Route) -> list[str]:
+        """Return the gateways that have released the writes of the latest switchover by themselves."""
+        return [name for name, report in self.reports(route).items() if 0 < report.abandoned_attempt == route.attempt]
+
+    def clients(self, route: Route) -> list[RouteClient]:
+        """Return the clients of all gateways."""
+        return [client for report in self.reports(route).values() for client in report.clients]
+
+    def arrived_guests(self, route: Route) -> set[str]:
+        """Return the member ids of the guests that have arrived, from the reports about the current phase."""
+        return {guest for report in self._in_phase(route) for guest in report.arrived_guests}
+
+    def _in_phase(self, route: Route) -> list[GatewayReport]:
+        return [report for report in self.reports(route).values() if report.known_revision >= route.phase_revision]
+
+    def _heard(self, route: Route) -> dict[str, tuple[GatewayReport, float]]:
+        return {
+            name: latest
+            for name, incarnation in sorted(route.gateways.items())
+            if (latest := self._latest.get((route.name, name))) and latest[0].incarnation == incarnation
+        }
+
+    def _on_change(self, changes: Mapping[str, Stored | None]) -> None:
+        if any(key.startswith("route/") for key in changes):
+            stored = {(route.name, name) for route in self._state.routes.values() for name in route.gateways}
+            self._latest = {key: latest for key, latest in self._latest.items() if key in stored}
+            self._announce()
+
+    def _announce(self) -> None:
+        self._news.set()
+        self._news = asyncio.Event()

@@ -1,0 +1,265 @@
+"""Stored records of routes and their switchovers, and the order of their phases.
+
+A route shows one cluster to the clients of its gateways, and says which cluster of a link is behind it.
+"""
+
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+from typing import NamedTuple, TypedDict, Unpack
+
+from pydantic import Field
+
+from clusterlink_engine.errors import Side
+from clusterlink_engine.model.resources import Direction, MirrorTopic, Named, Stored
+
+DEFAULT_MAX_PAUSE_MS = 5000
+
+# During a switchover the record of a route has two sets of tables, and it must stay below 900 KB.
+MAX_TABLE_ENTRIES = 2500
+
+
+class RoutePhase(StrEnum):
+    """Phase of a route. Each phase is stored before its first step is taken. The .proto file describes them."""
+
+    READY = "READY"
+    PREPARING = "PREPARING"
+    DRAINING = "DRAINING"
+    HOLDING = "HOLDING"
+    COMMITTING = "COMMITTING"
+    ROLLING_BACK = "ROLLING_BACK"
+    REVERSING = "REVERSING"
+    COPYING_GROUPS = "COPYING_GROUPS"
+    SETTLING = "SETTLING"
+
+
+NEXT_PHASES: Mapping[RoutePhase, frozenset[RoutePhase]] = {
+    RoutePhase.READY: frozenset({RoutePhase.PREPARING}),
+    RoutePhase.PREPARING: frozenset({RoutePhase.DRAINING, RoutePhase.ROLLING_BACK, RoutePhase.READY}),
+    RoutePhase.DRAINING: frozenset({RoutePhase.HOLDING, RoutePhase.ROLLING_BACK, RoutePhase.READY}),
+    RoutePhase.HOLDING: frozenset({RoutePhase.COMMITTING, RoutePhase.ROLLING_BACK, RoutePhase.READY}),
+    RoutePhase.COMMITTING: frozenset({RoutePhase.REVERSING, RoutePhase.ROLLING_BACK}),
+    RoutePhase.ROLLING_BACK: frozenset({RoutePhase.READY}),
+    RoutePhase.REVERSING: frozenset({RoutePhase.COPYING_GROUPS}),
+    RoutePhase.COPYING_GROUPS: frozenset({RoutePhase.SETTLING}),
+    RoutePhase.SETTLING: frozenset({RoutePhase.READY}),
+}
+
+# Phases in which gateways release the writes by themselves at the deadline.
+SELF_RELEASING = frozenset({RoutePhase.DRAINING, RoutePhase.HOLDING})
+
+# Phases after the point of no return.
+IRREVERSIBLE = frozenset({RoutePhase.REVERSING, RoutePhase.COPYING_GROUPS, RoutePhase.SETTLING})
+
+
+class SwitchoverResult(StrEnum):
+    """Outcome of a switchover."""
+
+    RUNNING = "RUNNING"
+    COMPLETED = "COMPLETED"
+    ROLLED_BACK = "ROLLED_BACK"
+
+
+class TopicIds(NamedTuple):
+    """Ids of a topic in hexadecimal digits: the one that clients see for ever, and the one on the active cluster."""
+
+    shown_id: str
+    active_id: str
+
+
+class ProducerSequence(NamedTuple):
+    """Last sequence number that a producer wrote to a partition before a switchover, in the values of the client.
+
+    Attributes:
+        since: Time in milliseconds since 1970 at which the entry was read, or at which the producer has continued.
+        has_continued: Whether the active cluster has the batch after it.
+    """
+
+    topic: str
+    partition: int
+    producer_id: int
+    epoch: int
+    last_sequence: int
+    since: int = 0
+    has_continued: bool = False
+
+
+class MovedTransactionalId(NamedTuple):
+    """Producer id and epoch that a client got before a switchover, and those that replace them on the active cluster."""
+
+    name: str
+    shown_id: int
+    shown_epoch: int
+    active_id: int
+    active_epoch: int
+    has_committed: bool = False
+
+
+class ProducerTables(Stored):
+    """What gateways need to know about the producers that have worked before a switchover."""
+
+    sequences: tuple[ProducerSequence, ...] = ()
+    transactional_ids: tuple[MovedTransactionalId, ...] = ()
+
+
+class PreparedId(NamedTuple):
+    """Producer id and epoch that the target has issued for a transactional id."""
+
+    producer_id: int
+    epoch: int
+
+
+class Seat(NamedTuple):
+    """Member with which the engine has joined a classic group on the target."""
+
+    member_id: str
+    generation: int
+
+
+class GroupHandover(Stored):
+    """Group whose members have joined on the other cluster. They are guests on the active one."""
+
+    group: str
+    uses_consumer_protocol: bool = False
+    guests: tuple[str, ...] = ()
+    """Member ids."""
+    has_static_members: bool = False
+    seat: Seat | None = None
+    is_complete: bool = False
+    """Whether all guests have arrived, or were given up."""
+
+
+class Switchover(Stored):
+    """Running or last switchover of a route. Times are milliseconds since 1970, and 0 until they are known."""
+
+    attempt: int
+    """Number of the switchovers that were started on the route, including this one."""
+    to: Side
+    max_pause_ms: int
+    topics: tuple[str, ...] = ()
+    """Mirror topics that move. They are fixed at the start."""
+    groups: tuple[str, ...] = ()
+    """Consumer groups that move."""
+    result: SwitchoverResult = SwitchoverResult.RUNNING
+    message: str = ""
+    """What it waits for, or why it is rolled back."""
+    warnings: tuple[str, ...] = ()
+    started_at: int = 0
+    deadline: int = 0
+    """End of `max_pause_ms`. Set with the phase DRAINING."""
+    pause_ms: int = 0
+    """Time for which writes were held."""
+    cohort_id: str = ""
+    """Id of the cohort that reverses the topics."""
+    rollback_reason: str = ""
+    """Why it has to be rolled back, for example because a gateway was replaced. No effect after the point of no return."""
+    seats: dict[str, Seat] = Field(default_factory=dict)
+    """Seats by group."""
+    prepared_ids: dict[str, PreparedId] = Field(default_factory=dict)
+    """Producer ids on the target, by transactional id."""
+    pending: ProducerTables = ProducerTables()
+    """Tables that become valid with the phase SETTLING. Stored with the phase COMMITTING."""
+
+
+class RouteSpec(Named):
+    """Attributes of a route that its user chooses."""
+
+    link: str
+    """Name of a BIDIRECTIONAL link. Immutable."""
+    advertise: str
+    """`host:port` at which clients reach the gateways. Immutable."""
+    topics: tuple[str, ...] = ()
+    """Sorted names of mirror topics. Empty for all of the link."""
+    max_pause_ms: int = DEFAULT_MAX_PAUSE_MS
+
+    def covers(self, mirror: MirrorTopic) -> bool:
+        """Return whether a mirror topic moves with the route."""
+        return mirror.link == self.link and (not self.topics or mirror.name in self.topics)
+
+    def mirrors_among(self, mirrors: Iterable[MirrorTopic]) -> list[MirrorTopic]:
+        """Return the mirror topics that move with the route, sorted by name."""
+        return sorted(filter(self.covers, mirrors), key=lambda mirror: mirror.name)
+
+
+class RouteChanges(TypedDict, total=False):
+    """Fields of a route that can change, except its phase."""
+
+    topics: tuple[str, ...]
+    max_pause_ms: int
+    active: Side
+    generation: int
+    broker_ports: dict[int, int]
+    apis: dict[int, tuple[int, int]]
+    topic_ids: dict[str, TopicIds]
+    gateways: dict[str, str]
+    switchover: Switchover
+    tables: ProducerTables
+    handovers: tuple[GroupHandover, ...]
+
+
+class Route(RouteSpec):
+    """Route with all that its gateways and its switchovers need. Only `changed` and `entering` make a new revision."""
+
+    revision: int = 1
+    phase: RoutePhase = RoutePhase.READY
+    phase_revision: int = 1
+    """Revision at which the phase began."""
+    active: Side
+    """Cluster that the clients use."""
+    generation: int = 1
+    """1, plus the number of completed switchovers."""
+    cluster_id: str
+    """Cluster id that clients see. Immutable."""
+    broker_ports: dict[int, int] = Field(default_factory=dict)
+    """Advertised ports by broker id. An id keeps its port for ever."""
+    apis: dict[int, tuple[int, int]] = Field(default_factory=dict)
+    """Lowest and highest version that both clusters support, by API key."""
+    topic_ids: dict[str, TopicIds] = Field(default_factory=dict)
+    gateways: dict[str, str] = Field(default_factory=dict)
+    """Incarnations by name. A gateway is stored before it gets orders."""
+    switchover: Switchover | None = None
+    tables: ProducerTables = ProducerTables()
+    handovers: tuple[GroupHandover, ...] = ()
+    """Groups of the last switchover that has reached SETTLING."""
+
+    @property
+    def is_switching(self) -> bool:
+        """Whether a switchover runs."""
+        return self.phase is not RoutePhase.READY
+
+    @property
+    def attempt(self) -> int:
+        """Number of the switchovers that were started."""
+        return self.switchover.attempt if self.switchover else 0
+
+    def changed(self, **changes: Unpack[RouteChanges]) -> "Route":
+        """Return the next revision, in the same phase."""
+        return self.model_copy(update={**changes, "revision": self.revision + 1})
+
+    def entering(self, phase: RoutePhase, **changes: Unpack[RouteChanges]) -> "Route":
+        """Return the next revision, in another phase.
+
+        Raises:
+            ValueError: The phase cannot follow the current one.
+        """
+        if phase not in NEXT_PHASES[self.phase]:
+            raise ValueError(f"the phase {phase} cannot follow {self.phase}")
+        return self.changed(**changes).model_copy(update={"phase": phase, "phase_revision": self.revision + 1})
+
+    def with_gateways(self, gateways: dict[str, str], rollback_reason: str = "") -> "Route":
+        """Return the next revision with other gateways, and give a running switchover a reason to roll back."""
+        running = self.switchover if self.is_switching and self.phase not in IRREVERSIBLE else None
+        if running is None or running.rollback_reason:
+            return self.changed(gateways=gateways)
+        return self.changed(
+            gateways=gateways, switchover=running.model_copy(update={"rollback_reason": rollback_reason})
+        )
+
+
+def other_side(side: Side) -> Side:
+    """Return the other cluster of a link."""
+    return Side.LOCAL if side is Side.REMOTE else Side.REMOTE
+
+
+def source_side(direction: Direction) -> Side:
+    """Return the cluster that has the source topics of a direction."""
+    return Side.REMOTE if direction is Direction.REMOTE_TO_LOCAL else Side.LOCAL
