@@ -283,6 +283,14 @@ class Terms(Stored):
     """Whether a promote blocks the producers of the source, and leaves them blocked."""
     ignores_groups: bool = False
     """Whether consumer groups that still work at the source are not waited for."""
+    is_held: bool = False
+    """Whether the gateways of a route hold the producers. Its switchover has synchronized the settings, and copies the
+    offsets of groups itself."""
+
+    @model_serializer(mode="wrap")
+    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Leave out the hold unless there is one, because earlier engines reject the field."""
+        return {name: value for name, value in dump(self).items() if value or name != "is_held"}
 
     def plus(self, more: "Terms") -> "Terms":
         """Return these terms with all that are chosen in `more`."""

@@ -96,6 +96,15 @@ class ConsumerOffsetSync(MirrorSyncTask):
         """Wait until all commits that were sent are finished. A topic may then stop being a mirror topic."""
         await self._writer.settle()
 
+    async def adopt(self, groups: Collection[str], mirrors: Sequence[MirrorTopic]) -> None:
+        """Take groups back from a switchover. Otherwise the offsets that it has left would count as their own.
+
+        Raises:
+            ClusterlinkError: See `OffsetWriter.adopt`.
+        """
+        if groups and mirrors:
+            await self._writer.adopt(groups, mirrors)
+
     # Periodic runs.
 
     async def work(self) -> list[TaskError] | None:

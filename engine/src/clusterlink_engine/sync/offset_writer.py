@@ -32,7 +32,7 @@ from clusterlink_engine.aio import Turns
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.resources import Link, LinkMode, MirrorTopic, SyncedGroup
 from clusterlink_engine.printable import some_of
-from clusterlink_engine.sync.group_offsets import LogRange, Plan, known_commits, plan, with_changes
+from clusterlink_engine.sync.group_offsets import LogRange, Plan, known_commits, plan, with_changes, with_restored
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.source_offsets import Snapshot, read_share_groups, reading_errors, without_share_groups
 from clusterlink_engine.sync.task import (
@@ -80,6 +80,7 @@ class Mirrors:
         groups: Returns the names of all stored records.
         forget: Deletes records by name.
         failed_over_within: Returns the topics that were failed over in the last seconds.
+        is_moving: Returns whether a switchover looks after the offsets of a group, so that the sync must not.
     """
 
     all: Callable[[], Sequence[MirrorTopic]]
@@ -92,6 +93,7 @@ class Mirrors:
     groups: Callable[[], Collection[str]]
     forget: Callable[[Sequence[str]], Awaitable[None]]
     failed_over_within: Callable[[float], Sequence[MirrorTopic]] = lambda _: ()
+    is_moving: Callable[[str], bool] = lambda _: False
 
 
 @dataclass(slots=True)
@@ -183,7 +185,8 @@ class OffsetWriter:
         """
         errors: list[TaskError] = []
         async with self._turns[node]:
-            wanted = {name: self._ages.newer(name, snapshot.offsets[name], snapshot.read_at) for name in names}
+            staying = [name for name in names if not self._mirrors.is_moving(name)]
+            wanted = {name: self._ages.newer(name, snapshot.offsets[name], snapshot.read_at) for name in staying}
             async with self._forgetting:
                 wanted = {name: offsets for name, offsets in wanted.items() if offsets}
             used = {topic for offsets in wanted.values() for topic, _ in offsets}
@@ -229,6 +232,26 @@ class OffsetWriter:
             self._committed_at.pop(group, None)
             self._replaced.pop(group, None)
             self._settled.discard(group)
+
+    async def adopt(self, groups: Collection[str], mirrors: Sequence[MirrorTopic]) -> None:
+        """Store that the engine may replace the offsets that groups have on mirror topics now.
+
+        Raises:
+            KafkaError: A coordinator does not respond.
+            StateUnavailableError: The state topic is not writable at the moment.
+        """
+        known = {mirror.name: mirror for mirror in mirrors}
+        records: list[SyncedGroup] = []
+        # The next run reports the groups that the cluster refuses.
+        for node, names in (await self.coordinators(groups))[0].items():
+            present, _ = await fetch_offsets(self._destination, node, names, known.keys())
+            records += [
+                with_restored(known[topic], None, group, committed)
+                for group, offsets in present.items()
+                for topic, committed in by_topic(offsets).items()
+            ]
+        for start in range(0, len(records), _STORED_AT_ONCE):
+            await self._mirrors.store(records[start : start + _STORED_AT_ONCE])
 
     async def settle(self) -> None:
         """Wait for the commits that were sent. A topic that is not synchronized any more gets no further one."""
@@ -380,7 +403,7 @@ class OffsetWriter:
             for key, value in [*group.plan.changes.items(), *group.plan.repeats.items()]
             if (key in now.changes or key in now.repeats) and self._mirrors.is_synced(key[0])
         }
-        if not offsets:
+        if not offsets or self._mirrors.is_moving(group.name):
             return errors
         self._settled.discard(group.name)
         sent: asyncio.Future[None] = asyncio.get_running_loop().create_future()

@@ -236,7 +236,7 @@ class Promotion:
 
     def _trickle(self, mirror: MirrorTopic) -> str:
         """Return a reason to wait if a blocked source was written a moment ago."""
-        if not mirror.needs_block:
+        if not mirror.needs_block or mirror.stopping.terms.is_held:
             return ""
         progress, last_write = (
             self._progress[mirror.name],
@@ -382,6 +382,8 @@ class Promotion:
 
     async def _last_syncs(self, mirror: MirrorTopic) -> str:
         """Synchronize settings and offsets for the last time. Return an error for as long as a retry may help."""
+        if mirror.stopping.terms.is_held:
+            return ""
         flow, progress = self._local_worker.flow(mirror), self._progress[mirror.name]
         warnings: dict[MirrorWarning, str] = {}
         may_pass = False
