@@ -5,16 +5,15 @@ waits until the engine has finished, and prints a summary.
 """
 
 import argparse
-import math
-import shutil
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli import advice, applications, change_report, readiness
+from clusterlink_engine.cli import advice, applications, change_report, readiness, waiting
 from clusterlink_engine.cli.change_report import UNFINISHED, Verb, is_ready
 from clusterlink_engine.cli.common import (
     CALL_SECONDS,
@@ -27,19 +26,13 @@ from clusterlink_engine.cli.common import (
     verb,
 )
 from clusterlink_engine.cli.output import print_error, show
-from clusterlink_engine.printable import counted, printable, some_of
+from clusterlink_engine.printable import counted, some_of
 from clusterlink_proto import v1
 
 EXIT_FAILURE = 1
-EXIT_WAITING = 3
 
-_FIRST_LOOK_SECONDS, _LOOK_SECONDS = 0.05, 0.5
 # Each look costs the engine time for each mirror topic that still waits. So with many of them, the pauses are longer.
 _LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS = 0.001, 5.0
-_LINE_SECONDS = 2.0  # Shortest time between two lines about the progress, if they are not shown on a terminal.
-
-# Time for which the engine may be unavailable while a command waits. Another process takes over meanwhile.
-_ABSENT_SECONDS = 60.0
 
 # Maximum number of names in a request. By default the engine accepts 512 KiB, and a name has up to 249 characters.
 _AT_ONCE = 2_000
@@ -93,15 +86,7 @@ def add(mirror: Any) -> None:
         parser.add_argument("--all", action="store_true", help="change all mirror topics of the link")
         parser.add_argument("--dry-run", action="store_true", help="only show what would happen, change nothing")
         if what.stop:
-            parser.add_argument(
-                "--no-wait", dest="wait", action="store_false", help="return as soon as the operations have started"
-            )
-            parser.add_argument(
-                "--timeout",
-                type=int,
-                metavar="SECONDS",
-                help=f"longest time to wait; then the exit code is {EXIT_WAITING}, and the engine continues",
-            )
+            waiting.add_options(parser, started="the operations have started")
         if what.stop and what is not change_report.FAILOVER:
             parser.add_argument("--cancel", action="store_true", help="cancel operations that are still waiting")
             _add_conditions(parser, what)
@@ -302,36 +287,19 @@ def _wait(
 ) -> dict[str, v1.MirrorTopicResult]:
     """Wait until the engine has finished with all mirror topics, or until the time limit, and return the results."""
     results: dict[str, v1.MirrorTopicResult] = {}
-    waiting = list(before)
-    line = _Line()
-    began = heard = time.monotonic()
-    pause = _FIRST_LOOK_SECONDS
-    try:
-        while waiting:
-            try:
-                found = {mirror.name: mirror for mirror in _list(channel, options, waiting)}
-                heard = time.monotonic()
-            except grpc.RpcError as error:
-                failure: Any = error
-                is_absent = failure.code() is grpc.StatusCode.UNAVAILABLE
-                if not is_absent or time.monotonic() - heard > _ABSENT_SECONDS:
-                    raise
-                line.print("waiting for the engine, which does not respond")
-            else:
+    unfinished = list(before)
+    with waiting.Wait(options.timeout) as wait:
+        while unfinished:
+            if (listed := wait.ask(partial(_list, channel, options, unfinished))) is not None:
+                found = {mirror.name: mirror for mirror in listed}
                 results.update(
-                    {name: change_report.judge(what, before[name], found.get(name), name) for name in waiting}
+                    {name: change_report.judge(what, before[name], found.get(name), name) for name in unfinished}
                 )
-                waiting = [name for name in waiting if results[name].reason == UNFINISHED]
-                if waiting:
-                    line.print(change_report.progress([results[name] for name in before]))
-            left = math.inf if options.timeout is None else began + options.timeout - time.monotonic()
-            if left <= 0:
+                unfinished = [name for name in unfinished if results[name].reason == UNFINISHED]
+                if unfinished:
+                    wait.show(change_report.progress([results[name] for name in before]))
+            if unfinished and not wait.pause(min(len(unfinished) * _LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS)):
                 break
-            if waiting:
-                time.sleep(min(left, max(pause, min(len(waiting) * _LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS))))
-                pause = min(pause * 1.5, _LOOK_SECONDS)
-    finally:
-        line.end()
     return results
 
 
@@ -359,7 +327,7 @@ def _finish(
     sys.stdout.flush()  # The summary on standard error comes after it.
     if any(result.reason not in ("", UNFINISHED) for result in results):
         return EXIT_FAILURE
-    return EXIT_WAITING if options.wait and any(result.reason for result in results) else 0
+    return waiting.EXIT_WAITING if options.wait and any(result.reason for result in results) else 0
 
 
 def _show_as_v1(channel: grpc.Channel, options: argparse.Namespace, result: v1.MirrorTopicResult) -> None:
@@ -371,31 +339,3 @@ def _show_as_v1(channel: grpc.Channel, options: argparse.Namespace, result: v1.M
     else:
         request = v1.GetMirrorTopicRequest(name=result.name, link=options.link)  # Only this call has the partitions.
         show(options, mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS), None, ())
-
-
-class _Line:
-    """Progress of a command: one line that changes on a terminal, otherwise a new line if there is news."""
-
-    def __init__(self) -> None:
-        self._is_terminal = sys.stderr.isatty()
-        self._last = ""
-        self._printed_at = 0.0
-
-    def print(self, text: str) -> None:
-        """Show what the command waits for."""
-        text = printable(text)
-        if text == self._last:
-            return
-        if self._is_terminal:
-            width = shutil.get_terminal_size().columns
-            print(f"\r\x1b[K{text[: width - 1]}", end="", file=sys.stderr, flush=True)
-        elif self._last and time.monotonic() - self._printed_at < _LINE_SECONDS:
-            return
-        else:
-            print(text, file=sys.stderr, flush=True)
-        self._last, self._printed_at = text, time.monotonic()
-
-    def end(self) -> None:
-        """End the line, so that other output can follow."""
-        if self._is_terminal and self._last:
-            print("\r\x1b[K", end="", file=sys.stderr, flush=True)

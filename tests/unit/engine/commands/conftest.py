@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from clusterlink_engine.cli import mirror_changes, mirror_restore
+from clusterlink_engine.cli import mirror_restore, waiting
 from clusterlink_proto import v1
 from tests.support.fake_engine import FakeEngine
 
@@ -27,7 +27,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeEngine]:
         v1.PartitionTruncation(partition=1, offset_truncated_to=120, messages_truncated=17),
     ]
     monkeypatch.setenv("CLUSTERLINK_ENDPOINT", engine.endpoint)
-    for module in (mirror_changes, mirror_restore):
+    for module in (waiting, mirror_restore):
         monkeypatch.setattr(module, "_LOOK_SECONDS", 0.01)
     yield engine
     engine.stop()

@@ -6,7 +6,7 @@ import grpc
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.cli import mirror_changes
+from clusterlink_engine.cli import mirror_changes, waiting
 from clusterlink_proto import v1
 from tests.support.commands import no_terminal, on_sleep, run, terminal
 from tests.support.fake_engine import FakeEngine
@@ -71,7 +71,7 @@ def test_an_operation_is_not_complete_because_the_engine_ends(
 
     engine.waits_for = "something"
     monkeypatch.setattr(mirror_changes, "_list", no_response)
-    assert run("mirror", "promote", "orders", "--timeout", "0") == mirror_changes.EXIT_WAITING
+    assert run("mirror", "promote", "orders", "--timeout", "0") == waiting.EXIT_WAITING
     assert "0 mirror topics promoted, 1 waiting." in capsys.readouterr().err
 
 
