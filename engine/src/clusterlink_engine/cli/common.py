@@ -163,3 +163,8 @@ def require_link(channel: grpc.Channel, name: str) -> None:
 def mirrors(channel: grpc.Channel) -> Any:
     """Return the API service for mirror topics."""
     return Stub(channel, v1.DESCRIPTOR, "MirrorTopicService")
+
+
+def routes(channel: grpc.Channel) -> Any:
+    """Return the API service for routes."""
+    return Stub(channel, v1.DESCRIPTOR, "RouteService")

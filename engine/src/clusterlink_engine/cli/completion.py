@@ -46,7 +46,9 @@ Names = Callable[[str, argparse.Namespace], Iterable[str]]
 
 def add(parser: Parser) -> None:
     """Add the arguments."""
-    parser.description = "Prints a script that lets a shell complete commands, options, links and mirror topics."
+    parser.description = (
+        "Prints a script that lets a shell complete commands, options, links, mirror topics and routes."
+    )
     parser.add_argument("shell", choices=list(_SCRIPTS), metavar="SHELL", help="bash, zsh or fish")
     parser.add_argument("--line", help=argparse.SUPPRESS)  # Beginning of a command line, up to the cursor.
 
@@ -69,7 +71,7 @@ def candidates(root: Parser, line: str, names: Names) -> list[Candidate]:
     Args:
         root: Parser of all commands.
         line: Beginning of a command line.
-        names: Returns the names of links ("LINK") or mirror topics ("MIRROR_TOPIC") for the options that were given.
+        names: Returns the names of one kind ("LINK", "MIRROR_TOPIC" or "ROUTE") for the options that were given.
     """
     _, *before = line.split()
     current = before.pop() if before and not line[-1].isspace() else ""
@@ -110,7 +112,7 @@ def candidates(root: Parser, line: str, names: Names) -> list[Candidate]:
 def _values(action: argparse.Action, given: argparse.Namespace, names: Names) -> list[Candidate]:
     if action.choices is not None:
         return [(str(choice), "") for choice in action.choices]
-    if action.metavar in ("LINK", "MIRROR_TOPIC"):
+    if action.metavar in ("LINK", "MIRROR_TOPIC", "ROUTE"):
         return [(name, "") for name in names(str(action.metavar), given)]
     return []
 
@@ -120,7 +122,7 @@ def _names(kind: str, given: argparse.Namespace) -> list[str]:
     import grpc  # Slow to import, and not needed for commands and options.
 
     from clusterlink_engine.cli.call import connect
-    from clusterlink_engine.cli.common import UsageError, links, mirrors
+    from clusterlink_engine.cli.common import UsageError, links, mirrors, routes
     from clusterlink_proto import v1
     from clusterlink_proto.channel import CredentialsError
 
@@ -128,6 +130,8 @@ def _names(kind: str, given: argparse.Namespace) -> list[str]:
         with connect(given) as channel:
             if kind == "LINK":
                 return [link.name for link in links(channel).ListLinks(v1.ListLinksRequest(), timeout=1).links]
+            if kind == "ROUTE":
+                return [route.name for route in routes(channel).ListRoutes(v1.ListRoutesRequest(), timeout=1).routes]
             request = v1.ListMirrorTopicsRequest(link=given.link or "")
             return [topic.name for topic in mirrors(channel).ListMirrorTopics(request, timeout=1).mirror_topics]
     except (grpc.RpcError, UsageError, CredentialsError):

@@ -76,13 +76,32 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "link task list": ("clusterlink link task list dr",),
     "link configuration list": ("clusterlink link configuration list dr",),
     "link configuration update": ("clusterlink link configuration update dr --config acl.sync.ms=60000",),
+    "route list": ("clusterlink route list",),
+    "route describe": ("clusterlink route describe apps",),
+    "route clients": ("clusterlink route clients apps", "clusterlink route clients apps -o json"),
+    "route create": (
+        "clusterlink route create apps --link dr --advertise kafka.example.com:9192",
+        "clusterlink route create shop --link dr --advertise kafka.example.com:9292 --topic orders --topic payments",
+    ),
+    "route update": ("clusterlink route update apps --max-pause 10s", "clusterlink route update shop --all-topics"),
+    "route delete": ("clusterlink route delete apps",),
+    "switchover": (
+        "clusterlink switchover apps --to local --dry-run",
+        "clusterlink switchover apps --to local --max-pause 5s",
+        "clusterlink switchover apps --to remote --yes -o json",
+        "clusterlink switchover apps --cancel",
+    ),
     "verify": (
         "clusterlink verify dr",
         "clusterlink verify dr orders --config clusterlink.toml --sample 5",
     ),
     "health": ("clusterlink health", "clusterlink health --engine dr-engine-1:7171 --tls"),
     "serve": ("clusterlink serve --config clusterlink.toml",),
-    "token new": ("clusterlink token new terraform --role admin",),
+    "gateway serve": (
+        "clusterlink gateway serve --route apps --listen 127.0.0.1:9192",
+        "clusterlink gateway serve --route apps --name gateway-1 --config gateway.toml",
+    ),
+    "token new": ("clusterlink token new terraform --role admin", "clusterlink token new gateways --role gateway"),
     "state-key new": ("clusterlink state-key new",),
     "convert": (
         "clusterlink convert mm2.properties > main.tf",

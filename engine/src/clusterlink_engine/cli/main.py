@@ -100,6 +100,25 @@ def _mirror(parser: Parser) -> None:
     confluent.add_options(parser)
 
 
+def _route(parser: Parser) -> None:
+    from clusterlink_engine.cli import route_commands
+
+    add_global_options(parser, is_shown=False)
+    route_commands.add(parser.add_commands())
+
+
+def _switchover(parser: Parser) -> None:
+    from clusterlink_engine.cli import switchover
+
+    switchover.add(parser)
+
+
+def _gateway(parser: Parser) -> None:
+    from clusterlink_engine.cli import gateway
+
+    gateway.add_commands(parser)
+
+
 def _verify(parser: Parser) -> None:
     from clusterlink_engine.cli import verify
 
@@ -168,9 +187,12 @@ _COMMANDS = (
     ("events", "show what happened to links and mirror topics, and who did it", _events),
     ("mirror", "create, show, pause, promote, fail over and reverse mirror topics", _mirror),
     ("link", "create, change, pause, delete and show links", _link),
+    ("route", "create, change, delete and show routes, whose clients can move between clusters", _route),
+    ("switchover", "move the running clients of a route to the other cluster", _switchover),
     ("verify", "compare mirror topics with their sources", _verify),
     ("health", "check whether the engine responds", _health),
     ("serve", "run the engine", _serve),
+    ("gateway", "run a gateway, through which the clients of a route reach its cluster", _gateway),
     ("token", "create API tokens", _token),
     ("state-key", "create keys that encrypt the secrets in the state topic", _state_key),
     ("convert", "print Terraform for the files of MirrorMaker 2 or Cluster Linking", _convert),
