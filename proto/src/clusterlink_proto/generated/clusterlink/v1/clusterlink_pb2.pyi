@@ -4359,6 +4359,7 @@ class GatewayOrders(google.protobuf.message.Message):
     SEQUENCES_FIELD_NUMBER: builtins.int
     TRANSACTIONAL_IDS_FIELD_NUMBER: builtins.int
     HANDOVERS_FIELD_NUMBER: builtins.int
+    ACTIVE_CLUSTER_ID_FIELD_NUMBER: builtins.int
     revision: builtins.int
     """It grows with each change of the route."""
     phase: global___RoutePhase.ValueType
@@ -4370,6 +4371,8 @@ class GatewayOrders(google.protobuf.message.Message):
     advertise: builtins.str
     cluster_id: builtins.str
     """Cluster id that clients see."""
+    active_cluster_id: builtins.str
+    """Real id of the active cluster. The gateway refuses brokers of any other."""
     @property
     def broker_ports(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]: ...
     @property
@@ -4406,8 +4409,9 @@ class GatewayOrders(google.protobuf.message.Message):
         sequences: collections.abc.Iterable[global___ProducerSequence] | None = ...,
         transactional_ids: collections.abc.Iterable[global___MovedTransactionalId] | None = ...,
         handovers: collections.abc.Iterable[global___GroupHandover] | None = ...,
+        active_cluster_id: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["active", b"active", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "generation", b"generation", "handovers", b"handovers", "phase", b"phase", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "generation", b"generation", "handovers", b"handovers", "phase", b"phase", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
 
 global___GatewayOrders = GatewayOrders
 
