@@ -40,7 +40,7 @@ def run(options: argparse.Namespace) -> int:
     except settings.SettingsError as error:
         print_error(str(error))
         return EXIT_BAD_SETTINGS
-    _set_process_limits()
+    set_process_limits()
     # Imported here so that an invalid setting is reported at once and the demo starts faster.
     from clusterlink_engine.observability import logging
 
@@ -66,7 +66,7 @@ def run(options: argparse.Namespace) -> int:
     return 0
 
 
-def _set_process_limits() -> None:
+def set_process_limits() -> None:
     """Disable core dumps, and raise the limit of open files to the maximum that the system allows."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # A core dump would contain the secrets of all links.
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)

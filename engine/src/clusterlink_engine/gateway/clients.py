@@ -1,0 +1,78 @@
+"""What the clients of a gateway use, for the checks before a switchover. No I/O.
+
+Rules add a name only after a broker has responded, so a client that cannot log in adds nothing.
+"""
+
+from collections.abc import Iterable
+
+from clusterlink_proto import v1
+
+# Maximum number of names of one connection, and the size of the clients in a report, which the API limits.
+_MAX_NAMES = 10_000
+_MAX_REPORT_BYTES = 256 * 1024
+MAX_NAME_LENGTH = 300
+
+
+class Client:
+    """Client of one connection.
+
+    Attributes:
+        broker_id: Id of the broker that the client believes to have reached. None at the bootstrap port.
+        members: Latest member id by group. It is empty for a client that only commits.
+    """
+
+    def __init__(self, host: str, broker_id: int | None = None) -> None:
+        self.host = host
+        self.broker_id = broker_id
+        self.client_id = self.software = ""
+        self.written_topics: set[str] = set()
+        self.read_topics: set[str] = set()
+        self.members: dict[str, str] = {}
+        self.transactional_ids: set[str] = set()
+        self.uses_acks_zero = self.lacks_idempotence = False
+
+    @property
+    def names(self) -> int:
+        """Number of topics, groups and transactional ids."""
+        return len(self.written_topics) + len(self.read_topics) + len(self.members) + len(self.transactional_ids)
+
+    @property
+    def has_too_many_names(self) -> bool:
+        """Whether the connection has to be closed, to limit the memory."""
+        return self.names > _MAX_NAMES
+
+    def uses_group(self, group: str, member_id: str) -> None:
+        """Register a group, and the member id if there is one."""
+        self.members[group] = member_id or self.members.get(group, "")
+
+
+def described(clients: Iterable[Client], gateway: str) -> tuple[list[v1.RouteClient], bool]:
+    """Return the clients that use something, merged by client id and host, and whether some are left out."""
+    alike: dict[tuple[str, str], list[Client]] = {}
+    for client in clients:
+        if client.names:
+            alike.setdefault((client.client_id, client.host), []).append(client)
+    found, size = [], 0
+    for (client_id, host), same in sorted(alike.items()):
+        merged = v1.RouteClient(
+            client_id=client_id,
+            host=host,
+            software=max(one.software for one in same),
+            gateway=gateway,
+            written_topics=_union(one.written_topics for one in same),
+            read_topics=_union(one.read_topics for one in same),
+            groups=_union(one.members for one in same),
+            member_ids=_union(one.members.values() for one in same),
+            transactional_ids=_union(one.transactional_ids for one in same),
+            uses_acks_zero=any(one.uses_acks_zero for one in same),
+            lacks_idempotence=any(one.lacks_idempotence for one in same),
+        )
+        size += merged.ByteSize()
+        if size > _MAX_REPORT_BYTES:
+            return found, True
+        found.append(merged)
+    return found, False
+
+
+def _union(names: Iterable[Iterable[str]]) -> list[str]:
+    return sorted({name for some in names for name in some if name})

@@ -1,0 +1,114 @@
+"""What a gateway knows of its route: the engine's orders, indexed for the rules, and what it has seen itself. No I/O."""
+
+from collections import defaultdict
+from collections.abc import Callable
+from dataclasses import dataclass
+from uuid import UUID
+
+from clusterlink_engine.address import parse_address
+from clusterlink_engine.gateway.holds import Holds
+from clusterlink_proto import v1
+
+Address = tuple[str, int]
+SequenceKey = tuple[str, int, int, int]
+"""Topic, partition, and the producer id and epoch that the client knows."""
+
+# Members of KIP-848 groups learn of assignments only by heartbeats. So these stay frequent after a switchover.
+_HURRY_SECONDS = 8.0
+
+
+@dataclass(frozen=True, slots=True)
+class Handover:
+    """Group whose members have joined on the other cluster. See `v1.GroupHandover`."""
+
+    guests: frozenset[str]
+    uses_consumer_protocol: bool
+    seat_member_id: str
+    seat_generation: int
+    is_complete: bool
+
+
+class RouteView:
+    """State that all connections of a gateway share.
+
+    Attributes:
+        orders: Latest orders of the engine.
+        brokers: Real addresses by side and broker id, as the brokers have told them.
+        last_sequences: Last sequence numbers from before the switchover.
+        continued: Those of them whose next batch the active cluster has.
+        open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
+        arrived_guests: See `v1.GatewayReport`.
+        slow_heartbeats_until: Time by which all members of KIP-848 groups with a long interval have sent a heartbeat.
+    """
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        """Start without orders. `clock` returns seconds."""
+        self.clock = clock
+        self.orders = v1.GatewayOrders()
+        self.holds = Holds()
+        self.generation = 0
+        self.advertised_host = ""
+        self.brokers: defaultdict[int, dict[int, Address]] = defaultdict(dict)
+        self.apis: dict[int, tuple[int, int]] = {}
+        self.shown_ids: dict[UUID, UUID] = {}
+        self.active_ids: dict[UUID, UUID] = {}
+        self.last_sequences: dict[SequenceKey, int] = {}
+        self.continued: set[SequenceKey] = set()
+        self.moved_ids: dict[str, v1.MovedTransactionalId] = {}
+        self.open_transactions: set[str] = set()
+        self.handovers: dict[str, Handover] = {}
+        self.arrived_guests: set[str] = set()
+        self.slow_heartbeats_until = 0.0
+        self._hurries_until = 0.0
+
+    def follow(self, orders: v1.GatewayOrders) -> None:
+        """Apply new orders. If the generation is new, all connections must be closed before any rule continues."""
+        if orders.generation != self.generation:
+            for seen in (self.continued, self.open_transactions, self.arrived_guests):
+                seen.clear()
+        if self.orders.phase == v1.ROUTE_PHASE_SETTLING or orders.generation != self.generation > 0:
+            self._hurries_until = self.clock() + _HURRY_SECONDS
+        self.orders, self.generation = orders, orders.generation
+        self.holds.follow(orders, self.clock())
+        self.advertised_host = parse_address(orders.advertise)[0]
+        self.apis = {api.api_key: (api.min_version, api.max_version) for api in orders.apis}
+        self.shown_ids = {
+            UUID(topic.active_id): UUID(topic.shown_id) for topic in orders.topics if topic.active_id and topic.shown_id
+        }
+        self.active_ids = {shown: active for active, shown in self.shown_ids.items()}
+        sequences = {(one.topic, one.partition, one.producer_id, one.epoch): one for one in orders.sequences}
+        self.last_sequences = {key: one.last_sequence for key, one in sequences.items()}
+        self.continued = {key for key, one in sequences.items() if one.has_continued or key in self.continued}
+        self.moved_ids = {moved.name: moved for moved in orders.transactional_ids}
+        self.handovers = {
+            one.group: Handover(
+                frozenset(one.guests),
+                one.uses_consumer_protocol,
+                one.seat_member_id,
+                one.seat_generation,
+                one.is_complete,
+            )
+            for one in orders.handovers
+        }
+
+    @property
+    def active_brokers(self) -> dict[int, Address]:
+        """Real addresses of the active cluster's brokers, by id."""
+        return self.brokers[self.orders.active]
+
+    @property
+    def hurries(self) -> bool:
+        """Whether members of KIP-848 groups get a short heartbeat interval."""
+        return self.orders.phase != v1.ROUTE_PHASE_READY or self.clock() < self._hurries_until
+
+    @property
+    def confirms(self) -> bool:
+        """Whether the gateway has done what the phase demands."""
+        if self.orders.phase == v1.ROUTE_PHASE_PREPARING:
+            return self.clock() >= self.slow_heartbeats_until
+        return self.holds.is_complete
+
+    def handover_of(self, group: str, member_id: str) -> Handover | None:
+        """Return the handover of a group if the member is one of its guests."""
+        handover = self.handovers.get(group)
+        return handover if handover is not None and member_id in handover.guests else None

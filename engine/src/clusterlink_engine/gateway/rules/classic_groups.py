@@ -1,0 +1,84 @@
+"""Classic groups. For a guest, the handover is one ordinary rebalance.
+
+The engine has joined the group on the new cluster: the seat. It does not join again, so the coordinator assigns nothing
+until all guests have joined and the seat has left.
+"""
+
+from kafka.protocol.consumer.group import (
+    HeartbeatRequest,
+    HeartbeatResponse,
+    JoinGroupRequest,
+    JoinGroupResponse,
+    LeaveGroupRequest,
+    LeaveGroupResponse,
+    SyncGroupRequest,
+    SyncGroupResponse,
+)
+
+from clusterlink_engine.gateway.clients import Client
+from clusterlink_engine.gateway.exchange import Exchange, Held, Reply, Request, Send
+from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.wire.error_codes import Code
+
+_MEMBER_ID_REQUIRED_SINCE = 4  # KIP-394.
+_SEVERAL_LEAVE_SINCE = 3
+
+
+def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
+    """Tell a guest to join again. The coordinator would not know it, so it would drop its partitions."""
+    message = request.decode(HeartbeatRequest)
+    if route.handover_of(message.group_id, message.member_id) is not None:
+        return request.response(HeartbeatResponse(error_code=Code.REBALANCE_IN_PROGRESS))
+    frame = yield Send(request.frame)
+    if request.decode_response(HeartbeatResponse, frame).error_code in (Code.NONE, Code.REBALANCE_IN_PROGRESS):
+        client.uses_group(message.group_id, message.member_id)
+    return frame
+
+
+def sync(request: Request, route: RouteView, _: Client) -> Exchange:
+    """Tell a guest to join again, if the switchover has interrupted a rebalance."""
+    message = request.decode(SyncGroupRequest)
+    if route.handover_of(message.group_id, message.member_id) is not None:
+        return request.response(SyncGroupResponse(error_code=Code.REBALANCE_IN_PROGRESS, assignment=b""))
+    yield Send(request.frame, reply=Reply.RELAY)
+    return None
+
+
+def join(request: Request, route: RouteView, client: Client) -> Exchange:
+    """Let a guest join as a new member."""
+    message = request.decode(JoinGroupRequest)
+    yield from route.holds.wait(Held.GROUP_CHANGES)
+    guest = message.member_id
+    if route.handover_of(message.group_id, guest) is not None:
+        message.member_id = ""
+        if request.version >= _MEMBER_ID_REQUIRED_SINCE and not message.group_instance_id:
+            # The gateway gets the id, because librdkafka drops its partitions when it sees MEMBER_ID_REQUIRED.
+            frame = yield Send(request.with_body(message))
+            response = request.decode_response(JoinGroupResponse, frame)
+            if response.error_code != Code.MEMBER_ID_REQUIRED:
+                return frame
+            message.member_id = response.member_id
+        route.arrived_guests.add(guest)
+    # A join waits for the other members, which may be held. So it does not count as in flight.
+    frame = yield Send(request.with_body(message))
+    response = request.decode_response(JoinGroupResponse, frame)
+    if response.error_code in (Code.NONE, Code.MEMBER_ID_REQUIRED):
+        client.uses_group(message.group_id, response.member_id)
+    return frame
+
+
+def leave(request: Request, route: RouteView, client: Client) -> Exchange:
+    """Let a guest leave, so that the others do not wait for it."""
+    message = request.decode(LeaveGroupRequest)
+    members = message.members if request.version >= _SEVERAL_LEAVE_SINCE else [message]
+    guests = [one.member_id for one in members if route.handover_of(message.group_id, one.member_id) is not None]
+    route.arrived_guests.update(guests)
+    client.members.pop(message.group_id, None)
+    if guests and len(guests) == len(members):
+        left = [
+            LeaveGroupResponse.MemberResponse(member_id=one.member_id, group_instance_id=one.group_instance_id)
+            for one in message.members or ()
+        ]
+        return request.response(LeaveGroupResponse(members=left))
+    yield Send(request.frame, reply=Reply.RELAY)
+    return None

@@ -1,0 +1,66 @@
+"""Offsets of groups. A guest commits under an identity that the new coordinator accepts.
+
+So it stores its true position before it gives up a partition, and the next owner reads nothing twice.
+"""
+
+from typing import Any
+
+from kafka.protocol.consumer.group import OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest
+
+from clusterlink_engine.gateway.clients import Client
+from clusterlink_engine.gateway.exchange import Exchange, Held, Reply, Request, Send
+from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.rules.addresses import NO_EPOCH
+from clusterlink_engine.wire.error_codes import Code
+
+_MEMBERS_IN_FETCH_SINCE = 9
+
+
+def remove_epochs(commit: Any) -> None:
+    """Remove the leader epochs from a request that commits offsets."""
+    for topic in commit.topics:
+        for partition in topic.partitions:
+            partition.committed_leader_epoch = NO_EPOCH
+
+
+def has_accepted(response: Any) -> bool:
+    """Return whether a coordinator has stored any offset of a commit."""
+    return any(not partition.error_code for topic in response.topics for partition in topic.partitions)
+
+
+def commit(request: Request, route: RouteView, client: Client) -> Exchange:
+    """Translate OffsetCommit."""
+    message = request.decode(OffsetCommitRequest)
+    remove_epochs(message)
+    yield from route.holds.wait(Held.GROUP_CHANGES)
+    handover = route.handover_of(message.group_id, message.member_id)
+    is_classic_guest = handover is not None and not handover.uses_consumer_protocol
+    if handover is not None and not handover.is_complete:
+        # A group without members takes commits without a member. A classic group has the seat.
+        message.member_id, message.group_instance_id = handover.seat_member_id, None
+        message.generation_id_or_member_epoch = handover.seat_generation if handover.seat_member_id else -1
+    frame = yield Send(request.with_body(message), Held.GROUP_CHANGES)
+    response = request.decode_response(OffsetCommitResponse, frame)
+    if has_accepted(response):
+        client.uses_group(message.group_id, "")
+    if not is_classic_guest:
+        return frame
+    for topic in response.topics:
+        for partition in topic.partitions:
+            # The seat has left. After these errors, a client would drop the partitions that it is about to keep.
+            if partition.error_code in (Code.UNKNOWN_MEMBER_ID, Code.ILLEGAL_GENERATION):
+                partition.error_code = Code.REBALANCE_IN_PROGRESS
+    return request.response(response)
+
+
+def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
+    """Pass OffsetFetch on. A guest asks without its member id, which the coordinator does not know."""
+    frame = bytes(request.frame)
+    if request.version >= _MEMBERS_IN_FETCH_SINCE and route.handovers:
+        message = request.decode(OffsetFetchRequest)
+        for group in message.groups:
+            if route.handover_of(group.group_id, group.member_id) is not None:
+                group.member_id, group.member_epoch = None, -1
+        frame = request.with_body(message)
+    yield Send(frame, reply=Reply.RELAY)
+    return None

@@ -1,0 +1,61 @@
+"""Groups of the consumer protocol (KIP-848).
+
+The gateway takes the partitions from the guests, which commit and confirm. When all have, they are fenced and join the
+new cluster. No member joins before, because the group must stay empty for the commits of the guests.
+"""
+
+from typing import Any
+
+from clusterlink_engine.gateway.clients import Client
+from clusterlink_engine.gateway.exchange import WAIT, Exchange, Held, Request, Send
+from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.protocol.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
+
+_SHORT_INTERVAL_MS = 300
+_JOINING = 0  # The epoch of a member that joins. One that leaves has a negative epoch.
+
+
+def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
+    """Translate ConsumerGroupHeartbeat, or respond to a guest."""
+    message = request.decode(ConsumerGroupHeartbeatRequest)
+    yield from route.holds.wait(Held.GROUP_CHANGES)
+    handover = route.handover_of(message.group_id, message.member_id)
+    if handover is not None and not handover.is_complete:
+        if message.member_epoch <= _JOINING or message.topic_partitions == []:  # None means that nothing has changed.
+            route.arrived_guests.add(message.member_id)
+        if message.member_epoch != _JOINING:
+            return request.response(_without_partitions(message))
+    while (joined := route.handovers.get(message.group_id)) is not None and not joined.is_complete:
+        yield WAIT
+    for topic in message.topic_partitions or ():
+        topic.topic_id = route.active_ids.get(topic.topic_id, topic.topic_id)
+    frame = yield Send(request.with_body(message), Held.GROUP_CHANGES)
+    response = request.decode_response(ConsumerGroupHeartbeatResponse, frame)
+    if handover is not None and response.error_code in (Code.GROUP_ID_NOT_FOUND, Code.UNKNOWN_MEMBER_ID):
+        response.error_code = Code.FENCED_MEMBER_EPOCH  # The first of these errors is fatal for a client.
+    if not response.error_code:
+        client.uses_group(message.group_id, response.member_id or message.member_id)
+        _set_interval(route, response)
+    for topic in response.assignment.topic_partitions if response.assignment is not None else ():
+        topic.topic_id = route.shown_ids.get(topic.topic_id, topic.topic_id)
+    return request.response(response)
+
+
+def _without_partitions(message: Any) -> Any:
+    kind = ConsumerGroupHeartbeatResponse
+    return kind(
+        member_id=message.member_id,
+        member_epoch=message.member_epoch,
+        heartbeat_interval_ms=_SHORT_INTERVAL_MS,
+        assignment=kind.Assignment(topic_partitions=[]) if message.member_epoch > _JOINING else None,
+    )
+
+
+def _set_interval(route: RouteView, response: Any) -> None:
+    """Shorten the interval around a switchover, because all members of a group wait for the slowest."""
+    if route.hurries:
+        response.heartbeat_interval_ms = min(response.heartbeat_interval_ms, _SHORT_INTERVAL_MS)
+    else:
+        due = route.clock() + response.heartbeat_interval_ms / 1000
+        route.slow_heartbeats_until = max(route.slow_heartbeats_until, due)

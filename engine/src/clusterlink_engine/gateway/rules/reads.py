@@ -1,0 +1,59 @@
+"""Reads are never held. They lose their leader epochs, because librdkafka sends epoch 0 if the metadata have none."""
+
+import struct
+from functools import cache
+
+from kafka.protocol.consumer.offsets import ListOffsetsRequest
+
+from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
+from clusterlink_engine.gateway.exchange import Exchange, Reply, Request, Send
+from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.rules.addresses import NO_EPOCH
+
+MAX_PARTITIONS = 20_000
+"""Maximum number of topics, and of partitions, in a Produce or Fetch request."""
+
+_EPOCH = struct.Struct(">i")
+_FLEXIBLE_SINCE = 12
+
+
+@cache
+def _layout(version: int) -> tuple[int, int, tuple[int, ...]]:
+    """Return the bytes of a Fetch request before its topics, those of a partition, and the places of its epochs."""
+    head = 17 + 8 * (version >= 7)  # Sessions came with version 7.
+    epochs = (4, 16) if version >= _FLEXIBLE_SINCE else (4,) if version >= 9 else ()
+    return head, 16 + 8 * (version >= 5) + _EPOCH.size * len(epochs), epochs
+
+
+def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
+    """Change Fetch in place. Its response passes as bytes."""
+    is_flexible = request.version >= _FLEXIBLE_SINCE
+    reader = request.begin_body(is_flexible=is_flexible)
+    array, text = (reader.array, reader.text) if is_flexible else (reader.old_array, reader.old_text)
+    head, size, epochs = _layout(request.version)
+    reader.skip(head)
+    topics = []
+    for _topic in range(array(MAX_PARTITIONS)):
+        topics.append(text()[:MAX_NAME_LENGTH])
+        for _partition in range(array(MAX_PARTITIONS)):
+            begin = reader.position
+            reader.skip(size)
+            for place in epochs:
+                _EPOCH.pack_into(request.frame, begin + place, NO_EPOCH)
+            if is_flexible:
+                reader.tags()
+        if is_flexible:
+            reader.tags()
+    yield Send(request.frame, reply=Reply.RELAY)
+    client.read_topics.update(topics)
+    return None
+
+
+def list_offsets(request: Request, _: RouteView, _client: Client) -> Exchange:
+    """Translate ListOffsets."""
+    asked = request.decode(ListOffsetsRequest)
+    for topic in asked.topics:
+        for partition in topic.partitions:
+            partition.current_leader_epoch = NO_EPOCH
+    yield Send(request.with_body(asked), reply=Reply.RELAY)
+    return None

@@ -1,0 +1,153 @@
+"""The listeners and connections of a gateway, and how they follow the orders of the engine."""
+
+import asyncio
+import logging
+from collections import deque
+from functools import partial
+from math import inf
+from time import monotonic
+
+from clusterlink_engine.address import format_address, parse_address
+from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.gateway.clients import Client, described
+from clusterlink_engine.gateway.connection import Connection
+from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.settings import GatewaySettings
+from clusterlink_engine.gateway.upstream import Upstreams
+from clusterlink_proto import v1
+
+log = logging.getLogger(__name__)
+
+# A client is reported for this time after its connection has ended, because it may be about to connect again.
+_REMEMBER_SECONDS = 10.0
+
+_HANDSHAKE_SECONDS = 10.0
+_BACKLOG = 1024
+
+
+class Gateway:
+    """Gateway of one route.
+
+    Attributes:
+        news: Set when the engine should get a report at once. Cleared by `report`.
+    """
+
+    def __init__(self, settings: GatewaySettings) -> None:
+        """Configure the gateway. It listens after the first `follow`."""
+        self.route = RouteView(monotonic)
+        self.upstreams = Upstreams(settings, self.route)
+        self.max_request_bytes = settings.limits.max_request_bytes
+        self.news = asyncio.Event()
+        self._settings = settings
+        self._tls = settings.tls.context() if settings.tls is not None else None
+        self._listeners: dict[int | None, asyncio.Server] = {}
+        self._connections: set[Connection] = set()
+        self._gone: deque[tuple[float, Client]] = deque(maxlen=settings.limits.max_connections)
+        self._buffered_bytes = 0
+        self._release: asyncio.TimerHandle | None = None
+        self._reported = (False, 0)
+
+    async def follow(self, orders: v1.GatewayOrders) -> None:
+        """Apply new orders.
+
+        Raises:
+            InvalidArgumentError: The gateway cannot listen on a port. The orders are applied nevertheless.
+        """
+        if orders.generation != self.route.generation:
+            # Each client logs in at the new cluster by itself, and sends its held requests again.
+            self._close_connections()
+        if (orders.phase, orders.active) != (self.route.orders.phase, self.route.orders.active):
+            phase, side = v1.RoutePhase.Name(orders.phase), v1.RouteSide.Name(orders.active)
+            log.info("%s, active is %s", phase.removeprefix("ROUTE_PHASE_"), side.removeprefix("ROUTE_SIDE_"))
+        self.route.follow(orders)
+        self._holds_changed()
+        advertised = parse_address(orders.advertise)[1]
+        ports: dict[int | None, int] = {None: advertised}
+        ports.update(orders.broker_ports.items())
+        for broker_id, port in ports.items():
+            if broker_id not in self._listeners:
+                self._listeners[broker_id] = await self._listen(broker_id, port - advertised)
+
+    def report(self, name: str) -> v1.GatewayReport:
+        """Return what the engine has to know of the connections. `name` is that of the gateway."""
+        while self._gone and self._gone[0][0] < monotonic() - _REMEMBER_SECONDS:
+            self._gone.popleft()
+        everyone = [*(connection.client for connection in self._connections), *(client for _, client in self._gone)]
+        clients, has_more = described(everyone, name)
+        self.news.clear()
+        self._reported = self.route.confirms, len(self.route.arrived_guests)
+        return v1.GatewayReport(
+            known_revision=self.route.orders.revision,
+            confirms=self._reported[0],
+            abandoned_attempt=self.route.holds.abandoned_attempt,
+            connections=len(self._connections),
+            clients=clients,
+            has_more_clients=has_more,
+            arrived_guests=sorted(self.route.arrived_guests),
+        )
+
+    def close(self) -> None:
+        """Close all listeners and connections."""
+        for listener in self._listeners.values():
+            listener.close()
+        self._close_connections()
+
+    def admit(self, connection: Connection) -> bool:
+        """See `connection.Owner`."""
+        self._connections.add(connection)
+        return len(self._connections) <= self._settings.limits.max_connections
+
+    def forget(self, connection: Connection) -> None:
+        """See `connection.Owner`."""
+        self._connections.discard(connection)
+        if connection.client.names:
+            self._gone.append((monotonic(), connection.client))
+
+    def buffered(self, amount: int) -> None:
+        """See `connection.Owner`."""
+        self._buffered_bytes += amount
+        if amount > 0 and self._buffered_bytes > self._settings.limits.max_buffered_bytes:
+            largest = max(self._connections, key=lambda connection: connection.buffered_bytes)
+            largest.close("the requests of all clients take more memory than limits.max_buffered_bytes allows")
+
+    def progressed(self) -> None:
+        """See `connection.Owner`."""
+        route = self.route
+        if route.orders.phase != v1.ROUTE_PHASE_READY and self._reported != (route.confirms, len(route.arrived_guests)):
+            self.news.set()
+
+    async def _listen(self, broker_id: int | None, offset: int) -> asyncio.Server:
+        host, port = parse_address(self._settings.listen)
+        try:
+            return await asyncio.get_running_loop().create_server(
+                partial(Connection, self, broker_id),
+                host,
+                port + offset,
+                backlog=_BACKLOG,
+                ssl=self._tls,
+                ssl_handshake_timeout=_HANDSHAKE_SECONDS if self._tls is not None else None,
+            )
+        except (OSError, OverflowError) as error:
+            use = "bootstrapping" if broker_id is None else f"broker {broker_id}"
+            raise InvalidArgumentError(
+                f"Cannot listen on {format_address(host, port + offset)} for {use}: {error}. The gateway needs the "
+                "port of `listen`, and one port after it for each broker id."
+            ) from error
+
+    def _close_connections(self) -> None:
+        for connection in list(self._connections):
+            connection.close()
+
+    def _holds_changed(self) -> None:
+        if self._release is not None:
+            self._release.cancel()
+        at = self.route.holds.release_at
+        self._release = asyncio.get_running_loop().call_at(at, self._abandon) if at < inf else None
+        for connection in list(self._connections):
+            connection.wake()
+
+    def _abandon(self) -> None:
+        log.warning("the time limit of the switchover has passed, so the clients continue on the same cluster")
+        self.route.holds.release()
+        self._holds_changed()
+        self.news.set()

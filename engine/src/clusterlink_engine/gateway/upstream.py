@@ -1,0 +1,51 @@
+"""Connections to the brokers of a route's active cluster. No address comes from a client."""
+
+import asyncio
+import random
+import ssl
+
+from clusterlink_engine.address import parse_address
+from clusterlink_engine.gateway.route import Address, RouteView
+from clusterlink_engine.gateway.settings import GatewaySettings
+from clusterlink_engine.security import pem
+from clusterlink_proto import v1
+
+_CONNECT_SECONDS = 5.0
+
+
+class Upstreams:
+    """Both clusters of a route."""
+
+    def __init__(self, settings: GatewaySettings, route: RouteView) -> None:
+        self._route = route
+        self._settings = {v1.ROUTE_SIDE_REMOTE: settings.remote_cluster, v1.ROUTE_SIDE_LOCAL: settings.local_cluster}
+        self._contexts: dict[int, ssl.SSLContext] = {
+            side: pem.client_context(one.tls.pems(), accept_any_server_name=one.tls.accept_any_server_name)
+            for side, one in self._settings.items()
+            if one.tls is not None
+        }
+
+    async def connect(self, protocol: asyncio.Protocol, broker_id: int | None) -> Address:
+        """Connect to a broker, and return its address. For an id with an unknown address, any broker is used.
+
+        Raises:
+            OSError: No broker accepts the connection.
+        """
+        orders, brokers = self._route.orders, self._route.active_brokers
+        servers = self._settings[orders.active].bootstrap_servers or orders.bootstrap_servers
+        others = list({*map(parse_address, servers), *brokers.values()})
+        random.shuffle(others)
+        known = brokers.get(broker_id) if broker_id is not None else None
+        failure: OSError = ConnectionError("the cluster has no address")
+        for host, port in [known] if known is not None else others:
+            try:
+                async with asyncio.timeout(_CONNECT_SECONDS):
+                    context = self._contexts.get(orders.active)
+                    await asyncio.get_running_loop().create_connection(lambda: protocol, host, port, ssl=context)
+            except OSError as error:
+                failure = error
+            else:
+                return host, port
+        if known is not None and broker_id is not None:
+            brokers.pop(broker_id, None)  # The broker may have another address now.
+        raise failure
