@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from clusterlink_engine.admin.consumer_groups import _assigned_topics
+from clusterlink_engine.admin.consumer_groups import topics_of_assignment
 from clusterlink_engine.wire.protocol import fetch, list_offsets, produce, write_txn_markers
 from clusterlink_engine.wire.protocol.primitives import compact_string, varint
 from clusterlink_engine.wire.protocol.reader import Reader, TooManyElementsError
@@ -70,7 +70,7 @@ def test_partitions_behind_too_many_refused_records_are_left_out() -> None:
 
 
 def test_an_assignment_with_counts_that_cannot_be_names_no_topic() -> None:
-    assert _assigned_topics(struct.pack(">hi", 0, 2**31 - 1) + _ZEROS) == set()
+    assert topics_of_assignment(struct.pack(">hi", 0, 2**31 - 1) + _ZEROS) == set()
 
 
 def test_one_section_cannot_have_the_tagged_fields_of_all_partitions() -> None:

@@ -13,8 +13,8 @@ from clusterlink_engine.wire.protocol.messages import ConsumerGroupDescribeReque
 from clusterlink_engine.wire.protocol.reader import Reader
 
 _LIST_GROUPS = (1, 5)  # API key 16; version 4 added states (KIP-518), version 5 added types (KIP-848)
-_DESCRIBE_GROUPS = (3, 5)  # API key 15; for groups of the classic protocol
-_CONSUMER_GROUP_DESCRIBE = (0, 1)  # API key 69; for groups of the new protocol (KIP-848)
+DESCRIBE_GROUPS = (3, 5)  # API key 15; for groups of the classic protocol
+CONSUMER_GROUP_DESCRIBE = (0, 1)  # API key 69; for groups of the new protocol (KIP-848)
 
 # Maximum number of groups in a request. A group can have hundreds of members and offsets for
 # thousands of partitions, and the response must not become too large.
@@ -23,9 +23,9 @@ _GROUPS_AT_ONCE = 100
 # Types of groups. Older brokers report no type, and have only classic groups.
 CONSUMER, SHARE, STREAMS = "consumer", "share", "streams"
 
-_PROTOCOL_TYPE = "consumer"  # Protocol type of classic groups whose members are consumers.
-_GONE = "Dead"  # The group was deleted, or uses the other protocol.
-_AT_REST = ("Empty", _GONE)
+PROTOCOL_TYPE = "consumer"  # Protocol type of classic groups whose members are consumers.
+GONE = "Dead"  # The group was deleted, or uses the other protocol.
+_AT_REST = ("Empty", GONE)
 _REBALANCING = ("PreparingRebalance", "CompletingRebalance")
 
 _INT32 = struct.Struct(">i")
@@ -129,24 +129,26 @@ async def assigned_topics(cluster: Cluster, node: int, groups: Collection[Listed
 
 async def _described(cluster: Cluster, node: int, groups: Sequence[str]) -> dict[str, Assigned]:
     request = DescribeGroupsRequest(groups=list(groups), include_authorized_operations=False)
-    response = await cluster.call(node, request, DescribeGroupsResponse, _DESCRIBE_GROUPS)
+    response = await cluster.call(node, request, DescribeGroupsResponse, DESCRIBE_GROUPS)
     for group in _each_once(cluster, groups, response.groups):
-        if group.group_state == _GONE:
+        if group.group_state == GONE:
             raise broker_error(Code.GROUP_ID_NOT_FOUND, _looking_at(group.group_id), cluster.side)
     return {group.group_id: _assigned_to_classic(group) for group in response.groups if group.members}
 
 
 def _assigned_to_classic(group: Any) -> Assigned:
-    if group.protocol_type != _PROTOCOL_TYPE:
+    if group.protocol_type != PROTOCOL_TYPE:
         return frozenset()  # For example the workers of Kafka Connect.
     if group.group_state in _REBALANCING:
         return None
-    return frozenset().union(*(_assigned_topics(bytes(member.member_assignment or b"")) for member in group.members))
+    return frozenset().union(
+        *(topics_of_assignment(bytes(member.member_assignment or b"")) for member in group.members)
+    )
 
 
 async def _described_consumers(cluster: Cluster, node: int, groups: Sequence[str]) -> dict[str, Assigned]:
     request = ConsumerGroupDescribeRequest(group_ids=list(groups), include_authorized_operations=False)
-    response = await cluster.call(node, request, ConsumerGroupDescribeResponse, _CONSUMER_GROUP_DESCRIBE)
+    response = await cluster.call(node, request, ConsumerGroupDescribeResponse, CONSUMER_GROUP_DESCRIBE)
     return {
         group.group_id: frozenset(
             partitions.topic_name
@@ -172,7 +174,7 @@ def _looking_at(group: str) -> str:
     return f'Reading the members of the group "{group}"'
 
 
-def _assigned_topics(assignment: bytes) -> set[str]:
+def topics_of_assignment(assignment: bytes) -> set[str]:
     """Return the topics of which a classic consumer has partitions, or nothing if the assignment is unreadable.
 
     The leader of the group, which can be any client, creates the assignment. It contains a version,

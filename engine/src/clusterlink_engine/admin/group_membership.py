@@ -33,7 +33,7 @@ _FIND_COORDINATORS = (4, 4)  # API key 10; many keys in one request (KIP-699)
 _JOIN_GROUP = (7, 7)  # API key 11
 _SYNC_GROUP = (5, 5)  # API key 14
 _HEARTBEAT = (4, 4)  # API key 12
-_LEAVE_GROUP = (4, 4)  # API key 13; since version 3, any client may remove a member (KIP-345)
+LEAVE_GROUP = (4, 4)  # API key 13; since version 3, any client may remove a member (KIP-345)
 
 # The broker responds to JoinGroup only after all members have joined, or after their time limit.
 # This is additional time for the response.
@@ -220,7 +220,7 @@ class GroupConnection:
         """
         identity = LeaveGroupRequest.MemberIdentity(member_id=member_id, group_instance_id=None)
         request = LeaveGroupRequest(group_id=self._group, members=[identity])
-        version = choose_version(self._connection, request.API_KEY, *_LEAVE_GROUP)
+        version = choose_version(self._connection, request.API_KEY, *LEAVE_GROUP)
         await rpc.call(self._connection, request, LeaveGroupResponse, version)
 
     def _check(self, code: int, what: str) -> None:

@@ -150,8 +150,10 @@ def by_topic(offsets: Offsets) -> dict[str, dict[int, Committed]]:
     return found
 
 
-async def commit_offsets(connection: Connection, group: str, offsets: Offsets) -> dict[TopicPartition, int]:
-    """Commit offsets for a group without being a member. The broker returns UNKNOWN_MEMBER_ID if it has members.
+async def commit_offsets(
+    connection: Connection, group: str, offsets: Offsets, member_id: str = "", generation: int = -1
+) -> dict[TopicPartition, int]:
+    """Commit offsets for a group. Without a member, the broker returns UNKNOWN_MEMBER_ID if the group has members.
 
     The commits contain no leader epoch, because epochs of one cluster have no meaning on another.
 
@@ -159,6 +161,8 @@ async def commit_offsets(connection: Connection, group: str, offsets: Offsets) -
         connection: Connection to the group's coordinator.
         group: Id of the group.
         offsets: Offsets to commit.
+        member_id: Member of a classic group that commits.
+        generation: Generation of that member.
 
     Returns:
         Kafka's error code for each partition.
@@ -170,8 +174,8 @@ async def commit_offsets(connection: Connection, group: str, offsets: Offsets) -
     partition_class = topic_class.OffsetCommitRequestPartition
     request = OffsetCommitRequest(
         group_id=group,
-        generation_id_or_member_epoch=-1,
-        member_id="",
+        generation_id_or_member_epoch=generation,
+        member_id=member_id,
         group_instance_id=None,
         topics=[
             topic_class(

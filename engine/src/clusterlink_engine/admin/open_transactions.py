@@ -21,11 +21,11 @@ from clusterlink_engine.printable import some_of
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 
-_LIST_TRANSACTIONS = (0, 0)  # API key 66
-_DESCRIBE_TRANSACTIONS = (0, 0)  # API key 65
+LIST_TRANSACTIONS = (0, 0)  # API key 66
+DESCRIBE_TRANSACTIONS = (0, 0)  # API key 65
 
 # States in which markers are still to be written. Kafka ignores unknown names.
-_UNFINISHED = ("Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
+UNFINISHED = ("Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
 
 # Maximum number of transactional ids in a request.
 _TOGETHER = 500
@@ -52,8 +52,8 @@ async def open_transactions(cluster: Cluster) -> dict[str, list[str]]:
     """
     found: dict[str, list[str]] = {}
     for node in (await cluster.metadata([])).brokers:
-        request = ListTransactionsRequest(state_filters=list(_UNFINISHED), producer_id_filters=[])
-        response = await cluster.call(node, request, ListTransactionsResponse, _LIST_TRANSACTIONS)
+        request = ListTransactionsRequest(state_filters=list(UNFINISHED), producer_id_filters=[])
+        response = await cluster.call(node, request, ListTransactionsResponse, LIST_TRANSACTIONS)
         if response.error_code:
             raise broker_error(response.error_code, f"ListTransactions of broker {node}", cluster.side)
         names = [state.transactional_id for state in response.transaction_states]
@@ -66,14 +66,14 @@ async def open_transactions(cluster: Cluster) -> dict[str, list[str]]:
 async def _topics(cluster: Cluster, node: int, names: Collection[str]) -> set[tuple[str, str]]:
     """Return the topics in the unfinished transactions of a coordinator, each with the transactional id."""
     request = DescribeTransactionsRequest(transactional_ids=list(names))
-    response = await cluster.call(node, request, DescribeTransactionsResponse, _DESCRIBE_TRANSACTIONS)
+    response = await cluster.call(node, request, DescribeTransactionsResponse, DESCRIBE_TRANSACTIONS)
     for state in response.transaction_states:
         if state.error_code in (Code.NOT_COORDINATOR, Code.COORDINATOR_LOAD_IN_PROGRESS):
             raise broker_error(state.error_code, f'DescribeTransactions of "{state.transactional_id}"', cluster.side)
     return {
         (entry.topic, state.transactional_id)
         for state in response.transaction_states
-        if not state.error_code and state.transaction_state in _UNFINISHED  # It may have expired since it was listed.
+        if not state.error_code and state.transaction_state in UNFINISHED  # It may have expired since it was listed.
         for entry in state.topics
     }
 

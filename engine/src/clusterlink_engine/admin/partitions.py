@@ -38,7 +38,7 @@ from clusterlink_engine.wire.records import batch, record
 _AS_CONSUMER, _AS_LEADER_ONLY = -1, -3
 _LATEST, _EARLIEST = -1, -2
 
-_DESCRIBE_PRODUCERS = (0, 0)  # API key 61, KIP-664
+DESCRIBE_PRODUCERS = (0, 0)  # API key 61, KIP-664
 _INIT_PRODUCER_ID = (1, 4)  # API key 22, KIP-98
 _CREATE_TOPICS = (7, 7)  # API key 19; version 7 returns the topic id (KIP-516)
 _DELETE_TOPICS = (6, 6)  # API key 20; version 6 accepts the topic id (KIP-516)
@@ -208,7 +208,7 @@ async def producer_states(
         topics=[topic_class(name=name, partition_indexes=indexes) for name, indexes in by_topic(partitions).items()]
     )
     states: dict[TopicPartition, ProducerState | int | None] = await cluster.call(
-        node, request, DescribeProducersResponse, _DESCRIBE_PRODUCERS, use=partial(_states_of, partitions)
+        node, request, DescribeProducersResponse, DESCRIBE_PRODUCERS, use=partial(_states_of, partitions)
     )
     return _complete(cluster.side, "DescribeProducers", partitions, states)
 

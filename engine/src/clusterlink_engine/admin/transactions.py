@@ -63,8 +63,17 @@ async def init_producer(cluster: Cluster, transactional_id: str) -> Transactiona
 async def _claim(cluster: Cluster, transactional_id: str) -> TransactionalProducer:
     coordinator = await find_coordinator(cluster, transactional_id, TRANSACTION)
     await cluster.metadata([])  # The address of the coordinator may have changed.
+    return await claim_at(cluster, coordinator, transactional_id, _TIMEOUT_MS)
+
+
+async def claim_at(cluster: Cluster, coordinator: int, transactional_id: str, timeout_ms: int) -> TransactionalProducer:
+    """Ask a coordinator once for the next epoch of a transactional id, with a timeout for its transactions.
+
+    Raises:
+        KafkaError: The request failed.
+    """
     request = InitProducerIdRequest(
-        transactional_id=transactional_id, transaction_timeout_ms=_TIMEOUT_MS, producer_id=-1, producer_epoch=-1
+        transactional_id=transactional_id, transaction_timeout_ms=timeout_ms, producer_id=-1, producer_epoch=-1
     )
     response = await cluster.call(coordinator, request, InitProducerIdResponse, _INIT_PRODUCER_ID)
     if response.error_code:

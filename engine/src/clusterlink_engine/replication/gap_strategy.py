@@ -41,6 +41,11 @@ def transactional_ids(state_topic: str, slot: int) -> list[str]:
     return [f"clusterlink-{state_topic}-gaps-{number}" for number in range(first, first + _IDS_OF_A_SLOT)]
 
 
+def fills_gaps(transactional_id: str) -> bool:
+    """Return whether a transactional id is one of `transactional_ids`, of any engine."""
+    return transactional_id.startswith("clusterlink-") and transactional_id.rstrip("0123456789").endswith("-gaps-")
+
+
 class GapFillingMethod(StrEnum):
     """Method that fills gaps."""
 

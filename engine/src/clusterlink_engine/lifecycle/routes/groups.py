@@ -1,0 +1,278 @@
+"""Consumer groups of a switchover: seats on the target, committed offsets, and the guests.
+
+`old` is the cluster that the clients leave. Each function can be repeated, also by a new engine leader, and retries
+coordinators that load or move.
+"""
+
+import asyncio
+from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple
+
+from clusterlink_engine.admin.consumer_groups import SHARE, ListedGroup, describe_listed
+from clusterlink_engine.admin.coordinators import Outcome, at_all_brokers, at_coordinators, for_each
+from clusterlink_engine.admin.group_members import Group, Member, describe_members, remove_members
+from clusterlink_engine.admin.group_membership import GROUP, GroupConnection
+from clusterlink_engine.admin.group_offsets import UNDECIDED, Offsets, commit_offsets, fetch_offsets, is_in_use
+from clusterlink_engine.errors import FailedPreconditionError, KafkaError, is_retriable
+from clusterlink_engine.model.routes import GroupHandover, Seat
+from clusterlink_engine.printable import some_of
+from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.connection import CLIENT_ID
+from clusterlink_engine.wire.error_codes import Code, broker_error
+
+# A seat sends no heartbeats, and has to outlast a change of the engine leader.
+_SEAT_SESSION_SECONDS = 300.0
+# The coordinator waits for the seat for this time, which must be longer than the wait for a guest.
+_SEAT_REBALANCE_SECONDS = 120.0
+# Each join occupies a connection for the coordinator's `group.initial.rebalance.delay.ms`.
+_JOINS_AT_ONCE = 200
+
+# A coordinator reveals the assignor of a group only between rebalances.
+_REBALANCE_SECONDS = 15.0
+_LOOK_SECONDS = 0.2
+
+
+class Guests(NamedTuple):
+    """Members of the groups at the moment of a switchover.
+
+    Attributes:
+        idle: Member ids of the guests that have nothing to give up, so that they count as arrived.
+    """
+
+    handovers: tuple[GroupHandover, ...]
+    idle: frozenset[str]
+
+
+def is_seat(member: Member) -> bool:
+    """Return whether the engine has joined as this member. An earlier leader may have died before it stored the seat."""
+    return member.client_id == CLIENT_ID
+
+
+async def list_all(cluster: Cluster) -> list[ListedGroup]:
+    """Return the groups of all coordinators.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    listed = await at_all_brokers(cluster, lambda node: describe_listed(cluster, node))
+    return [group for some in listed for group in some]
+
+
+async def find_groups(old: Cluster, target: Cluster, topics: Collection[str], reported: Iterable[str]) -> list[str]:
+    """Return the sorted groups that move: those that the gateways have seen, and all with offsets on the topics.
+
+    A group that no gateway has seen is left alone if it has members only on the target, because it has moved already.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    seen = set(filter(None, reported))
+    listed = {group.group_id: group for group in await list_all(old) if group.type != SHARE}
+    offsets = await _read_offsets(old, listed.keys() - seen, topics, stable=False)
+    _raise_passing(offsets.errors.values())
+    others = {group for group, found in offsets.results.items() if found}
+    there = await describe_members(target, {group for group in others if not listed[group].has_members})
+    moved = {name for name, group in there.complete().items() if not all(map(is_seat, group.members))}
+    return sorted(seen | others - moved)
+
+
+async def take_seats(
+    old: Cluster, target: Cluster, groups: Collection[str], seats: Mapping[str, Seat]
+) -> dict[str, Seat]:
+    """Be the only member on the target of each classic group that has members on the old cluster.
+
+    A new seat takes the coordinator's `group.initial.rebalance.delay.ms`, which is 3 s by default.
+
+    Args:
+        old: Cluster with the members.
+        target: Cluster for the seats.
+        groups: Groups that move.
+        seats: Seats that were taken before. They are kept if the target still has them.
+
+    Returns:
+        All seats, by group.
+
+    Raises:
+        FailedPreconditionError: A group has other members on the target, or rebalances for too long.
+        KafkaError: A request failed.
+    """
+    there = (await describe_members(target, groups)).complete()
+    if used := [f'"{name}"' for name, group in sorted(there.items()) if not all(map(is_seat, group.members))]:
+        raise FailedPreconditionError(
+            f"These groups have members on the {target.side} cluster: {some_of(used)}. Stop these consumers."
+        )
+    here = await _stable_groups(old, groups, there.keys() & seats.keys())
+    kept = {
+        name: seats[name]
+        for name in there.keys() & seats.keys()
+        if [member.member_id for member in there[name].members] == [seats[name].member_id]
+        and not (name in here and here[name].uses_consumer_protocol)
+    }
+    (await remove_members(target, {name: there[name].members for name in there.keys() - kept.keys()})).complete()
+    wanted = {name: group for name, group in here.items() if group.protocol and name not in kept}
+    return kept | await _join(target, wanted)
+
+
+async def _stable_groups(old: Cluster, groups: Collection[str], seated: Collection[str]) -> dict[str, Group]:
+    """Return the groups with members, after the rebalances of the classic ones that have no seat."""
+    found: dict[str, Group] = {}
+    give_up_at = asyncio.get_running_loop().time() + _REBALANCE_SECONDS
+    while True:
+        described = (await describe_members(old, groups)).complete()
+        groups = [
+            name
+            for name, group in described.items()
+            if not (group.uses_consumer_protocol or group.protocol or name in seated)
+        ]
+        found |= {name: group for name, group in described.items() if name not in groups}
+        if not groups:
+            return found
+        if asyncio.get_running_loop().time() > give_up_at:
+            names = some_of([f'"{name}"' for name in sorted(groups)])
+            raise FailedPreconditionError(
+                f"These groups have been rebalancing for {_REBALANCE_SECONDS:g} s: {names}. Try again when they are "
+                "stable. A consumer that was killed delays that by its session.timeout.ms."
+            )
+        await asyncio.sleep(_LOOK_SECONDS)
+
+
+async def _join(target: Cluster, groups: Mapping[str, Group]) -> dict[str, Seat]:
+    """Join groups like one of their members, because a coordinator admits only members with a common assignor."""
+    turns = asyncio.Semaphore(_JOINS_AT_ONCE)
+    tried: set[str] = set()
+
+    async def join(node: int, name: str) -> Seat:
+        group = groups[name]
+        if name in tried:  # The member of the last try would delay this one until its session ends.
+            await leave_seats(target, [name])
+        tried.add(name)
+        async with turns:
+            connection = GroupConnection(await target.open(node), name, group.protocol_type)
+            try:
+                joined = await connection.join(
+                    "",
+                    {group.protocol: group.members[0].metadata},
+                    session_seconds=_SEAT_SESSION_SECONDS,
+                    rebalance_seconds=_SEAT_REBALANCE_SECONDS,
+                )
+                await connection.sync(joined, {})
+            finally:
+                connection.close()
+        return Seat(joined.member_id, joined.generation)
+
+    return (await at_coordinators(target, GROUP, groups, for_each(join), "Joining the group")).complete()
+
+
+async def leave_seats(target: Cluster, groups: Collection[str]) -> None:
+    """Leave groups on the target, also with seats that were never stored.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    there = (await describe_members(target, groups)).complete()
+    seats = {name: list(filter(is_seat, group.members)) for name, group in there.items()}
+    (await remove_members(target, seats)).complete()
+
+
+async def copy_offsets(
+    old: Cluster,
+    target: Cluster,
+    groups: Collection[str],
+    topics: Collection[str],
+    seats: Mapping[str, Seat],
+    *,
+    stable: bool = True,
+) -> list[str]:
+    """Commit the offsets of groups on the target, where they differ.
+
+    Args:
+        old: Cluster with the offsets.
+        target: Cluster that gets them.
+        groups: Groups that move.
+        topics: Topics that move.
+        seats: Seats by group. Other groups must have no members on the target.
+        stable: Whether to wait for offsets that a transaction is about to change. Use False while transactions run.
+
+    Returns:
+        A sentence for each group that a cluster has refused for good.
+
+    Raises:
+        KafkaError: A coordinator was unavailable for a long time.
+    """
+    here, there = await asyncio.gather(
+        _read_offsets(old, groups, topics, stable=stable), _read_offsets(target, groups, topics, stable=False)
+    )
+    changes = {
+        group: changed
+        for group, offsets in here.results.items()
+        if (changed := dict(offsets.items() - there.results.get(group, {}).items()))
+    }
+
+    async def commit(node: int, group: str) -> None:
+        connection = await target.controlled(node)
+        codes = (await commit_offsets(connection, group, changes[group], *seats.get(group, Seat("", -1)))).values()
+        if group in seats and any(map(is_in_use, codes)):  # The session of the seat has ended.
+            codes = (await commit_offsets(connection, group, changes[group])).values()
+        if code := next(filter(None, codes), 0):
+            raise broker_error(code, "OffsetCommit", target.side)
+
+    committed = await at_coordinators(target, GROUP, changes, for_each(commit), "Committing the offsets of the group")
+    errors = here.errors | committed.errors
+    _raise_passing(errors.values())
+    return [f"{error} Check its offsets on the {target.side} cluster." for _, error in sorted(errors.items())]
+
+
+async def _read_offsets(
+    cluster: Cluster, groups: Collection[str], topics: Collection[str], *, stable: bool
+) -> Outcome[str, Offsets]:
+    wanted = frozenset(topics)
+
+    async def ask(node: int, some: list[str]) -> tuple[dict[str, Offsets], dict[str, int]]:
+        found, codes = await fetch_offsets(cluster, node, some, wanted, with_undecided=stable, stable=stable)
+        codes |= {group: Code.UNSTABLE_OFFSET_COMMIT for group in found if UNDECIDED in found[group].values()}
+        return (
+            {group: offsets for group, offsets in found.items() if group not in codes},
+            {group: code for group, code in codes.items() if code != Code.GROUP_ID_NOT_FOUND},
+        )
+
+    return await at_coordinators(cluster, GROUP, groups, ask, "Reading the offsets of the group")
+
+
+def _raise_passing(errors: Iterable[KafkaError]) -> None:
+    """Raise the first error that a later try may not have."""
+    for error in filter(is_retriable, errors):
+        raise error
+
+
+async def read_guests(old: Cluster, groups: Collection[str], seats: Mapping[str, Seat]) -> Guests:
+    """Return the handovers of the groups that have members or a seat. Joins must be held.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    described = (await describe_members(old, groups)).complete()
+    handovers = []
+    for name in sorted(described.keys() | seats.keys()):
+        group = described.get(name, Group(()))
+        guests = [member for member in group.members if not member.has_left and not is_seat(member)]
+        handovers.append(
+            GroupHandover(
+                group=name,
+                uses_consumer_protocol=group.uses_consumer_protocol,
+                guests=tuple(sorted(guest.member_id for guest in guests)),
+                has_static_members=any(guest.instance_id for guest in guests),
+                seat=seats.get(name),
+            )
+        )
+    idle = frozenset(member.member_id for group in described.values() for member in group.members if member.is_idle)
+    return Guests(tuple(handovers), idle)
+
+
+async def remove_guests(old: Cluster, handovers: Iterable[GroupHandover]) -> None:
+    """Empty the groups on the old cluster, because their members would block the offset sync and the failback.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    described = (await describe_members(old, [handover.group for handover in handovers])).complete()
+    (await remove_members(old, {name: group.members for name, group in described.items()})).complete()

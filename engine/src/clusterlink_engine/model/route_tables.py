@@ -1,0 +1,185 @@
+"""Tables with which gateways continue the producers of a route on another cluster. No I/O.
+
+All values in the tables are those that the clients know. Times are milliseconds since 1970.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from clusterlink_engine.model.producer_ids import shown_id, writer_of, written_id
+from clusterlink_engine.model.routes import (
+    MAX_TABLE_ENTRIES,
+    MovedTransactionalId,
+    PreparedId,
+    ProducerSequence,
+    ProducerTables,
+)
+
+# The record of a route has two sets of tables during a switchover, and long names make the entries large.
+MAX_TABLE_BYTES = 350_000
+
+_SEQUENCES = 2**31
+
+# A client can repeat a batch of the old cluster until its delivery timeout has passed.
+_CONTINUED_MS = 10 * 60_000
+# Kafka forgets a silent producer after a day too.
+_SILENT_MS = 24 * 3_600_000
+_SILENT_IF_FULL_MS = 3_600_000
+
+_Pair = tuple[int, int]
+"""Producer id and epoch."""
+
+
+class PartitionProducer(NamedTuple):
+    """What a partition remembers of a producer, in the values of the cluster.
+
+    Attributes:
+        last_sequence: Last sequence number in the epoch, or -1 if there is none.
+        last_timestamp: Time of its last batch or marker. The producer can choose that of a batch.
+    """
+
+    topic: str
+    partition: int
+    producer_id: int
+    epoch: int
+    last_sequence: int
+    last_timestamp: int = -1
+
+
+class TransactionState(NamedTuple):
+    """What a coordinator knows of a transactional id.
+
+    Attributes:
+        is_open: Whether a transaction runs, or its markers are still to be written.
+        has_committed: Whether the last transaction was committed. None if none has ended in this epoch.
+        started_at: Start of the open transaction.
+        topics: Topics of the open transaction.
+    """
+
+    producer_id: int
+    epoch: int
+    timeout_ms: int = 60_000
+    is_open: bool = False
+    has_committed: bool | None = None
+    started_at: int = -1
+    topics: frozenset[str] = frozenset()
+
+
+def next_tables(
+    last: ProducerTables,
+    producers: Iterable[PartitionProducer],
+    transactions: Mapping[str, TransactionState],
+    prepared: Mapping[str, PreparedId],
+    *,
+    generation: int,
+    now: int,
+) -> ProducerTables:
+    """Return the tables for the target of a switchover.
+
+    Args:
+        last: Tables with which the gateways work on the old cluster.
+        producers: Producers of the route's partitions on the old cluster, while writes are held.
+        transactions: States of the route's transactional ids on the old cluster.
+        prepared: Producer ids that the target has issued for all of `transactions`.
+        generation: Generation of the route on the old cluster.
+        now: Current time.
+    """
+    before = {moved.name: moved for moved in last.transactional_ids}
+    moved = {
+        (state.producer_id, state.epoch): _moved(name, state, before.get(name), prepared[name], generation)
+        for name, state in sorted(transactions.items())
+    }
+    was_moved = {(one.shown_id, one.shown_epoch) for one in before.values()}
+    is_moved = {(one.shown_id, one.shown_epoch) for one in moved.values()}
+    earlier = {(entry.topic, entry.partition, entry.producer_id): entry for entry in expired(last, now).sequences}
+
+    # An entry is still true if the producer has written nothing since. If it has, and the cluster has forgotten that,
+    # a gateway would wait for ever for the batch after the entry.
+    entries = {
+        key: entry
+        for key, entry in earlier.items()
+        if not entry.has_continued and (_pair(entry) in is_moved or _pair(entry) not in was_moved)
+    }
+    for producer in producers:
+        if producer.last_sequence < 0:
+            continue
+        shift = 0
+        if (one := moved.get((producer.producer_id, producer.epoch))) is not None:
+            key, epoch = (producer.topic, producer.partition, one.shown_id), one.shown_epoch
+            if key in earlier and _pair(earlier[key]) == (one.shown_id, epoch):
+                shift = earlier[key].last_sequence + 1
+        elif (writer := writer_of(producer.producer_id, generation)) is not None:
+            key, epoch = (producer.topic, producer.partition, writer), producer.epoch
+        else:
+            continue
+        entries[key] = ProducerSequence(*key, epoch, (producer.last_sequence + shift) % _SEQUENCES, now)
+    tables = ProducerTables(sequences=tuple(sorted(entries.values())), transactional_ids=tuple(moved.values()))
+    return _without_older(tables, now, _SILENT_IF_FULL_MS) if is_too_large(tables) else tables
+
+
+def _moved(
+    name: str, state: TransactionState, before: MovedTransactionalId | None, prepared: PreparedId, generation: int
+) -> MovedTransactionalId:
+    if before is None or (before.active_id, before.active_epoch) != (state.producer_id, state.epoch):
+        shown = shown_id(state.producer_id, generation)
+        return MovedTransactionalId(name, shown, state.epoch, *prepared, bool(state.has_committed))
+    has_committed = before.has_committed if state.has_committed is None else state.has_committed
+    return MovedTransactionalId(name, before.shown_id, before.shown_epoch, *prepared, has_committed)
+
+
+def _pair(entry: ProducerSequence) -> _Pair:
+    return entry.producer_id, entry.epoch
+
+
+def continued(
+    tables: ProducerTables, producers: Iterable[PartitionProducer], *, generation: int, now: int
+) -> ProducerTables:
+    """Return the tables with `has_continued` for the producers that have written to the active cluster."""
+    active = {(one.shown_id, one.shown_epoch): (one.active_id, one.active_epoch) for one in tables.transactional_ids}
+    written = {(one.topic, one.partition, one.producer_id): (one.epoch, one.last_sequence) for one in producers}
+
+    def marked(entry: ProducerSequence) -> ProducerSequence:
+        producer_id, epoch = active.get(_pair(entry)) or (written_id(entry.producer_id, generation), entry.epoch)
+        # A later epoch counts too, because the broker then rejects all batches of the entry's epoch.
+        has_written = written.get((entry.topic, entry.partition, producer_id), (-1, -1)) >= (epoch, 0)
+        return entry._replace(has_continued=True, since=now) if has_written and not entry.has_continued else entry
+
+    return tables.model_copy(update={"sequences": tuple(map(marked, tables.sequences))})
+
+
+def expired(tables: ProducerTables, now: int) -> ProducerTables:
+    """Return the tables without the entries that are no longer needed.
+
+    Those of transactional producers stay, because gateways lower the sequence numbers by them.
+    """
+    return _without_older(tables, now, _SILENT_MS)
+
+
+def _without_older(tables: ProducerTables, now: int, silent_ms: int) -> ProducerTables:
+    transactional = {(one.shown_id, one.shown_epoch) for one in tables.transactional_ids}
+    kept = tuple(
+        entry
+        for entry in tables.sequences
+        if _pair(entry) in transactional or now - entry.since < (_CONTINUED_MS if entry.has_continued else silent_ms)
+    )
+    return tables.model_copy(update={"sequences": kept})
+
+
+def entry_count(tables: ProducerTables) -> int:
+    """Return the number of entries in both tables."""
+    return len(tables.sequences) + len(tables.transactional_ids)
+
+
+def is_too_large(tables: ProducerTables) -> bool:
+    """Return whether the tables do not fit into the record of a route."""
+    return entry_count(tables) > MAX_TABLE_ENTRIES or len(tables.model_dump_json().encode()) > MAX_TABLE_BYTES
+
+
+def size_problem(tables: ProducerTables) -> str:
+    """Return the sentences for a user about tables that are too large."""
+    return (
+        f"The producers of the route need {entry_count(tables):,} entries, one for each transactional id and one for each "
+        f"producer and partition. The limit is {MAX_TABLE_ENTRIES:,} entries and {MAX_TABLE_BYTES // 1000} KB. Divide "
+        "the topics among several routes. If many of the producers have stopped, lower producer.id.expiration.ms on the "
+        "brokers, so that they forget them."
+    )
