@@ -2,6 +2,7 @@
 
 import argparse
 import gc
+from functools import partial
 from pathlib import Path
 
 import grpc
@@ -56,7 +57,8 @@ def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
     logging.configure(options.log_level)
     gc.freeze()
     try:
-        return process.serve(loaded, channel)
+        process.serve(loaded, channel, partial(print, flush=True))
     except ClusterlinkError as error:
         print_error(str(error))
         return EXIT_FAILURE
+    return 0

@@ -59,10 +59,18 @@ class _MisplacedError(RefusalError):
 
 
 class _BrokerSide(asyncio.Protocol):
-    """Passes the events of the broker's transport to the connection."""
+    """Passes the events of the broker's transport to the connection.
 
-    def __init__(self, received: Callable[[bytes], None], lost: Callable[[], None]) -> None:
+    Attributes:
+        is_slow: Whether the broker does not read. Nothing else limits requests that have no response.
+    """
+
+    def __init__(
+        self, received: Callable[[bytes], None], drained: Callable[[], None], lost: Callable[[], None]
+    ) -> None:
         self.transport: asyncio.Transport | None = None
+        self.is_slow = False
+        self._drained = drained
         self._received = received
         self._lost = lost
 
@@ -71,6 +79,13 @@ class _BrokerSide(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._received(data)
+
+    def pause_writing(self) -> None:
+        self.is_slow = True
+
+    def resume_writing(self) -> None:
+        self.is_slow = False
+        asyncio.get_running_loop().call_soon(self._drained)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - signature of asyncio
         if self.transport is not None:
@@ -92,7 +107,7 @@ class Connection(asyncio.Protocol):
         self._owner = owner
         self._route = owner.route
         self._transport: asyncio.Transport | None = None
-        self._broker = _BrokerSide(self._broker_sent, self._broker_lost)
+        self._broker = _BrokerSide(self._broker_sent, self._go_on, self.close)
         self._connecting: asyncio.Task[None] | None = None
         self._address: Address | None = None  # Of the broker, once it is connected.
         self._is_placed = False  # Whether the broker is known to be the right one, and to accept the client.
@@ -181,7 +196,8 @@ class Connection(asyncio.Protocol):
         while not self._is_closed and self._transport is not None:
             size = SIZE.size + SIZE.unpack_from(self._input)[0] if len(self._input) >= SIZE.size else SIZE.size
             most = self._owner.max_request_bytes if self._is_placed else _MAX_FIRST_BYTES
-            is_busy = self._exchange is not None or self._address is None or self._is_client_slow
+            is_slow = self._is_client_slow or self._broker.is_slow
+            is_busy = self._exchange is not None or self._address is None or is_slow
             if not SIZE.size <= size <= self._owner.max_request_bytes:
                 self.close(
                     f"it announced a request of {size} bytes; check limits.max_request_bytes, and its use of TLS"
@@ -305,9 +321,6 @@ class Connection(asyncio.Protocol):
                 self._route.holds.in_flight[sent.kind] -= 1
             self._step(response)
             self._go_on()
-
-    def _broker_lost(self) -> None:
-        self.close()
 
     def _landed(self, kind: Held) -> None:
         self._route.holds.in_flight[kind] -= 1

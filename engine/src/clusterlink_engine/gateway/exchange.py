@@ -101,7 +101,7 @@ class Request:
 
     def with_body(self, message: Any) -> bytes:
         """Return the frame with another body. The request must be decoded."""
-        content = bytes(self.frame[SIZE.size : self._body_at]) + message.encode(version=self.version)
+        content = bytes(self.frame[SIZE.size : self._body_at]) + _encoded(message, self.version)
         return SIZE.pack(len(content)) + content
 
     def decode_response(self, kind: Any, frame: Frame) -> Any:
@@ -114,10 +114,15 @@ class Request:
 
     def response(self, message: Any, version: int | None = None) -> bytes:
         """Return the frame of a response to this request."""
-        body: bytes = message.encode(version=self.version if version is None else version)
+        body = _encoded(message, self.version if version is None else version)
         if self._has_response_tags(type(message)):
             body = b"\0" + body
         return _RESPONSE_HEADER.pack(SIZE.size + len(body), self.correlation) + body
 
     def _has_response_tags(self, kind: Any) -> bool:
         return self.key != _API_VERSIONS and bool(kind.flexible_version_q(self.version))  # KIP-511.
+
+
+def _encoded(message: Any, version: int) -> bytes:
+    # kafka-python cannot set the version of a message that it has decoded without a header.
+    return bytes(message.encode(version=None if message.version == version else version))

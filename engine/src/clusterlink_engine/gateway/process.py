@@ -4,6 +4,7 @@ import asyncio
 import logging
 import signal
 import socket
+from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
 from typing import Any
@@ -29,20 +30,20 @@ _GATHER_SECONDS = 0.02
 _PASSING = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.RESOURCE_EXHAUSTED)
 
 
-def serve(settings: GatewaySettings, channel: grpc.Channel) -> int:
-    """Run a gateway until SIGTERM or SIGINT, and return the exit code.
+def serve(settings: GatewaySettings, channel: grpc.Channel, say: Callable[[str], None]) -> None:
+    """Run a gateway until SIGTERM or SIGINT. `say` gets one line when it is ready.
 
     Raises:
         RpcError: The engine refuses the gateway at its start, or another process has taken its name.
         InvalidArgumentError: The gateway cannot listen.
     """
-    asyncio.run(_Process(settings, channel).run())
-    return 0
+    asyncio.run(_Process(settings, channel, say).run())
 
 
 class _Process:
-    def __init__(self, settings: GatewaySettings, channel: grpc.Channel) -> None:
+    def __init__(self, settings: GatewaySettings, channel: grpc.Channel, say: Callable[[str], None]) -> None:
         self._settings = settings
+        self._say = say
         self._name = settings.name or f"{socket.gethostname()}@{settings.listen}"
         self._incarnation = uuid4().hex
         self._numbers = count(1)
@@ -90,7 +91,7 @@ class _Process:
                 raise
             log.error("%s", error)
         if not is_serving:
-            print(f'Serving the route "{self._settings.route}" on {self._settings.listen} as {self._name}.', flush=True)
+            self._say(f'Serving the route "{self._settings.route}" on {self._settings.listen} as {self._name}.')
 
     def _report(self, **fields: Any) -> v1.GatewayReport:
         report = self._gateway.report(self._name)

@@ -1,0 +1,114 @@
+"""Messages of clients and brokers, and a conversation with the rules of the gateway, without any I/O."""
+
+import struct
+from uuid import UUID
+
+from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
+
+from clusterlink_engine.gateway.clients import Client
+from clusterlink_engine.gateway.exchange import Request
+from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
+from clusterlink_engine.gateway.rules.requests import APIS, exchange_of
+from clusterlink_engine.wire.records.batch import crc32c
+from clusterlink_proto import v1
+
+SHOWN, ACTIVE = UUID(int=11), UUID(int=22)
+
+
+def orders(phase="READY", **fields):
+    """Return orders after one switchover."""
+    usual = {
+        "revision": 1,
+        "phase": f"ROUTE_PHASE_{phase}",
+        "active": v1.ROUTE_SIDE_LOCAL,
+        "generation": 2,
+        "attempt": 1,
+        "release_after_ms": 5000,
+        "advertise": "gateway:9192",
+        "broker_ports": {1: 9193},
+        "cluster_id": "first",
+        "active_cluster_id": "second",
+        "apis": [v1.ApiRange(api_key=key, max_version=99) for key in (*APIS, 23)],
+        "topics": [v1.RouteTopic(name="t", shown_id=SHOWN.hex, active_id=ACTIVE.hex)],
+    }
+    return v1.GatewayOrders(**usual | fields)
+
+
+def route_with(phase="READY", clock=lambda: 100.0, **fields):
+    route = RouteView(clock)
+    route.follow(orders(phase, **fields))
+    return route
+
+
+def frame_of(message, version):
+    message.API_VERSION = version
+    message.with_header(7, "app") if message.is_request() else message.with_header(7)
+    return bytearray(message.encode(header=True, framed=True))
+
+
+def batch(producer_id, epoch=0, sequence=0):
+    checked = struct.pack(">hiqqqhii", 0, 0, 1, 1, producer_id, epoch, sequence, 1) + b"records"
+    return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
+
+
+def producer_of(records):
+    """Return producer id, epoch and sequence of a batch with a valid checksum."""
+    assert struct.unpack_from(">I", records, 17)[0] == crc32c(bytes(records[21:]))
+    return struct.unpack_from(">qhi", records, 43)
+
+
+def produce(*batches, name=None, acks=-1):
+    """Return a request with batches for the first partitions of the topic."""
+    topic = ProduceRequest.TopicProduceData
+    parts = [topic.PartitionProduceData(index=index, records=one) for index, one in enumerate(batches)]
+    return ProduceRequest(transactional_id=name, acks=acks, topic_data=[topic(name="t", partition_data=parts)])
+
+
+def produced(errors):
+    topic = ProduceResponse.TopicProduceResponse
+    parts = [topic.PartitionProduceResponse(index=index, error_code=error) for index, error in errors.items()]
+    return ProduceResponse(responses=[topic(name="t", partition_responses=parts)])
+
+
+class Talk:
+    """One request on its way through the rules.
+
+    Attributes:
+        sent: Message that the broker has got and not answered, or None.
+        response: Frame for the client, once the rule has made one.
+    """
+
+    def __init__(self, route, message, version, client=None):
+        self.client = client or Client("10.0.0.1")
+        self._kind, self._version = type(message), version
+        self._exchange = exchange_of(Request(frame_of(message, version), MAX_PARTITIONS), route, self.client)
+        self._go_on(None)
+
+    def wake(self):
+        assert self.is_held
+        return self._go_on(b"")
+
+    def answer(self, message):
+        assert self.sent is not None
+        return self._go_on(frame_of(message, self._version))
+
+    def got(self, kind):
+        """Return the response for the client as a message."""
+        assert int.from_bytes(self.response[:4]) == len(self.response) - 4
+        message = kind.decode(bytes(self.response), version=self._version, header=True, framed=True)
+        assert message.header.correlation_id == 7
+        return message
+
+    def _go_on(self, value):
+        self.sent = self.response = self.step = None
+        self.is_held = False
+        try:
+            self.step = self._exchange.send(value)
+        except StopIteration as end:
+            self.response = end.value
+        else:
+            self.is_held = self.step is None
+            if self.step is not None:
+                self.sent = self._kind.decode(bytes(self.step.frame), version=self._version, header=True, framed=True)
+        return self

@@ -1,0 +1,382 @@
+"""Each protocol rule of the gateway, as a conversation between a client, the rules and a broker."""
+
+import pytest
+from kafka.protocol.admin.cluster import DescribeClusterRequest, DescribeClusterResponse
+from kafka.protocol.consumer import fetch, group, offsets
+from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kafka.protocol.metadata.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
+from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
+from kafka.protocol.producer import transaction as txn
+from kafka.protocol.producer.produce import ProduceResponse
+
+from clusterlink_engine.gateway.clients import Client, described
+from clusterlink_engine.gateway.exchange import Held, RefusalError, Request
+from clusterlink_engine.gateway.rules.requests import exchange_of
+from clusterlink_engine.model.producer_ids import shown_id, writer_of
+from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.protocol.messages import ConsumerGroupHeartbeatRequest as Beat
+from clusterlink_engine.wire.protocol.messages import ConsumerGroupHeartbeatResponse as Beaten
+from clusterlink_proto import v1
+from tests.support.gateway import ACTIVE, SHOWN, Talk, batch, orders, produce, produced, producer_of, route_with
+
+OLD = shown_id(5, 1)
+LAST = [v1.ProducerSequence(topic="t", partition=0, producer_id=OLD, epoch=3, last_sequence=9)]
+MOVED = [
+    v1.MovedTransactionalId(name="x", shown_id=OLD, shown_epoch=3, active_id=8, active_epoch=1, has_committed=True)
+]
+
+
+def _metadata(cluster_id="second"):
+    broker, topic = MetadataResponse.MetadataResponseBroker, MetadataResponse.MetadataResponseTopic
+    partition = topic.MetadataResponsePartition(leader_id=1, leader_epoch=4, replica_nodes=[1], isr_nodes=[1])
+    return MetadataResponse(
+        cluster_id=cluster_id,
+        brokers=[broker(node_id=1, host="real", port=9092), broker(node_id=2, host="new", port=9092)],
+        topics=[topic(name="t", topic_id=ACTIVE, partitions=[partition])],
+    )
+
+
+def _written(talk):
+    return [producer_of(part.records) for topic in talk.sent.topic_data for part in topic.partition_data]
+
+
+def _errors(talk):
+    topics = talk.got(ProduceResponse).responses
+    return {part.index: part.error_code for topic in topics for part in topic.partition_responses}
+
+
+def _add_partitions(name="x", producer_id=OLD, epoch=3):
+    return txn.AddPartitionsToTxnRequest(
+        v3_and_below_transactional_id=name, v3_and_below_producer_id=producer_id, v3_and_below_producer_epoch=epoch
+    )
+
+
+def _commit(member="guest"):
+    topic = group.OffsetCommitRequest.OffsetCommitRequestTopic
+    partitions = [topic.OffsetCommitRequestPartition(committed_offset=5, committed_leader_epoch=4)]
+    return group.OffsetCommitRequest(
+        group_id="g", member_id=member, generation_id_or_member_epoch=9, topics=[topic(name="t", partitions=partitions)]
+    )
+
+
+def _handover(**fields):
+    return [v1.GroupHandover(group="g", guests=["guest"], **fields)]
+
+
+# Addresses, versions, fixed ids and epochs.
+
+
+@pytest.mark.parametrize("version", [4, 9, 12])
+def test_metadata_show_the_gateway_the_first_ids_and_no_epoch(version):
+    route = route_with()
+    got = Talk(route, MetadataRequest(), version).answer(_metadata()).got(MetadataResponse)
+    assert [(one.node_id, one.host, one.port) for one in got.brokers] == [(1, "gateway", 9193)]
+    assert (got.cluster_id, got.topics[0].partitions[0].leader_epoch) == ("first", -1)
+    assert got.topics[0].topic_id == (SHOWN if version >= 10 else None)
+    assert route.active_brokers[1] == ("real", 9092)
+
+
+def test_a_topic_is_found_by_the_id_that_clients_know():
+    asked = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(topic_id=SHOWN, name=None)])
+    assert Talk(route_with(), asked, 12).sent.topics[0].topic_id == ACTIVE
+
+
+def test_brokers_of_another_cluster_are_never_used():
+    route = route_with()
+    with pytest.raises(RefusalError, match='"third", not to "second"'):
+        Talk(route, MetadataRequest(), 12).answer(_metadata("third"))
+    assert not route.active_brokers
+
+
+@pytest.mark.parametrize(("node", "shown"), [(1, (0, "gateway", 9193)), (2, (Code.COORDINATOR_NOT_AVAILABLE, "", -1))])
+@pytest.mark.parametrize("version", [2, 4])
+def test_no_real_address_of_a_coordinator_is_shown(version, node, shown):
+    real = {"node_id": node, "host": "real", "port": 9092}
+    response = FindCoordinatorResponse(coordinators=[FindCoordinatorResponse.Coordinator(key="g", **real)], **real)
+    got = Talk(route_with(), FindCoordinatorRequest(), version).answer(response).got(FindCoordinatorResponse)
+    found = got.coordinators[0] if version >= 4 else got
+    assert (found.error_code, found.host, found.port) == shown
+
+
+def test_a_described_cluster_has_the_gateways_addresses():
+    brokers = [DescribeClusterResponse.DescribeClusterBroker(broker_id=1, host="real", port=1)]
+    talk = Talk(route_with(), DescribeClusterRequest(), 0)
+    got = talk.answer(DescribeClusterResponse(cluster_id="second", brokers=brokers)).got(DescribeClusterResponse)
+    assert (got.cluster_id, got.brokers[0].host) == ("first", "gateway")
+
+
+def test_only_known_requests_of_both_clusters_are_offered_and_no_feature():
+    ranges = [v1.ApiRange(api_key=key, max_version=most) for key, most in ((0, 13), (3, 9), (23, 4))]
+    response = ApiVersionsResponse(
+        api_keys=[ApiVersionsResponse.ApiVersion(api_key=key, max_version=13) for key in (0, 1, 3, 23)],
+        finalized_features=[ApiVersionsResponse.FinalizedFeatureKey(name="transaction.version", max_version_level=2)],
+    )
+    talk = Talk(route_with(apis=ranges), ApiVersionsRequest(client_software_name="a", client_software_version="1"), 4)
+    got = talk.answer(response).got(ApiVersionsResponse)
+    assert [(api.api_key, api.max_version) for api in got.api_keys] == [(0, 9), (3, 9)]
+    assert not got.finalized_features
+    assert talk.client.software == "a 1"
+
+
+def test_a_newer_version_of_api_versions_is_refused_by_the_gateway_itself():
+    request = Request(bytearray(b"\0\0\0\x0a\0\x12\0\x05\0\0\0\7\xff\xff"), 0)
+    with pytest.raises(StopIteration) as end:
+        next(exchange_of(request, route_with(), Client("")))
+    got = ApiVersionsResponse.decode(end.value.value, version=0, header=True, framed=True)
+    assert (got.error_code, got.api_keys[0].max_version) == (Code.UNSUPPORTED_VERSION, 4)
+
+
+def test_a_request_that_is_not_offered_is_refused():
+    with pytest.raises(RefusalError, match="version 10 of the request 0"):
+        Talk(route_with(), produce(batch(OLD)), 10)
+
+
+@pytest.mark.parametrize("version", range(4, 13))
+def test_a_fetch_loses_its_epochs_and_nothing_else(version):
+    def asked(epoch):
+        topic = fetch.FetchRequest.FetchTopic
+        fields = {"current_leader_epoch": epoch, "last_fetched_epoch": epoch, "fetch_offset": 77}
+        parts = [topic.FetchPartition(partition=index, **fields) for index in range(2)]
+        return fetch.FetchRequest(topics=[topic(topic=name, partitions=parts) for name in "tu"], rack_id="r")
+
+    talk = Talk(route_with("COPYING_GROUPS"), asked(0), version)
+    assert talk.sent.encode(version=version) == asked(-1).encode(version=version)
+    assert talk.answer(fetch.FetchResponse()).client.read_topics == {"t", "u"}
+
+
+def test_other_requests_lose_their_epochs():
+    topic = offsets.ListOffsetsRequest.ListOffsetsTopic
+    asked = offsets.ListOffsetsRequest(topics=[topic(partitions=[topic.ListOffsetsPartition(current_leader_epoch=0)])])
+    assert Talk(route_with(), asked, 7).sent.topics[0].partitions[0].current_leader_epoch == -1
+    assert Talk(route_with(), _commit(), 8).sent.topics[0].partitions[0].committed_leader_epoch == -1
+
+
+# Holds.
+
+_KINDS = {
+    "new transaction": (_add_partitions("new"), 3),
+    "open transaction": (_add_partitions("open"), 3),
+    "end": (txn.EndTxnRequest(transactional_id="open"), 3),
+    "produce": (produce(batch(OLD)), 9),
+    "commit": (_commit(), 8),
+    "join": (group.JoinGroupRequest(group_id="g"), 5),
+    "heartbeat": (group.HeartbeatRequest(group_id="g"), 4),
+}
+_WRITES = ["new transaction", "open transaction", "end", "produce"]
+
+
+@pytest.mark.parametrize(
+    ("phase", "held"),
+    [
+        ("PREPARING", []),
+        ("DRAINING", ["new transaction"]),
+        *((phase, _WRITES) for phase in ("HOLDING", "COMMITTING", "ROLLING_BACK", "REVERSING")),
+        ("COPYING_GROUPS", [*_WRITES, "commit", "join"]),
+        ("SETTLING", []),
+    ],
+)
+def test_what_each_phase_holds(phase, held):
+    route = route_with(phase)
+    route.open_transactions.add("open")
+    talks = {name: Talk(route, *request) for name, request in _KINDS.items()}
+    assert [name for name, talk in talks.items() if talk.is_held] == held
+    route.follow(orders("READY"))
+    assert all(talks[name].wake().sent is not None for name in held)
+
+
+def test_a_transaction_is_open_from_its_first_accepted_request_to_its_end():
+    route = route_with()
+    adding = txn.AddOffsetsToTxnRequest(transactional_id="x", group_id="g")
+    Talk(route, adding, 3).answer(txn.AddOffsetsToTxnResponse(error_code=Code.CONCURRENT_TRANSACTIONS))
+    assert not route.open_transactions
+    Talk(route, adding, 3).answer(txn.AddOffsetsToTxnResponse())
+    assert route.open_transactions == {"x"}
+    Talk(route, txn.EndTxnRequest(transactional_id="x"), 3).answer(txn.EndTxnResponse())
+    assert not route.open_transactions
+
+
+def test_a_hold_is_confirmed_only_without_writes_in_flight():
+    route = route_with("HOLDING")
+    route.holds.in_flight.update([Held.WRITES, Held.GROUP_CHANGES])
+    assert not route.confirms
+    route.holds.in_flight[Held.WRITES] -= 1
+    assert route.confirms
+
+
+def test_a_gateway_that_has_released_never_promises_and_one_that_has_promised_never_releases():
+    route = route_with("HOLDING")
+    assert route.holds.release_at == 105
+    route.holds.release()
+    route.follow(orders("COMMITTING"))
+    assert not route.confirms
+    assert not Talk(route, produce(batch(OLD)), 9).is_held
+    route.follow(orders("COMMITTING", attempt=2))
+    assert route.confirms
+    assert route.holds.release_at == float("inf")
+
+
+# Producers.
+
+
+def test_producers_of_two_generations_never_share_an_id():
+    def id_in(generation):
+        talk = Talk(route_with(generation=generation), txn.InitProducerIdRequest(transactional_id=None), 4)
+        return talk.answer(txn.InitProducerIdResponse(producer_id=5)).got(txn.InitProducerIdResponse).producer_id
+
+    assert len({5, id_in(1), id_in(2)}) == 3
+
+
+@pytest.mark.parametrize("version", [3, 7, 9])
+def test_a_producer_writes_with_another_id_in_each_generation(version):
+    written = [_written(Talk(route_with(generation=n), produce(batch(OLD, 3, 10)), version))[0] for n in (1, 3)]
+    assert written[0][0] != written[1][0]
+    assert (writer_of(written[1][0], 3), *written[1][1:]) == (OLD, 3, 10)
+
+
+def test_a_damaged_batch_stays_damaged():
+    talk = Talk(route_with(), produce(batch(OLD)[:-1] + b"?"), 9)
+    with pytest.raises(AssertionError):
+        _written(talk)
+
+
+@pytest.mark.parametrize("version", [7, 9])
+def test_a_batch_that_the_old_cluster_has_is_acknowledged_and_not_written(version):
+    route = route_with(sequences=LAST)
+    assert _errors(Talk(route, produce(batch(OLD, 3, 9)), version)) == {0: Code.DUPLICATE_SEQUENCE_NUMBER}
+    talk = Talk(route, produce(batch(OLD, 3, 9), batch(OLD, 3, 9)), version)
+    assert [part.index for part in talk.sent.topic_data[0].partition_data] == [1]
+    assert _errors(talk.answer(produced({1: 0}))) == {0: Code.DUPLICATE_SEQUENCE_NUMBER, 1: 0}
+
+
+def test_no_batch_overtakes_the_first():
+    route, second = route_with(sequences=LAST), produce(batch(OLD, 3, 11))
+    Talk(route, produce(batch(OLD, 3, 10)), 9).answer(produced({0: Code.NOT_LEADER_OR_FOLLOWER}))
+    assert _errors(Talk(route, second, 9)) == {0: Code.NOT_LEADER_OR_FOLLOWER}
+    Talk(route, produce(batch(OLD, 3, 10)), 9).answer(produced({0: 0}))
+    route.follow(orders(sequences=LAST))
+    assert Talk(route, second, 9).sent is not None
+
+
+def test_the_first_batch_may_have_gone_through_another_gateway():
+    continued = v1.ProducerSequence(topic="t", producer_id=OLD, epoch=3, last_sequence=9, has_continued=True)
+    assert Talk(route_with(sequences=[continued]), produce(batch(OLD, 3, 11)), 9).sent is not None
+
+
+def test_sequences_wrap_around():
+    last = v1.ProducerSequence(topic="t", producer_id=OLD, last_sequence=2**31 - 1)
+    assert Talk(route_with(sequences=[last]), produce(batch(OLD, 0, 0)), 9).sent is not None
+
+
+def test_a_moved_transactional_producer_continues_with_the_new_pair_from_sequence_0():
+    route = route_with(sequences=LAST, transactional_ids=MOVED)
+    added = Talk(route, _add_partitions(), 3).sent
+    assert (added.v3_and_below_producer_id, added.v3_and_below_producer_epoch) == (8, 1)
+    assert _written(Talk(route, produce(batch(OLD, 3, 10), batch(OLD, 3, 0), name="x"), 9)) == [(8, 1, 0), (8, 1, 0)]
+
+
+def test_a_zombie_is_not_translated_and_a_new_producer_has_its_own_pair():
+    route = route_with(transactional_ids=MOVED)
+    assert _written(Talk(route, produce(batch(OLD, 2), name="x"), 9)) == [(OLD, 2, 0)]
+    assert _written(Talk(route, produce(batch(shown_id(5, 2), 3), name="x"), 9)) == [(5, 3, 0)]
+
+
+@pytest.mark.parametrize(("committed", "error"), [(True, Code.NONE), (False, Code.INVALID_TXN_STATE)])
+def test_the_end_of_a_transaction_whose_response_was_lost_can_be_repeated(committed, error):
+    ending = txn.EndTxnRequest(transactional_id="x", producer_id=OLD, producer_epoch=3, committed=committed)
+    talk = Talk(route_with(transactional_ids=MOVED), ending, 3)
+    assert (
+        talk.answer(txn.EndTxnResponse(error_code=Code.INVALID_TXN_STATE)).got(txn.EndTxnResponse).error_code == error
+    )
+
+
+def test_only_what_a_broker_has_accepted_is_reported():
+    route, client = route_with(), Client("10.0.0.1")
+    refused = txn.InitProducerIdResponse(error_code=Code.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+    Talk(route, txn.InitProducerIdRequest(transactional_id="foreign"), 4, client).answer(refused)
+    talk = Talk(route, produce(batch(-1), acks=0), 9, client)
+    assert described([client], "a") == ([], False)
+    talk.answer(produced({}))
+    expected = v1.RouteClient(client_id="app", host="10.0.0.1", gateway="a", written_topics=["t"])
+    expected.uses_acks_zero = expected.lacks_idempotence = True
+    assert described([client], "a") == ([expected], False)
+
+
+# Groups.
+
+
+def test_a_classic_guest_commits_as_the_seat_and_joins_with_a_new_id():
+    route = route_with("SETTLING", handovers=_handover(seat_member_id="seat", seat_generation=1))
+    beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="guest"), 4)
+    assert beat.got(group.HeartbeatResponse).error_code == Code.REBALANCE_IN_PROGRESS
+    sync = Talk(route, group.SyncGroupRequest(group_id="g", member_id="guest"), 5)
+    assert sync.got(group.SyncGroupResponse).error_code == Code.REBALANCE_IN_PROGRESS
+    committed = Talk(route, _commit(), 8).sent
+    assert (committed.member_id, committed.generation_id_or_member_epoch) == ("seat", 1)
+    assert Talk(route, _commit("other"), 8).sent.member_id == "other"
+    join = Talk(route, group.JoinGroupRequest(group_id="g", member_id="guest"), 7)
+    assert (join.sent.member_id, route.arrived_guests) == ("", set())
+    join.answer(group.JoinGroupResponse(error_code=Code.MEMBER_ID_REQUIRED, member_id="new"))
+    assert (join.sent.member_id, route.arrived_guests) == ("new", {"guest"})
+    assert not join.answer(group.JoinGroupResponse(member_id="new")).got(group.JoinGroupResponse).error_code
+
+
+def test_a_static_guest_joins_in_one_step():
+    route = route_with("SETTLING", handovers=_handover())
+    join = Talk(route, group.JoinGroupRequest(group_id="g", member_id="guest", group_instance_id="i"), 7)
+    assert (join.sent.member_id, route.arrived_guests) == ("", {"guest"})
+
+
+@pytest.mark.parametrize("version", [1, 5])
+def test_a_guest_that_leaves_is_not_waited_for(version):
+    route, kind = route_with("SETTLING", handovers=_handover()), group.LeaveGroupRequest
+    leave = Talk(
+        route, kind(group_id="g", member_id="guest", members=[kind.MemberIdentity(member_id="guest")]), version
+    )
+    assert (leave.got(group.LeaveGroupResponse).error_code, route.arrived_guests) == (0, {"guest"})
+
+
+@pytest.mark.parametrize(("is_complete", "member"), [(False, ""), (True, "guest")])
+def test_a_guest_commits_in_a_transaction_only_during_the_handover(is_complete, member):
+    asked = txn.TxnOffsetCommitRequest(transactional_id="x", group_id="g", member_id="guest", generation_id=9)
+    assert Talk(route_with(handovers=_handover(is_complete=is_complete)), asked, 3).sent.member_id == member
+
+
+def test_a_guest_of_the_consumer_protocol_gives_up_its_partitions_before_any_member_joins():
+    route = route_with("SETTLING", handovers=_handover(uses_consumer_protocol=True))
+    got = Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4), 1).got(Beaten)
+    assert (got.member_epoch, got.assignment.topic_partitions, route.arrived_guests) == (4, [], set())
+    committed = Talk(route, _commit(), 9).sent
+    assert (committed.member_id, committed.generation_id_or_member_epoch) == ("", -1)
+    newcomer = Talk(route, Beat(group_id="g", member_id="new", topic_partitions=[]), 1)
+    Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4, topic_partitions=[]), 1)
+    assert route.arrived_guests == {"guest"}
+    assert newcomer.wake().is_held
+    route.follow(orders("SETTLING", handovers=_handover(uses_consumer_protocol=True, is_complete=True)))
+    assert newcomer.wake().sent.member_id == "new"
+    fenced = Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4), 1)
+    assert fenced.answer(Beaten(error_code=Code.GROUP_ID_NOT_FOUND)).got(Beaten).error_code == Code.FENCED_MEMBER_EPOCH
+
+
+def test_heartbeats_have_the_topic_ids_of_their_receiver():
+    owned = [Beat.TopicPartitions(topic_id=SHOWN, partitions=[0])]
+    talk = Talk(route_with(), Beat(group_id="g", member_id="m", member_epoch=1, topic_partitions=owned), 0)
+    assert talk.sent.topic_partitions[0].topic_id == ACTIVE
+    assignment = Beaten.Assignment(
+        topic_partitions=[Beaten.Assignment.TopicPartitions(topic_id=ACTIVE, partitions=[0])]
+    )
+    assert talk.answer(Beaten(assignment=assignment)).got(Beaten).assignment.topic_partitions[0].topic_id == SHOWN
+
+
+def test_the_preparation_lasts_until_all_heartbeats_are_frequent():
+    now = [100.0]
+    route = route_with(clock=lambda: now[0])
+
+    def interval():
+        talk = Talk(route, Beat(group_id="g", member_id="m", member_epoch=1), 1)
+        return talk.answer(Beaten(heartbeat_interval_ms=5000)).got(Beaten).heartbeat_interval_ms
+
+    assert interval() == 5000
+    route.follow(orders("PREPARING"))
+    assert (interval(), route.confirms) == (300, False)
+    now[0] += 5
+    assert route.confirms
