@@ -61,7 +61,7 @@ async def list_all(cluster: Cluster) -> list[ListedGroup]:
 async def find_groups(old: Cluster, target: Cluster, topics: Collection[str], reported: Iterable[str]) -> list[str]:
     """Return the sorted groups that move: those that the gateways have seen, and all with offsets on the topics.
 
-    A group that no gateway has seen is left alone if it has members only on the target, because it has moved already.
+    A group that no gateway has seen is left alone if its members read only other topics, or are only on the target.
 
     Raises:
         KafkaError: A request failed.
@@ -69,11 +69,16 @@ async def find_groups(old: Cluster, target: Cluster, topics: Collection[str], re
     seen = set(filter(None, reported))
     listed = {group.group_id: group for group in await list_all(old) if group.type != SHARE}
     offsets = await _read_offsets(old, listed.keys() - seen, topics, stable=False)
-    _raise_passing(offsets.errors.values())
+    raise_passing(offsets.errors.values())
     others = {group for group, found in offsets.results.items() if found}
-    there = await describe_members(target, {group for group in others if not listed[group].has_members})
-    moved = {name for name, group in there.complete().items() if not all(map(is_seat, group.members))}
-    return sorted(seen | others - moved)
+    unused = {group for group in others if not listed[group].has_members}
+    here, there = await asyncio.gather(describe_members(old, others - unused), describe_members(target, unused))
+    for name, group in here.complete().items():
+        assigned = {topic for member in group.members for topic in member.topics}
+        if assigned and assigned.isdisjoint(topics):
+            others.remove(name)
+    others -= {name for name, group in there.complete().items() if not all(map(is_seat, group.members))}
+    return sorted(seen | others)
 
 
 async def take_seats(
@@ -218,7 +223,7 @@ async def copy_offsets(
 
     committed = await at_coordinators(target, GROUP, changes, for_each(commit), "Committing the offsets of the group")
     errors = here.errors | committed.errors
-    _raise_passing(errors.values())
+    raise_passing(errors.values())
     return [f"{error} Check its offsets on the {target.side} cluster." for _, error in sorted(errors.items())]
 
 
@@ -238,7 +243,7 @@ async def _read_offsets(
     return await at_coordinators(cluster, GROUP, groups, ask, "Reading the offsets of the group")
 
 
-def _raise_passing(errors: Iterable[KafkaError]) -> None:
+def raise_passing(errors: Iterable[KafkaError]) -> None:
     """Raise the first error that a later try may not have."""
     for error in filter(is_retriable, errors):
         raise error
