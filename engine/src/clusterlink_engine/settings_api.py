@@ -26,14 +26,17 @@ def _is_loopback(address: str) -> bool:
 
 
 class Role(StrEnum):
-    """Permissions of an API caller. Each role includes the roles before it."""
+    """Permissions of an API caller. From `viewer` on, each role includes the ones before it."""
 
+    GATEWAY = "gateway"
     VIEWER = "viewer"
     OPERATOR = "operator"
     ADMIN = "admin"
 
     def includes(self, other: "Role") -> bool:
         """Return whether this role has all permissions of the other role."""
+        if other is Role.GATEWAY:  # A false report of a gateway could lose records.
+            return self in (Role.GATEWAY, Role.ADMIN)
         roles = list(Role)
         return roles.index(self) >= roles.index(other)
 
@@ -47,8 +50,8 @@ class Token(Section):
     """Name of the caller. It appears in the log and in error messages instead of the token."""
 
     role: Role
-    """`viewer` can read. `operator` can also pause, resume, promote, fail over, reverse and
-    restore. `admin` can do everything."""
+    """`viewer` can read. `operator` can also pause, resume, promote, fail over, reverse, restore and
+    switch over. `admin` can do everything. `gateway` can only serve routes."""
 
     sha256: str = Field(pattern=r"^[0-9a-f]{64}$", repr=False)
     """SHA-256 hash of the token, in hexadecimal digits. `clusterlink token new` prints a new token and this line."""

@@ -56,6 +56,17 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "GetVerification": Role.VIEWER,
         "CancelVerification": Role.OPERATOR,
     },
+    "RouteService": {
+        "CreateRoute": Role.ADMIN,
+        "GetRoute": Role.VIEWER,
+        "ListRoutes": Role.VIEWER,
+        "UpdateRoute": Role.ADMIN,
+        "DeleteRoute": Role.ADMIN,
+        "ListRouteClients": Role.VIEWER,
+        "Switchover": Role.OPERATOR,
+        "CancelSwitchover": Role.OPERATOR,
+        "SyncGateway": Role.GATEWAY,
+    },
 }
 
 # Minimum role for each method, by the full name of the method.
@@ -165,7 +176,12 @@ def _caller(token: Token) -> Caller:
 
 def is_command(method: str, request: object) -> bool:
     """Return whether a call changes something. `method` is the full name of the method."""
-    return METHODS.get(method, Role.ADMIN) is not Role.VIEWER and not _only_validates(request)
+    return METHODS.get(method, Role.ADMIN).includes(Role.OPERATOR) and not _only_validates(request)
+
+
+def is_of_gateway(method: str) -> bool:
+    """Return whether only gateways call a method. `method` is its full name."""
+    return METHODS.get(method) is Role.GATEWAY
 
 
 def _only_validates(request: object) -> bool:

@@ -75,7 +75,7 @@ class Admission(aio.ServerInterceptor):  # type: ignore[type-arg] # the class is
             request: Any = None
             try:
                 host = context.peer().rpartition(":")[0]
-                caller = self._identify(context, host) if method not in PUBLIC_METHODS else None
+                caller = self._identify(context, host, method) if method not in PUBLIC_METHODS else None
                 late = self._late_unknown.occupy(host) if caller is None else self._late.occupy(caller.name)
                 request = await _received(context, late)
                 with self._slot(method, caller, host):
@@ -125,13 +125,13 @@ class Admission(aio.ServerInterceptor):  # type: ignore[type-arg] # the class is
 
     def _slot(self, method: str, caller: Caller | None, host: str) -> AbstractContextManager[None]:
         if caller is not None:
-            return self._gate.slot(caller)
+            return self._gate.slot(caller, method)
         return self._watchers.occupy(host) if method == HEALTH_WATCH else nullcontext()
 
-    def _identify(self, context: aio.ServicerContext[Any, Any], host: str) -> Caller:
+    def _identify(self, context: aio.ServicerContext[Any, Any], host: str, method: str) -> Caller:
         given = [str(value) for key, value in context.invocation_metadata() or () if key == "authorization"]
         authorization = given[0] if len(given) == 1 else "" if given else None
-        return self._gate.identify(authorization, names_of(context.auth_context()), host)
+        return self._gate.identify(authorization, names_of(context.auth_context()), host, method=method)
 
 
 async def _received(context: aio.ServicerContext[Any, Any], late: AbstractContextManager[None]) -> bytes:

@@ -65,6 +65,11 @@ _DONE: Mapping[str, str] = {
     "AcknowledgeFormerSource": "Acknowledged the records that only the former source has.",
     "VerifyMirrorTopics": "Started to compare mirror topics with their sources.",
     "CancelVerification": "Cancelled a verification of mirror topics.",
+    "CreateRoute": "Created the route.",
+    "UpdateRoute": "Changed the route.",
+    "DeleteRoute": "Deleted the route.",
+    "Switchover": "Started a switchover.",
+    "CancelSwitchover": "Cancelled the switchover.",
 }
 
 # Method for single mirror topics, by the action for many.
@@ -90,6 +95,9 @@ _OPTIONS = {
     "ignore_groups": "Consumer groups are not waited for.",
     "ignore_transactions": "Open transactions may be invisible.",
     "detach_automatic_mirror_topics": "Its automatic mirror topics are detached.",
+    "accept_risks": "Risks that the checks find are accepted.",
+    "dead_gateways": "Gateways that were declared dead are removed.",
+    "force": "Its gateways may still run.",
 }
 
 _DISPOSALS = {
@@ -158,6 +166,8 @@ def audited(service: str, methods: Mapping[str, Method], leader: Leader) -> dict
             if not is_command(full_name, request):
                 return await run(request)
             owners = _owners(request, mirrors) if service == "MirrorTopicService" else {}
+            if route := leader.state.routes.get(_route_name(name, request)):
+                owners = {route.name: route.link}
             try:
                 response = await run(request)
             except BaseException as error:
@@ -179,6 +189,11 @@ def _owners(request: Any, mirrors: Mapping[str, MirrorTopic]) -> dict[str, str]:
         return {}
     names = getattr(request, "names", None) or [getattr(request, "name", "")]
     return {name: mirrors[name].link for name in names if name in mirrors}
+
+
+def _route_name(method: str, request: Any) -> str:
+    """Return the name of the route in a command, or an empty text if the command is not for a route."""
+    return str(getattr(request, "route", request).name) if method.endswith(("Route", "Switchover")) else ""
 
 
 def _by_link(response: Any, owners: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
@@ -212,6 +227,9 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         state = _state_of(response.results[0]) if len(results) == 1 else ""
     elif error is None and getattr(request, "validate_only", False):
         text = _DRY_RUN
+    elif isinstance(response, v1.SwitchoverResponse) and not response.is_started:
+        codes = sorted({finding.code for finding in response.findings})
+        text = f"Started no switchover: {f'the checks found {some_of(codes)}' if codes else 'none is needed'}."
     elif error is None:
         note = getattr(getattr(response, "mirror_topic", response), "note", "")
         text = (
@@ -226,6 +244,8 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         text = f"{_DRY_RUN} {text}" if getattr(request, "validate_only", False) else text
     else:
         text = "Failed with an unexpected error, or was interrupted; the engine's log has details."
+    if is_topic_name(route := _route_name(method, request)):
+        text = f'Route "{route}": {text}'
     return Event(
         time=datetime.now(UTC),
         kind=EventKind.COMMAND,
@@ -254,6 +274,8 @@ def _objects(method: str, request: Any) -> tuple[str, Sequence[str]]:
     if "mirror_topic" in fields:
         mirror = request.mirror_topic
         return mirror.link, [mirror.name or mirror.source_topic]
+    if "route" in fields:
+        return request.route.link, []
     if "names" in fields:
         return request.link, list(request.names)
     if method.endswith("Link"):

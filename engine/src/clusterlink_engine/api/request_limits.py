@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 
 from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.model.route_rules import MAX_TOPICS
 from clusterlink_proto import v1
 
 _TEXT = 1024
@@ -20,6 +21,13 @@ _MAX_STORED_ENTRIES = 5000
 
 # Users bring the whole bundle of their system: Debian's has 220 KB, and that of certifi 290 KB with its comments.
 _CA_BUNDLE = 400 * 1024
+
+# Clients of a gateway choose these names. One with a long name must not make the reports of its gateway invalid.
+_KAFKA_TEXT = 32_767
+_CLIENT_LISTS = (
+    *("RouteClient.written_topics", "RouteClient.read_topics", "RouteClient.groups", "RouteClient.member_ids"),
+    *("RouteClient.transactional_ids", "GatewayReport.arrived_guests"),
+)
 
 # Maximum number of characters, by message and field of the .proto file.
 _TEXTS: Mapping[str, int] = {
@@ -31,6 +39,7 @@ _TEXTS: Mapping[str, int] = {
     "OAuth.scope": 4 * 1024,
     "Sasl.keytab": 64 * 1024,
     "Sasl.password": 16 * 1024,
+    **dict.fromkeys(("RouteClient.client_id", "RouteClient.software"), _KAFKA_TEXT),
 }
 
 # Maximum number of entries of lists and maps.
@@ -44,10 +53,13 @@ _LISTS: Mapping[str, int] = {
     "TruncateAndRestoreMirrorTopicRequest.saved": MAX_PARTITIONS,
     "ListMirrorTopicsRequest.names": 10_000,
     "VerifyMirrorTopicsRequest.names": 10_000,
+    "Route.topics": MAX_TOPICS,
+    "GatewayReport.clients": 10_000,
+    **dict.fromkeys(_CLIENT_LISTS, 10_000),
 }
 
-# Maximum number of characters of all keys and values of a map, instead of a limit for each of them.
-_TOTALS: Mapping[str, int] = {"Link.property_texts": 192 * 1024}
+# Maximum number of characters of all entries of a list or map, instead of a limit for each of them.
+_TOTALS: Mapping[str, int] = {"Link.property_texts": 192 * 1024, **dict.fromkeys(_CLIENT_LISTS, 512 * 1024)}
 
 # Only the engine fills these fields. A caller may send back a message that it received, so they are
 # dropped instead of rejected.
@@ -55,6 +67,7 @@ _FILLED_BY_ENGINE = frozenset(
     {
         *("Link.tasks", "Link.error", "Link.error_message", "Link.validation_note"),
         *("MirrorTopic.partitions", "MirrorTopic.error", "MirrorTopic.error_message", "MirrorTopic.state_detail"),
+        *("Route.broker_ports", "Route.gateways", "Route.switchover", "RouteClient.producer_ids"),
     }
 )
 

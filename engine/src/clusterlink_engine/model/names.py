@@ -1,4 +1,4 @@
-"""Rules for the names of links, topics and prefixes."""
+"""Rules for the names of links, routes, topics and prefixes."""
 
 import re
 
@@ -25,10 +25,15 @@ def _check(what: str, value: str, longest: int, field: str) -> None:
 
 def check_link_name(value: str, field: str) -> None:
     """Raise InvalidArgumentError if `value` is not a valid link name."""
-    _check("link name", value, MAX_TOPIC_NAME, field)
+    check_name("link name", value, field)
+
+
+def check_name(what: str, value: str, field: str) -> None:
+    """Raise InvalidArgumentError if `value` is not a valid name of a link or a route."""
+    _check(what, value, MAX_TOPIC_NAME, field)
     if value.startswith("-"):
         raise InvalidArgumentError(
-            f'The link name "{value}" begins with "-", so commands would read it as an option; choose another name.',
+            f'The {what} "{value}" begins with "-", so commands would read it as an option; choose another name.',
             field=field,
         )
 

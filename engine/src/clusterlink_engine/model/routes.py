@@ -190,6 +190,7 @@ class RouteChanges(TypedDict, total=False):
     broker_ports: dict[int, int]
     apis: dict[int, tuple[int, int]]
     topic_ids: dict[str, TopicIds]
+    bootstrap_servers: dict[Side, tuple[str, ...]]
     gateways: dict[str, str]
     switchover: Switchover
     tables: ProducerTables
@@ -214,6 +215,8 @@ class Route(RouteSpec):
     apis: dict[int, tuple[int, int]] = Field(default_factory=dict)
     """Lowest and highest version that both clusters support, by API key."""
     topic_ids: dict[str, TopicIds] = Field(default_factory=dict)
+    bootstrap_servers: dict[Side, tuple[str, ...]] = Field(default_factory=dict)
+    """Addresses with which the engine reaches the clusters. They are stored so that a change makes a new revision."""
     gateways: dict[str, str] = Field(default_factory=dict)
     """Incarnations by name. A gateway is stored before it gets orders."""
     switchover: Switchover | None = None

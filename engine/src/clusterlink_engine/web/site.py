@@ -17,6 +17,8 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 from starlette.types import ASGIApp
 
+from clusterlink_engine.api.access import authorize
+from clusterlink_engine.settings import Role
 from clusterlink_engine.api.errors import refusal_of
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.errors import ClusterlinkError, PermissionDeniedError
@@ -112,7 +114,7 @@ class Site:
 
     async def _get_metrics(self, request: Request) -> Response:
         if not self._has_open_metrics:
-            self._backend.identify(request)  # Every role may read them.
+            authorize(self._backend.identify(request), "/metrics", Role.VIEWER)
         return SharedResponse(request, await _in_time(self._metrics.get()), CONTENT_TYPE)
 
     async def _get_health(self, _: Request) -> Response:

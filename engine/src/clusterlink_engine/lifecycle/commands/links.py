@@ -244,7 +244,7 @@ class Links:
 
         Raises:
             NotFoundError: The link does not exist.
-            FailedPreconditionError: The link has mirror topics.
+            FailedPreconditionError: The link has routes or mirror topics.
         """
         async with self._state.locked("link", name):
             self.get(name)
@@ -306,7 +306,13 @@ class Links:
                 )
 
     def check_empty(self, name: str, *, except_automatic: bool = False) -> None:
-        """Raise FailedPreconditionError if a link has live mirror topics."""
+        """Raise FailedPreconditionError if a link has routes or live mirror topics."""
+        if routes := sorted(route.name for route in self._state.routes.values() if route.link == name):
+            raise FailedPreconditionError(
+                f'The link "{name}" has routes ({some_of(routes)}); delete them first with `clusterlink route delete`.',
+                field="name",
+                reason="LINK_HAS_ROUTES",
+            )
         live = [mirror for mirror in self._state.mirrors_of(name) if mirror.phase is not Phase.STOPPED]
         mirrors = [mirror for mirror in live if not (except_automatic and mirror.automatic)]
         if mirrors:

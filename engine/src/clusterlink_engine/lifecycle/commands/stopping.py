@@ -20,6 +20,7 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.resources import Cohort, Direction, MirrorTopic, Phase, SourceAtFailover, Stop, Terms
+from clusterlink_engine.model.route_rules import check_not_switching
 from clusterlink_engine.model.transitions import Unchanged
 from clusterlink_engine.state.store import StateStore
 
@@ -90,6 +91,7 @@ class StopCommands:
         )
 
     def _begin(self, mirror: MirrorTopic, wanted: OrderlyStop, cohort: Cohort | None = None) -> MirrorTopic | Unchanged:
+        check_not_switching(mirror, self._state.routes.values())
         found = transitions.stop_when_equal(mirror, wanted.stop, wanted.terms, cohort=cohort, to=wanted.to)
         if isinstance(found, MirrorTopic) and mirror.phase is Phase.ACTIVE:
             is_seeding = any(status.is_seeding for status in self._coordinator.statuses(mirror.name).values())
@@ -120,7 +122,12 @@ class StopCommands:
 
     async def cancel(self, names: Sequence[str], link: str, *, validate_only: bool) -> list[Outcome]:
         """Cancel promotes or reverses that are still waiting. The next round cancels the rest of their cohorts."""
-        return await apply(self._state, names, link, transitions.cancel, validate_only=validate_only)
+
+        def cancel(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
+            check_not_switching(mirror, self._state.routes.values())
+            return transitions.cancel(mirror)
+
+        return await apply(self._state, names, link, cancel, validate_only=validate_only)
 
     async def failover(self, names: Sequence[str], link: str, *, validate_only: bool) -> list[Outcome]:
         """Start to make mirror topics normal topics with the records that they have. The source need not respond."""

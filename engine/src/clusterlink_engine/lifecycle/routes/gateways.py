@@ -3,9 +3,9 @@
 import asyncio
 import time
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 
+from clusterlink_engine.aio import wait_for
 from clusterlink_engine.model.resources import Stored
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.state.view import View
@@ -58,6 +58,7 @@ class Gateways:
         # Report and its time, by route and gateway.
         self._latest: dict[tuple[str, str], tuple[GatewayReport, float]] = {}
         self._news = asyncio.Event()
+        self._change = asyncio.Event()
         state.listeners.append(self._on_change)
 
     def take(self, report: GatewayReport) -> None:
@@ -70,9 +71,11 @@ class Gateways:
 
     async def news(self, seconds: float) -> None:
         """Wait until a report arrives or a route changes, but not longer than `seconds`."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._news.wait()
+        await wait_for(self._news, seconds)
+
+    async def change(self, seconds: float) -> None:
+        """Wait until a route changes, but not longer than `seconds`."""
+        await wait_for(self._change, seconds)
 
     def reports(self, route: Route) -> dict[str, GatewayReport]:
         """Return the latest reports by gateway. A gateway that this leader has not heard yet is missing."""
@@ -114,6 +117,8 @@ class Gateways:
         if any(key.startswith("route/") for key in changes):
             stored = {(route.name, name) for route in self._state.routes.values() for name in route.gateways}
             self._latest = {key: latest for key, latest in self._latest.items() if key in stored}
+            self._change.set()
+            self._change = asyncio.Event()
             self._announce()
 
     def _announce(self) -> None:

@@ -1,0 +1,158 @@
+"""Conversion between the messages of routes and gateways, and the engine's own types. No I/O."""
+
+from dataclasses import asdict
+
+from clusterlink_engine.errors import InvalidArgumentError, Side
+from clusterlink_engine.lifecycle.routes.gateways import GatewayReport, Gateways, RouteClient
+from clusterlink_engine.model.routes import (
+    DEFAULT_MAX_PAUSE_MS,
+    SELF_RELEASING,
+    GroupHandover,
+    Route,
+    RouteSpec,
+    Switchover,
+)
+from clusterlink_proto import v1
+
+_SIDES = {Side.REMOTE: v1.ROUTE_SIDE_REMOTE, Side.LOCAL: v1.ROUTE_SIDE_LOCAL}
+
+
+def route_spec(message: v1.Route) -> RouteSpec:
+    """Convert the attributes that a user has chosen."""
+    return RouteSpec(
+        name=message.name,
+        link=message.link,
+        advertise=message.advertise,
+        topics=tuple(sorted(set(message.topics))),
+        max_pause_ms=message.max_pause_ms or DEFAULT_MAX_PAUSE_MS,
+    )
+
+
+def side(number: int) -> Side:
+    """Convert the target of a switchover.
+
+    Raises:
+        InvalidArgumentError: It is missing or unknown.
+    """
+    for found, known in _SIDES.items():
+        if known == number:
+            return found
+    raise InvalidArgumentError("The switchover has no valid target; set `to` to LOCAL or REMOTE.", field="to")
+
+
+def route(stored: Route, gateways: Gateways) -> v1.Route:
+    """Describe a route with its gateways."""
+    silent = gateways.silent(stored)
+    connections = {name: report.connections for name, report in gateways.reports(stored).items()}
+    return v1.Route(
+        name=stored.name,
+        link=stored.link,
+        advertise=stored.advertise,
+        topics=stored.topics,
+        max_pause_ms=stored.max_pause_ms,
+        active=_SIDES[stored.active],
+        phase=f"ROUTE_PHASE_{stored.phase}",
+        generation=stored.generation,
+        broker_ports=stored.broker_ports,
+        gateways=[
+            v1.Gateway(name=name, is_silent=name in silent, connections=connections.get(name, 0))
+            for name in sorted(stored.gateways)
+        ],
+        switchover=_switchover(stored.switchover) if stored.switchover else None,
+    )
+
+
+def _switchover(stored: Switchover) -> v1.Switchover:
+    return v1.Switchover(
+        attempt=stored.attempt,
+        to=_SIDES[stored.to],
+        result=f"SWITCHOVER_RESULT_{stored.result}",
+        message=stored.message,
+        pause_ms=stored.pause_ms,
+        warnings=stored.warnings,
+    )
+
+
+def client(found: RouteClient) -> v1.RouteClient:
+    """Describe a client."""
+    return v1.RouteClient(**asdict(found))
+
+
+def report(message: v1.GatewayReport) -> GatewayReport:
+    """Convert the report of a gateway."""
+    return GatewayReport(
+        route=message.route,
+        name=message.name,
+        incarnation=message.incarnation,
+        number=message.number,
+        known_revision=message.known_revision,
+        confirms=message.confirms,
+        abandoned_attempt=message.abandoned_attempt,
+        is_leaving=message.is_leaving,
+        connections=message.connections,
+        clients=tuple(_reported_client(one, message.name) for one in message.clients),
+        has_more_clients=message.has_more_clients,
+        arrived_guests=frozenset(message.arrived_guests),
+    )
+
+
+def _reported_client(message: v1.RouteClient, gateway: str) -> RouteClient:
+    return RouteClient(
+        client_id=message.client_id,
+        host=message.host,
+        software=message.software,
+        gateway=gateway,
+        written_topics=tuple(message.written_topics),
+        read_topics=tuple(message.read_topics),
+        groups=tuple(message.groups),
+        member_ids=tuple(message.member_ids),
+        transactional_ids=tuple(message.transactional_ids),
+        uses_acks_zero=message.uses_acks_zero,
+        lacks_idempotence=message.lacks_idempotence,
+    )
+
+
+def orders(stored: Route, now_ms: int) -> v1.GatewayOrders:
+    """Return all that the gateways of a route need to know."""
+    deadline = stored.switchover.deadline if stored.switchover and stored.phase in SELF_RELEASING else 0
+    return v1.GatewayOrders(
+        revision=stored.revision,
+        phase=f"ROUTE_PHASE_{stored.phase}",
+        active=_SIDES[stored.active],
+        generation=stored.generation,
+        attempt=stored.attempt,
+        release_after_ms=max(deadline - now_ms, 0),
+        advertise=stored.advertise,
+        broker_ports=stored.broker_ports,
+        cluster_id=stored.cluster_id,
+        bootstrap_servers=stored.bootstrap_servers.get(stored.active, ()),
+        apis=[
+            v1.ApiRange(api_key=key, min_version=lowest, max_version=highest)
+            for key, (lowest, highest) in sorted(stored.apis.items())
+        ],
+        topics=[v1.RouteTopic(name=name, **ids._asdict()) for name, ids in sorted(stored.topic_ids.items())],
+        sequences=[
+            v1.ProducerSequence(
+                topic=one.topic,
+                partition=one.partition,
+                producer_id=one.producer_id,
+                epoch=one.epoch,
+                last_sequence=one.last_sequence,
+                has_continued=one.has_continued,
+            )
+            for one in stored.tables.sequences
+        ],
+        transactional_ids=[v1.MovedTransactionalId(**one._asdict()) for one in stored.tables.transactional_ids],
+        handovers=map(_handover, stored.handovers),
+    )
+
+
+def _handover(stored: GroupHandover) -> v1.GroupHandover:
+    return v1.GroupHandover(
+        group=stored.group,
+        uses_consumer_protocol=stored.uses_consumer_protocol,
+        guests=stored.guests,
+        seat_member_id=stored.seat.member_id if stored.seat else "",
+        seat_generation=stored.seat.generation if stored.seat else 0,
+        is_complete=stored.is_complete,
+    )
