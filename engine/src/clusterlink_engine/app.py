@@ -50,6 +50,7 @@ from clusterlink_engine.observability.exposition import render
 from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.metrics import describe
 from clusterlink_engine.observability.problems import problem_metric
+from clusterlink_engine.observability.routes import route_metrics
 from clusterlink_engine.preflight.patience import StartPatience
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
@@ -359,6 +360,7 @@ class Process:
         families = [*await describe(self._local_worker, self._local, tracker, paused, self._turns), *_USAGE.collect()]
         if (leader := self.leader) is not None:
             families += former_source_metrics(leader.former_sources.all())
+            families += route_metrics(leader.state.routes.values(), leader.gateways)
             found = await findings(leader, await leader.overview.look())
             families.append(problem_metric((finding.link, finding.code) for finding in found))
         return await asyncio.to_thread(render, families, worker)

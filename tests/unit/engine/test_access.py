@@ -24,6 +24,7 @@ from clusterlink_proto import v1
 _READ = {
     *("GetEngine", "GetStatus", "GetHistory", "ListEvents", "ListConsumerGroups", "GetLinkReadiness"),
     "ListLocalTopics",
+    *("GetRoute", "ListRoutes", "ListRouteClients"),
     *("GetLink", "ListLinks", "CheckLink", "GetMirrorTopic", "ListMirrorTopics", "GetVerification"),
 }
 _OPERATE = {
@@ -40,6 +41,7 @@ _OPERATE = {
     ),
     *("FailoverMirrorTopic", "ReverseMirrorTopic", "TruncateAndRestoreMirrorTopic", "ChangeMirrorTopics"),
     *("VerifyMirrorTopics", "CancelVerification"),
+    *("Switchover", "CancelSwitchover"),
 }
 
 
@@ -64,7 +66,8 @@ def test_roles_are_as_they_are_documented() -> None:
     own = {name.rpartition("/")[2]: role for name, role in METHODS.items()}
     assert {name for name, role in own.items() if role is Role.VIEWER} == _READ
     assert {name for name, role in own.items() if role is Role.OPERATOR} == _OPERATE
-    assert {name for name, role in own.items() if role is Role.ADMIN} == own.keys() - _READ - _OPERATE
+    assert {name for name, role in own.items() if role is Role.GATEWAY} == {"SyncGateway"}
+    assert {name for name, role in own.items() if role is Role.ADMIN} == own.keys() - _READ - _OPERATE - {"SyncGateway"}
     assert {name.split("/")[1] for name in PUBLIC_METHODS} == {
         "grpc.health.v1.Health",
         "grpc.reflection.v1alpha.ServerReflection",
@@ -91,7 +94,7 @@ def test_deleting_many_mirror_topics_needs_the_role_that_deleting_one_needs() ->
 @pytest.mark.parametrize(("has", "needed"), list(itertools.product(Role, Role)))
 def test_a_role_includes_those_before_it(has: Role, needed: Role) -> None:
     order = [Role.VIEWER, Role.OPERATOR, Role.ADMIN]
-    if order.index(has) >= order.index(needed):
+    if has in (needed, Role.ADMIN) or (has in order and needed in order and order.index(has) >= order.index(needed)):
         authorize(Caller("a", has), "/s/PauseLink", needed)
         return
     with pytest.raises(

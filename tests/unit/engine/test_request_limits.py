@@ -82,8 +82,10 @@ def _fill(message: Any, path: tuple[FieldDescriptor, ...], text: str) -> None:
     """Give the field at the end of a path its largest size."""
     field, *below = path
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
+        has_texts = field.message_type.fields_by_name["key"].type == FieldDescriptor.TYPE_STRING
         for number in range(limit_of(field)):
-            getattr(message, field.name)[f"{number:03}{text}"[:1000]] = text[:1000]
+            key, value = (f"{number:03}{text}"[:1000], text[:1000]) if has_texts else (number, number)
+            getattr(message, field.name)[key] = value
     elif field.message_type is not None and field.is_repeated:
         for number in range(limit_of(field)):
             entry = getattr(message, field.name).add()

@@ -166,7 +166,7 @@ def audited(service: str, methods: Mapping[str, Method], leader: Leader) -> dict
             if not is_command(full_name, request):
                 return await run(request)
             owners = _owners(request, mirrors) if service == "MirrorTopicService" else {}
-            if route := leader.state.routes.get(_route_name(name, request)):
+            if service == "RouteService" and (route := leader.state.routes.get(_route_name(name, request))):
                 owners = {route.name: route.link}
             try:
                 response = await run(request)

@@ -48,7 +48,13 @@ class Gate:
         self.is_open = self._access.is_open
 
     def identify(
-        self, authorization: str | None, names: Iterable[str], host: str, *, allows_basic: bool = False, method: str = ""
+        self,
+        authorization: str | None,
+        names: Iterable[str],
+        host: str,
+        *,
+        allows_basic: bool = False,
+        method: str = "",
     ) -> Caller:
         """Return the caller of a request, and count the call.
 

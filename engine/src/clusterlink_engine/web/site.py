@@ -18,14 +18,13 @@ from starlette.routing import Route
 from starlette.types import ASGIApp
 
 from clusterlink_engine.api.access import authorize
-from clusterlink_engine.settings import Role
 from clusterlink_engine.api.errors import refusal_of
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.errors import ClusterlinkError, PermissionDeniedError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event
 from clusterlink_engine.observability.exposition import CONTENT_TYPE
-from clusterlink_engine.settings import Settings
+from clusterlink_engine.settings import Role, Settings
 from clusterlink_engine.web.backend import Backend, Execute, Result
 from clusterlink_engine.web.files import Files
 from clusterlink_engine.web.json_api import JsonApi, error_response

@@ -57,7 +57,9 @@ class Routes:
     def _new(self, spec: RouteSpec) -> Route:
         if spec.name in self._state.routes:
             raise AlreadyExistsError(
-                f'The route "{spec.name}" already exists; choose another name.', field="route.name", reason="ROUTE_EXISTS"
+                f'The route "{spec.name}" already exists; choose another name.',
+                field="route.name",
+                reason="ROUTE_EXISTS",
             )
         route_rules.check_link(self._state.link(spec.link, "route.link"))
         route_rules.check_beside(spec, self._state.routes.values())

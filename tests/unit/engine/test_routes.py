@@ -1,0 +1,322 @@
+"""Routes without brokers: their commands, their record, and the calls of their gateways."""
+
+import asyncio
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from clusterlink_engine.api import convert_routes
+from clusterlink_engine.api.access import hash_of, is_command
+from clusterlink_engine.api.gate import Gate
+from clusterlink_engine.errors import (
+    ClusterUnavailableError,
+    PermissionDeniedError,
+    RequestError,
+    Side,
+    TooManyCallsError,
+)
+from clusterlink_engine.lifecycle.commands.links import Links
+from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
+from clusterlink_engine.lifecycle.routes.clusters import RouteClusters
+from clusterlink_engine.lifecycle.routes.commands import Routes
+from clusterlink_engine.lifecycle.routes.enrollment import Enrollment
+from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS, GatewayReport, Gateways
+from clusterlink_engine.lifecycle.routes.history import RouteHistory
+from clusterlink_engine.model import route_rules
+from clusterlink_engine.model.resources import LinkMode, Stop
+from clusterlink_engine.model.routes import (
+    GroupHandover,
+    ProducerSequence,
+    ProducerTables,
+    RoutePhase,
+    RouteSpec,
+    Seat,
+    Switchover,
+    SwitchoverResult,
+)
+from clusterlink_engine.settings import Api, Limits
+from clusterlink_engine.state import records
+from clusterlink_proto import v1
+from tests.support.stored import LINK, mirror_topic, state_of
+
+_SYNC = "/clusterlink.v1.RouteService/SyncGateway"
+
+
+class FakeCluster:
+    def __init__(self, side, brokers, versions):
+        self.side, self.brokers, self.versions = side, brokers, versions
+        self.bootstrap_servers = [f"{side}:9092"]
+        self.is_down = False
+
+    async def metadata(self, _):
+        if self.is_down:
+            raise ClusterUnavailableError("down", side=self.side)
+        return SimpleNamespace(cluster_id=f"id-{self.side}", brokers=self.brokers)
+
+    async def capabilities(self):
+        return self
+
+
+class Engine:
+    """The parts of a leader for routes, with the mirror topics a and b, and the reversed one `back`."""
+
+    def __init__(self, mode=LinkMode.BIDIRECTIONAL):
+        mirrors = [mirror_topic(name, phase="ACTIVE") for name in "ab"]
+        back = mirror_topic("back", phase="ACTIVE", direction="LOCAL_TO_REMOTE")
+        self.state, _ = state_of(*mirrors, back, link=LINK.model_copy(update={"mode": mode}))
+        self.remote = FakeCluster(Side.REMOTE, [5, 1], {0: (0, 9), 1: (0, 3), 2: (0, 1)})
+        self.local = FakeCluster(Side.LOCAL, [1, 2], {0: (3, 12), 1: (4, 17)})
+        flow = SimpleNamespace(
+            source=SimpleNamespace(cluster=self.remote), destination=SimpleNamespace(cluster=self.local)
+        )
+        self.clusters = RouteClusters(self.state, SimpleNamespace(find=lambda _: SimpleNamespace(inbound=flow)))
+        self.routes = Routes(self.state, self.clusters)
+        self.now = 0.0
+        self.gateways = Gateways(self.state, lambda: self.now)
+        self.enrollment = Enrollment(self.state, self.gateways)
+
+    @property
+    def route(self):
+        return self.state.routes["apps"]
+
+    async def create(self, **fields):
+        spec = RouteSpec(**{"name": "apps", "link": "l", "advertise": "kafka:9192", "topics": ("a",), **fields})
+        return await self.routes.create(spec, validate_only=False)
+
+    async def sync(self, incarnation="first", *, name="g", wait=0.0, **fields):
+        return await self.enrollment.sync(GatewayReport("apps", name, incarnation, **fields), wait)
+
+    async def begin(self):
+        switchover = Switchover(attempt=1, to=Side.LOCAL, max_pause_ms=5000, deadline=7000)
+        await self.state.write(self.route.entering(RoutePhase.PREPARING, switchover=switchover))
+
+
+@pytest.fixture
+async def engine():
+    found = Engine()
+    await found.create()
+    return found
+
+
+async def refusal(call):
+    with pytest.raises(RequestError) as caught:
+        await call
+    return caught.value
+
+
+async def test_a_new_route_has_all_that_a_gateway_needs(engine):
+    orders = convert_routes.orders(engine.route, 0)
+    assert (orders.active, orders.generation, orders.phase) == (v1.ROUTE_SIDE_REMOTE, 1, v1.ROUTE_PHASE_READY)
+    assert (orders.cluster_id, list(orders.bootstrap_servers)) == ("id-remote", ["remote:9092"])
+    assert dict(orders.broker_ports) == {1: 9193, 2: 9194, 5: 9195}
+    assert list(orders.apis) == [v1.ApiRange(api_key=0, min_version=3, max_version=9)]
+    assert list(orders.topics) == [v1.RouteTopic(name="a", shown_id="s", active_id="s")]
+
+
+async def test_a_route_begins_where_its_topics_are_written(engine):
+    route = await engine.create(name="other", advertise="kafka:9292", topics=("back",))
+    assert (route.active, route.cluster_id) == (Side.LOCAL, "id-local")
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason", "field"),
+    [
+        ({"name": "apps"}, "ROUTE_EXISTS", "route.name"),
+        ({"name": "a/b"}, "INVALID_ARGUMENT", "route.name"),
+        ({"link": "none"}, "LINK_NOT_FOUND", "route.link"),
+        *(
+            ({"advertise": text}, "INVALID_ARGUMENT", "route.advertise")
+            for text in ("", "kafka", "kafka:0", "a:1,b:2", "SSL://a:1", "0.0.0.0:1", "[::]:1", "kafka:65534")
+        ),
+        ({"advertise": "KAFKA:9194"}, "PORT_IN_USE", "route.advertise"),
+        ({"topics": ("a", "b")}, "TOPIC_IN_OTHER_ROUTE", "route.topics"),
+        ({"topics": ()}, "TOPIC_IN_OTHER_ROUTE", "route.topics"),
+        ({"topics": ("none",)}, "NOT_A_MIRROR_TOPIC", "route.topics"),
+        ({"topics": ("b", "back")}, "MIXED_DIRECTIONS", "route.topics"),
+        ({"max_pause_ms": -1}, "INVALID_ARGUMENT", "route.max_pause_ms"),
+    ],
+)
+async def test_a_bad_route_is_refused(engine, fields, reason, field):
+    error = await refusal(engine.create(**{"name": "other", "advertise": "kafka:9292", "topics": ("b",), **fields}))
+    assert (error.reason, error.field) == (reason, field)
+    assert list(engine.state.routes) == ["apps"]
+
+
+async def test_a_route_needs_a_bidirectional_link():
+    assert (await refusal(Engine(LinkMode.DESTINATION).create())).reason == "LINK_NOT_BIDIRECTIONAL"
+
+
+async def test_routes_and_gateways_are_limited(engine, monkeypatch):
+    monkeypatch.setattr(route_rules, "MAX_ROUTES", 1)
+    assert (await refusal(engine.create(name="other"))).reason == "LIMIT_EXCEEDED"
+    for number in range(route_rules.MAX_GATEWAYS):
+        await engine.sync(str(number), name=str(number))
+    assert (await refusal(engine.sync())).reason == "LIMIT_EXCEEDED"
+    assert await engine.sync("restarted", name="0")
+
+
+async def test_brokers_keep_their_ports_and_new_ones_skip_other_routes(engine):
+    await engine.create(name="other", advertise="kafka:9196", topics=("b",))
+    before = engine.route
+    await engine.clusters.refresh(before)
+    assert engine.route is before
+    engine.remote.is_down, engine.local.brokers = True, [0]
+    await engine.clusters.refresh(before)
+    assert engine.route.broker_ports == {**before.broker_ports, 0: 9200}
+    assert (engine.route.apis, engine.route.revision) == (before.apis, before.revision + 1)
+
+
+async def test_clients_keep_seeing_the_first_id_of_a_topic(engine):
+    await engine.state.write(engine.route.changed(active=Side.LOCAL))
+    await engine.clusters.refresh(engine.route)
+    assert engine.route.topic_ids == {"a": ("s", "m")}
+    await engine.state.write(gone=["mirror/a"])
+    await engine.clusters.refresh(engine.route)
+    assert engine.route.topic_ids == {"a": ("s", "m")}
+
+
+async def test_an_update_changes_only_the_listed_fields(engine):
+    wanted = RouteSpec(name="apps", link="", advertise="", topics=("a", "b"), max_pause_ms=900)
+    await engine.routes.update(wanted, ["max_pause_ms"], validate_only=True)
+    route = await engine.routes.update(wanted, ["topics"], validate_only=False)
+    assert (route.topics, route.max_pause_ms, list(route.topic_ids)) == (("a", "b"), 5000, ["a", "b"])
+    for fields in ([], ["link"]):
+        assert (await refusal(engine.routes.update(wanted, fields, validate_only=False))).field == "update_mask"
+    reversed_only = wanted.model_copy(update={"topics": ("back",)})
+    error = await refusal(engine.routes.update(reversed_only, ["topics"], validate_only=False))
+    assert error.reason == "MIXED_DIRECTIONS"
+
+
+async def test_a_route_protects_its_link_and_gateways_protect_their_route(engine):
+    links = Links(engine.state, None, None, None, Limits(), None)
+    assert (await refusal(links.delete("l"))).reason == "LINK_HAS_ROUTES"
+    await engine.sync()
+    assert (await refusal(engine.routes.delete("apps", force=False))).reason == "ROUTE_HAS_GATEWAYS"
+    await engine.routes.delete("apps", force=True)
+    assert (await refusal(engine.sync())).reason == "ROUTE_NOT_FOUND"
+
+
+async def test_a_running_switchover_allows_only_a_failover(engine):
+    await engine.begin()
+    lags = SimpleNamespace(ask_sources=lambda _: asyncio.sleep(0))
+    stops = StopCommands(engine.state, None, SimpleNamespace(statuses=lambda _: {}), None, lags)
+    promoted = await stops.stop_when_equal(["a", "b"], "", OrderlyStop(Stop.PROMOTE), validate_only=False)
+    assert [outcome.error and outcome.error.reason for outcome in promoted] == ["SWITCHOVER_RUNNING", None]
+    for (outcome,) in (
+        await stops.stop_when_equal(["a"], "", OrderlyStop(Stop.REVERSE_AND_START), validate_only=False),
+        await stops.cancel(["a"], "", validate_only=False),
+    ):
+        assert outcome.error.reason == "SWITCHOVER_RUNNING"
+    assert (await stops.failover(["a"], "", validate_only=True))[0].error is None
+    assert (await refusal(engine.routes.delete("apps", force=True))).reason == "SWITCHOVER_RUNNING"
+
+
+async def test_a_gateway_is_stored_before_it_gets_orders_and_waits_for_newer_ones(engine):
+    route = await engine.sync()
+    assert route.gateways == {"g": "first"}
+    assert await engine.sync(known_revision=route.revision, wait=0.01) is None
+    waiting = asyncio.create_task(engine.sync(known_revision=route.revision, wait=60))
+    await asyncio.sleep(0)
+    await engine.begin()
+    assert (await waiting).phase is RoutePhase.PREPARING
+
+
+async def test_only_the_latest_report_about_the_current_phase_confirms_it(engine):
+    before = (await engine.sync()).revision
+    await engine.begin()
+    await engine.sync(number=1, known_revision=before, confirms=True, arrived_guests=frozenset("x"))
+    assert (engine.gateways.unconfirmed(engine.route), engine.gateways.arrived_guests(engine.route)) == (["g"], set())
+    await engine.sync(number=3, known_revision=engine.route.revision, confirms=True)
+    await engine.sync(number=2, known_revision=engine.route.revision)
+    assert engine.gateways.unconfirmed(engine.route) == []
+    assert Gateways(engine.state).unconfirmed(engine.route) == ["g"]  # A new leader.
+
+
+async def test_a_restarted_gateway_replaces_the_old_process_and_ends_a_switchover(engine):
+    await engine.sync()
+    await engine.begin()
+    await engine.sync(known_revision=engine.route.revision, confirms=True)
+    await engine.sync("second")
+    assert engine.gateways.unconfirmed(engine.route) == ["g"]
+    assert engine.route.switchover.rollback_reason == 'The gateway "g" was restarted.'
+    assert (await refusal(engine.sync(known_revision=1))).reason == "GATEWAY_REPLACED"
+    await engine.sync(known_revision=1, is_leaving=True)
+    assert engine.route.gateways == {"g": "second"}
+
+
+async def test_a_gateway_that_has_left_is_not_added_by_a_late_report(engine):
+    await engine.sync()
+    await engine.begin()
+    await engine.sync(number=2, is_leaving=True, abandoned_attempt=1)
+    assert await engine.sync(number=1, known_revision=1) is None
+    assert engine.route.gateways == {}
+    assert "released the writes" in engine.route.switchover.rollback_reason
+
+
+async def test_only_a_silent_gateway_can_be_declared_dead(engine):
+    await engine.sync()
+    with pytest.raises(RequestError, match="not dead"):
+        engine.enrollment.without_dead(engine.route, ["g"])
+    engine.now += SILENT_SECONDS + 1
+    assert convert_routes.route(engine.route, engine.gateways).gateways[0].is_silent
+    assert engine.enrollment.without_dead(engine.route, ["g", "unknown"]).gateways == {}
+
+
+async def test_orders_have_a_time_limit_only_while_gateways_may_release(engine):
+    await engine.begin()
+    route, limits = engine.route, []
+    for phase in (RoutePhase.DRAINING, RoutePhase.HOLDING, RoutePhase.COMMITTING):
+        route = route.entering(phase)
+        limits.append(convert_routes.orders(route, 4000).release_after_ms)
+    assert limits == [3000, 3000, 0]
+    with pytest.raises(ValueError, match="cannot follow"):
+        route.entering(RoutePhase.READY)
+
+
+def test_the_api_has_all_phases_and_results():
+    assert v1.RoutePhase.keys()[1:] == [f"ROUTE_PHASE_{phase}" for phase in RoutePhase]
+    assert v1.SwitchoverResult.keys()[1:] == [f"SWITCHOVER_RESULT_{result}" for result in SwitchoverResult]
+
+
+async def test_the_record_of_a_route_is_read_as_it_was_written(engine):
+    await engine.begin()
+    route = engine.route.changed(
+        tables=ProducerTables(sequences=(ProducerSequence("a", 0, 1 << 60, 0, 7),)),
+        handovers=(GroupHandover(group="g", guests=("m",), seat=Seat("seat", 1)),),
+    )
+    data = records.encode("route/apps", route)
+    assert json.loads(data)["version"] == 10
+    assert records.decode("route/apps", data) == route
+    orders = convert_routes.orders(route, 0)
+    assert (orders.sequences[0].producer_id, orders.handovers[0].seat_member_id) == (1 << 60, "seat")
+
+
+async def test_the_history_has_gateways_and_the_end_of_a_switchover(engine):
+    events = []
+    engine.state.listeners.append(RouteHistory(engine.state, lambda event, _: events.append(event)))
+    await engine.sync()
+    await engine.begin()
+    ended = engine.route.switchover.model_copy(update={"result": SwitchoverResult.ROLLED_BACK, "message": "Too slow."})
+    await engine.state.write(engine.route.entering(RoutePhase.READY, switchover=ended))
+    await engine.sync(is_leaving=True)
+    assert [event.state for event in events] == ["GATEWAY_JOINED", "SWITCHOVER_ROLLED_BACK", "GATEWAY_LEFT"]
+    assert (events[1].link, events[1].message) == ("l", 'Route "apps": The switchover was rolled back. Too slow.')
+
+
+def test_gateways_have_their_own_role_and_limits():
+    tokens = [{"name": role, "role": role, "sha256": hash_of(role)} for role in ("gateway", "operator")]
+    gate = Gate(Api(tokens=tokens, max_calls_per_second=1, max_concurrent_calls=1), lambda: 0.0, lambda *_: None)
+    operator = gate.identify("Bearer operator", [], "h")
+    with gate.slot(operator):
+        for _ in range(3):
+            gateway = gate.identify("Bearer gateway", [], "h", method=_SYNC)
+            with gate.slot(gateway, _SYNC):
+                gate.authorize(gateway, _SYNC, v1.GatewayReport())
+    with pytest.raises(TooManyCallsError):
+        gate.identify("Bearer operator", [], "h", method=_SYNC)
+    with pytest.raises(PermissionDeniedError):
+        gate.authorize(operator, _SYNC, v1.GatewayReport())
+    with pytest.raises(PermissionDeniedError):
+        gate.authorize(gateway, "/clusterlink.v1.RouteService/Switchover", v1.SwitchoverRequest(validate_only=True))
+    assert not is_command(_SYNC, v1.GatewayReport())
