@@ -109,6 +109,8 @@ async def test_a_new_route_has_all_that_a_gateway_needs(engine):
     orders = convert_routes.orders(engine.route, 0)
     assert (orders.active, orders.generation, orders.phase) == (v1.ROUTE_SIDE_REMOTE, 1, v1.ROUTE_PHASE_READY)
     assert (orders.cluster_id, list(orders.bootstrap_servers)) == ("id-remote", ["remote:9092"])
+    switched = convert_routes.orders(engine.route.changed(active=Side.LOCAL), 0)
+    assert (switched.cluster_id, switched.active_cluster_id) == ("id-remote", "id-local")
     assert dict(orders.broker_ports) == {1: 9193, 2: 9194, 5: 9195}
     assert list(orders.apis) == [v1.ApiRange(api_key=0, min_version=3, max_version=9)]
     assert list(orders.topics) == [v1.RouteTopic(name="a", shown_id="s", active_id="s")]

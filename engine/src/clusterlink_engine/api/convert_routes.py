@@ -125,6 +125,7 @@ def orders(stored: Route, now_ms: int) -> v1.GatewayOrders:
         advertise=stored.advertise,
         broker_ports=stored.broker_ports,
         cluster_id=stored.cluster_id,
+        active_cluster_id=stored.cluster_ids.get(stored.active, ""),
         bootstrap_servers=stored.bootstrap_servers.get(stored.active, ()),
         apis=[
             v1.ApiRange(api_key=key, min_version=lowest, max_version=highest)

@@ -15,6 +15,7 @@ from clusterlink_engine.api.former_sources import add_former_source
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.readiness import get_link_readiness, preview_findings
 from clusterlink_engine.api.request_limits import check_link_update
+from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.topic_problems import diagnose, problem_of
 from clusterlink_engine.api.verifications import verification_methods
 from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
@@ -55,6 +56,7 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
             **_restore_methods(leader),
             **verification_methods(leader.verifications),
         },
+        "RouteService": route_methods(leader),
     }
 
 

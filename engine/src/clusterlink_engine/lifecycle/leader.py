@@ -24,6 +24,14 @@ from clusterlink_engine.lifecycle.commands.verifications import Verifications
 from clusterlink_engine.lifecycle.permission_watch import PermissionWatch
 from clusterlink_engine.lifecycle.readiness.report import Readiness
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
+from clusterlink_engine.lifecycle.routes.checks import Checks
+from clusterlink_engine.lifecycle.routes.clusters import RouteClusters
+from clusterlink_engine.lifecycle.routes.commands import Routes
+from clusterlink_engine.lifecycle.routes.enrollment import Enrollment
+from clusterlink_engine.lifecycle.routes.gateways import Gateways
+from clusterlink_engine.lifecycle.routes.history import RouteHistory
+from clusterlink_engine.lifecycle.routes.launch import Launch
+from clusterlink_engine.lifecycle.routes.switchover import Switchovers
 from clusterlink_engine.lifecycle.status.chronicle import Chronicle
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
@@ -71,6 +79,12 @@ class Leader:
         permissions: Checks of the permissions of links.
         readiness: Readiness of links for a failover.
         overview: Lag and throughput of all links and mirror topics, also of the last hour.
+        routes: Commands for routes.
+        gateways: Latest reports of the gateways.
+        enrollment: Takes the calls of gateways.
+        route_checks: Checks of routes and their clients.
+        launch: Checks and starts switchovers.
+        switchovers: Drives routes from their stored phase back to READY.
         journal: Takes new events.
         events: Reads the events of this engine.
         turns: Used by callers for work that takes long.
@@ -165,6 +179,26 @@ class Leader:
         self.readiness = Readiness(
             state, local_worker, self.coordinator, self.lags, self.permissions, turns=turns, tasks=self._tasks
         )
+        self._build_routes()
+
+    def _build_routes(self) -> None:
+        state, worker = self.state, self.local_worker
+        state.listeners.append(RouteHistory(state, self.journal.add))
+        self._route_clusters = RouteClusters(state, worker)
+        self.routes = Routes(state, self._route_clusters)
+        self.gateways = Gateways(state)
+        self.enrollment = Enrollment(state, self.gateways)
+        self.route_checks = Checks(
+            state,
+            worker,
+            self.coordinator,
+            self.gateways,
+            lags=self.lags,
+            state_tracker=self.state_tracker,
+            local_security=self.local_cluster,
+        )
+        self.switchovers = Switchovers(state, worker, self.coordinator, self.gateways, self._tasks)
+        self.launch = Launch(state, self.enrollment, self._route_clusters, self.route_checks, self.switchovers)
 
     def start(self) -> None:
         """Continue all unfinished operations, and start the loops."""
@@ -180,6 +214,8 @@ class Leader:
         self._tasks.start("permissions", self.permissions.run())
         self._tasks.start("state topic", self.state.keep())
         self._tasks.start("guarding mirror topics with ACLs", self.guard.run())
+        self._tasks.start("watching the clusters of routes", self._route_clusters.run())
+        self._tasks.start("switchovers", self.switchovers.run())
 
     async def close(self) -> None:
         """Stop the loops. The next leader continues the unfinished operations."""

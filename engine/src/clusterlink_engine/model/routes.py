@@ -210,6 +210,8 @@ class Route(RouteSpec):
     """1, plus the number of completed switchovers."""
     cluster_id: str
     """Cluster id that clients see. Immutable."""
+    cluster_ids: dict[Side, str] = Field(default_factory=dict)
+    """Real ids of both clusters. Immutable."""
     broker_ports: dict[int, int] = Field(default_factory=dict)
     """Advertised ports by broker id. An id keeps its port for ever."""
     apis: dict[int, tuple[int, int]] = Field(default_factory=dict)

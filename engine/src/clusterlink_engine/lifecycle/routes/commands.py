@@ -42,7 +42,8 @@ class Routes:
         def decide() -> Mapping[str, Route]:
             nonlocal route
             route = self._clusters.informed(self._new(spec), facts)
-            route = route.model_copy(update={"cluster_id": facts[route.active].cluster_id})
+            ids = {side: one.cluster_id for side, one in facts.items()}
+            route = route.model_copy(update={"cluster_id": ids[route.active], "cluster_ids": ids})
             if any(one.brokers - route.broker_ports.keys() for one in facts.values()):
                 raise InvalidArgumentError(
                     f"There are not enough ports after {spec.advertise} for all brokers; choose a lower port.",
