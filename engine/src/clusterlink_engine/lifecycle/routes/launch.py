@@ -24,7 +24,7 @@ class SwitchoverOptions(NamedTuple):
 
 
 class Launched(NamedTuple):
-    """Route after the command, what its checks have found, and whether a switchover to the wanted side runs."""
+    """Route after the command, what its checks have found, and whether it has started a switchover."""
 
     route: Route
     findings: Sequence[Finding] = ()
@@ -68,8 +68,8 @@ class Launch:
                     return Launched(self._state.route(name), findings)
                 if not validate_only:
                     await self._clusters.refresh(route)  # A topic or a broker may be only a moment old.
-            route = await self._switchovers.start(name, wanted.to, wanted.max_pause_ms, validate_only=validate_only)
-            return Launched(route, findings, is_started=route.is_switching and not validate_only)
+            after = await self._switchovers.start(name, wanted.to, wanted.max_pause_ms, validate_only=validate_only)
+            return Launched(after, findings, is_started=after.attempt > route.attempt and not validate_only)
 
     async def _without_dead(self, name: str, dead: Collection[str], *, validate_only: bool) -> Route:
         stored = self._state.route(name)
