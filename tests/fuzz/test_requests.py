@@ -77,9 +77,8 @@ def _fill_field(
     times = randomness.choice((1, 1, 2, 300)) if field.is_repeated else 1
     for _ in range(times if depth < 2 else min(times, 2)):
         if field.message_type is not None and field.message_type.GetOptions().map_entry:
-            getattr(message, field.name)[_value(randomness, field.message_type.fields[0], bootstrap)] = (
-                randomness.choice(_TEXTS)
-            )
+            key, value = (_value(randomness, one, bootstrap) for one in field.message_type.fields)
+            getattr(message, field.name)[key] = value
         elif field.message_type is not None:
             child = getattr(message, field.name).add() if field.is_repeated else getattr(message, field.name)
             child.SetInParent()

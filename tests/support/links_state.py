@@ -13,6 +13,7 @@ class LinksState:
     def __init__(self, *links: Link, can_encrypt: bool = True) -> None:
         self.links = {link.name: link for link in links}
         self.mirrors: dict[str, Any] = {}
+        self.routes: dict[str, Any] = {}
         self.can_encrypt = can_encrypt
 
     def link(self, name: str) -> Link:

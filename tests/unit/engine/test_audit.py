@@ -123,8 +123,9 @@ async def reported(service: str, method: str, request: Any, response: Any) -> li
     """Return the events of a command that returns or raises `response`."""
     found: list[Event] = []
     mirrors = {name: SimpleNamespace(link=link) for name, link in (("orders", "dr"), ("bills", "dr"), ("far", "eu"))}
+    routes = {"apps": SimpleNamespace(name="apps", link="dr")}
     journal = SimpleNamespace(add=lambda event, _: found.append(event))
-    leader: Any = SimpleNamespace(journal=journal, state=SimpleNamespace(mirrors=mirrors))
+    leader: Any = SimpleNamespace(journal=journal, state=SimpleNamespace(mirrors=mirrors, routes=routes))
 
     async def run(_: Any) -> Any:
         if isinstance(response, BaseException):
@@ -224,3 +225,16 @@ async def test_calls_that_change_nothing_are_not_events() -> None:
     assert await reported("MirrorTopicService", "FailoverMirrorTopic", check, v1.MirrorTopic()) == []
     many = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_FAILOVER, validate_only=True)
     assert await reported("MirrorTopicService", "ChangeMirrorTopics", many, v1.ChangeMirrorTopicsResponse()) == []
+
+
+async def test_commands_for_routes_name_the_route_and_its_link():
+    request = v1.SwitchoverRequest(name="apps", accept_risks=True)
+    (event,) = await reported("RouteService", "Switchover", request, v1.SwitchoverResponse(is_started=True))
+    assert (event.link, event.mirror_topics) == ("dr", ())
+    assert event.message == 'Route "apps": Started a switchover. Risks that the checks find are accepted.'
+    (event,) = await reported("RouteService", "Switchover", request, v1.SwitchoverResponse(findings=[{"code": "X"}]))
+    assert event.message == 'Route "apps": Started no switchover: the checks found X.'
+    creation = v1.CreateRouteRequest(route={"name": "new", "link": "eu"})
+    (event,) = await reported("RouteService", "CreateRoute", creation, v1.Route())
+    assert (event.link, event.message) == ("eu", 'Route "new": Created the route.')
+    assert await reported("RouteService", "SyncGateway", v1.GatewayReport(route="apps"), v1.GatewayOrders()) == []

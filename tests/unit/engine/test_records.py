@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from clusterlink_engine.errors import StateError, StateTooNewError
+from clusterlink_engine.errors import Side, StateError, StateTooNewError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.resources import (
@@ -25,6 +25,7 @@ from clusterlink_engine.model.resources import (
     SyncedGroup,
     TopicConfigSync,
 )
+from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import Grant, ShardAssignment, Worker
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.state import records
@@ -96,6 +97,7 @@ SAVED = SavedOffsets(name="orders", offsets={"app": {0: (7, "text")}})
 GROUP = SyncedGroup(name="orders/a/b", topic_id="1" * 32, written={0: ((7, 0), (9, 2**32 - 1))}, copied={0: (9, 1)})
 DENIAL = GuardAcl(name="eu.orders")
 FORMER = FormerMirror(name="orders", link="eu")
+ROUTE = Route(name="apps", link="eu", advertise="kafka:9192", active=Side.REMOTE, cluster_id="c")
 CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
 
 
@@ -112,6 +114,7 @@ CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
         ("denial", DENIAL),
         ("group", GROUP),
         ("former", FORMER),
+        ("route", ROUTE),
         ("claim", CLAIM),
     ],
 )
@@ -129,7 +132,7 @@ def test_producer_ids_have_the_stored_name_that_earlier_engines_know() -> None:
 def test_every_kind_is_covered() -> None:
     assert [
         type(value)
-        for value in (LINK, MIRROR, DETACHED, PROGRESS, ASSIGNMENT, ACLS, SAVED, DENIAL, GROUP, FORMER, CLAIM)
+        for value in (LINK, MIRROR, DETACHED, PROGRESS, ASSIGNMENT, ACLS, SAVED, DENIAL, GROUP, FORMER, ROUTE, CLAIM)
     ] == list(records.KINDS.values())
 
 

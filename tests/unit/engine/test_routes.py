@@ -21,8 +21,10 @@ from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopComm
 from clusterlink_engine.lifecycle.routes.clusters import RouteClusters
 from clusterlink_engine.lifecycle.routes.commands import Routes
 from clusterlink_engine.lifecycle.routes.enrollment import Enrollment
+from clusterlink_engine.lifecycle.routes.findings import Finding
 from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS, GatewayReport, Gateways
 from clusterlink_engine.lifecycle.routes.history import RouteHistory
+from clusterlink_engine.lifecycle.routes.launch import Launch, SwitchoverOptions
 from clusterlink_engine.model import route_rules
 from clusterlink_engine.model.resources import LinkMode, Stop
 from clusterlink_engine.model.routes import (
@@ -35,6 +37,7 @@ from clusterlink_engine.model.routes import (
     Switchover,
     SwitchoverResult,
 )
+from clusterlink_engine.observability.routes import route_metrics
 from clusterlink_engine.settings import Api, Limits
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
@@ -263,6 +266,42 @@ async def test_only_a_silent_gateway_can_be_declared_dead(engine):
     engine.now += SILENT_SECONDS + 1
     assert convert_routes.route(engine.route, engine.gateways).gateways[0].is_silent
     assert engine.enrollment.without_dead(engine.route, ["g", "unknown"]).gateways == {}
+
+
+def launch_of(engine, *findings):
+    async def start(*_, validate_only):
+        if not validate_only and not engine.route.is_switching:
+            await engine.begin()
+        return engine.route
+
+    checks = SimpleNamespace(findings=lambda *_: asyncio.sleep(0, list(findings)))
+    return Launch(engine.state, engine.enrollment, engine.clusters, checks, SimpleNamespace(start=start))
+
+
+@pytest.mark.parametrize("validate_only", [False, True])
+@pytest.mark.parametrize(
+    ("refusals", "accepts", "starts"),
+    [([], False, True), ([False], False, False), ([False], True, True), ([False, True], True, False)],
+)
+async def test_findings_decide_whether_a_switchover_starts(engine, refusals, accepts, starts, validate_only):
+    findings = [Finding("CODE", "Text.", refuses) for refuses in refusals]
+    wanted = SwitchoverOptions(Side.LOCAL, accepts_risks=accepts)
+    launched = await launch_of(engine, *findings).run("apps", wanted, validate_only=validate_only)
+    assert launched.findings == findings
+    assert launched.is_started is engine.route.is_switching is (starts and not validate_only)
+
+
+async def test_a_switchover_can_be_repeated_to_remove_a_dead_gateway(engine):
+    launch, wanted = launch_of(engine), SwitchoverOptions(Side.LOCAL, dead_gateways=["g"])
+    assert not (await launch.run("apps", SwitchoverOptions(Side.REMOTE), validate_only=False)).route.is_switching
+    await engine.sync()
+    await engine.begin()
+    engine.now += SILENT_SECONDS + 1
+    await launch.run("apps", wanted, validate_only=True)
+    phase, silent = (family.samples[0] for family in route_metrics([engine.route], engine.gateways))
+    assert (phase.labels["phase"], silent.value) == ("PREPARING", 1)
+    assert not (await launch.run("apps", wanted, validate_only=False)).is_started
+    assert engine.route.gateways == {}
 
 
 async def test_orders_have_a_time_limit_only_while_gateways_may_release(engine):

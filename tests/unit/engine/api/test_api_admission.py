@@ -48,7 +48,8 @@ async def test_the_status_has_the_role_of_its_caller(directory: Path) -> None:
 
     async with serving(directory, tokens=known(*Role)) as server:
         server.calls.lead({"EngineService": {"GetStatus": status}})
-        assert [await asyncio.to_thread(role, server.address, TOKENS[each]) for each in Role] == [*Role]
+        readers = [Role.VIEWER, Role.OPERATOR, Role.ADMIN]
+        assert [await asyncio.to_thread(role, server.address, TOKENS[each]) for each in readers] == readers
 
 
 async def test_who_only_checks_needs_to_be_a_viewer(directory: Path) -> None:
