@@ -1,0 +1,201 @@
+"""The checks of a switchover name each client that cannot be moved, and let all others pass."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from clusterlink_engine.admin.group_members import Group, Member
+from clusterlink_engine.errors import ClusterTimeoutError, Side
+from clusterlink_engine.lifecycle.routes import findings
+from clusterlink_engine.lifecycle.routes.findings import Access, Facts, Finding, TopicFacts, Usage
+from clusterlink_engine.lifecycle.routes.gateways import RouteClient
+from clusterlink_engine.model.acls import Acl, denial
+from clusterlink_engine.model.lag import TopicLag
+from clusterlink_engine.model.producer_ids import shown_id, written_id
+from clusterlink_engine.model.route_tables import PartitionProducer, TransactionState
+from clusterlink_engine.model.routes import MAX_TABLE_ENTRIES, Route
+from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.replication.gap_strategy import transactional_ids
+from clusterlink_engine.wire.connection import CLIENT_ID
+
+_NOW = 10**12
+_ORDERS = frozenset({"orders"})
+_ROUTE = Route(name="apps", link="dr", advertise="kafka:9192", active=Side.REMOTE, cluster_id="a", gateways={"g": "1"})
+_CLIENT = RouteClient("app", "10.0.0.1", "", "g", ("orders",), ("orders",), ("billing",), ("m1",), ("tx",))
+_MEMBER = Member("m1", "app", "10.0.0.9", topics=_ORDERS)
+_STRANGER = Member("m2", "old-app", "10.0.0.2", topics=_ORDERS)
+_USAGE = Usage(
+    _NOW,
+    _ORDERS,
+    [_CLIENT],
+    {"billing": Group((_MEMBER,))},
+    [
+        PartitionProducer("orders", 0, written_id(shown_id(1, 1), 1), 0, 9, _NOW),
+        PartitionProducer("orders", 0, 2, 0, 9, _NOW),
+    ],
+    owners={2: "tx"},
+)
+_FACTS = Facts(_ROUTE, 5000, _USAGE, ["billing"], transactions={"tx": TransactionState(2, 0)})
+
+
+def _found(usage: dict[str, Any] | None = None, **changes: Any) -> list[Finding]:
+    return findings.ordered(findings.of_clients(replace(_FACTS, usage=replace(_USAGE, **usage or {}), **changes)))
+
+
+def _is_one(found: list[Finding], code: str, *words: str, refuses: bool = True) -> None:
+    assert [(finding.code, finding.refuses) for finding in found] == [(code, refuses)]
+    assert [word for word in words if word not in found[0].message] == []
+
+
+def _acl(user: str = "app", name: str = "orders", pattern: str = "LITERAL", operation: str = "READ") -> Acl:
+    changes = {"principal": f"User:{user}", "pattern_type": pattern, "permission_type": "ALLOW"}
+    return denial(name, operation).model_copy(update=changes)
+
+
+def test_clients_behind_the_gateways_pass() -> None:
+    assert _found() == []
+    assert list(findings.of_gateways(_ROUTE, [], [])) == []
+
+
+def test_a_dead_cluster_points_to_the_failover_only_if_it_is_the_active_one() -> None:
+    _is_one([findings.unreachable(_ROUTE, Side.REMOTE, "Refused.")], "ACTIVE_CLUSTER_UNAVAILABLE", "mirror failover")
+    assert "failover" not in findings.unreachable(_ROUTE, Side.LOCAL, "Refused.").message
+    _is_one([findings.unchecked(ClusterTimeoutError("No response.", side=Side.LOCAL))], "CHECK_FAILED", "Try again")
+
+
+def test_gateways_must_exist_and_report_all_clients() -> None:
+    _is_one(list(findings.of_gateways(_ROUTE.changed(gateways={}), [], [])), "NO_GATEWAY", "serve --route apps")
+    _is_one(list(findings.of_gateways(_ROUTE, ["g"], [])), "GATEWAY_SILENT", '"g"')
+    _is_one(list(findings.of_gateways(_ROUTE, [], ["g"])), "TOO_MANY_CLIENTS", '"g"')
+
+
+@pytest.mark.parametrize(
+    ("state", "records", "milliseconds", "codes"),
+    [
+        (MirrorTopicState.ACTIVE, 900, 2000, []),
+        (MirrorTopicState.DEGRADED, 0, 60_000, []),
+        (MirrorTopicState.ACTIVE, 1, 60_000, ["TOPIC_LAGS"]),
+        (MirrorTopicState.PAUSED, 1, 60_000, ["TOPIC_NOT_ACTIVE"]),
+    ],
+)
+def test_topics_must_be_mirrored(state: MirrorTopicState, records: int, milliseconds: int, codes: list[str]) -> None:
+    topics = {"orders": TopicFacts(state, TopicLag(records, 1, 0, _NOW, milliseconds))}
+    assert [finding.code for finding in findings.of_topics(_ROUTE, topics)] == codes
+
+
+def test_topics_must_exist() -> None:
+    found = findings.of_topics(_ROUTE.changed(topics=("orders",)), {})
+    assert [finding.code for finding in found] == ["NO_TOPICS", "TOPIC_NOT_ACTIVE"]
+
+
+@pytest.mark.parametrize(
+    ("group", "member"), [("audit", _STRANGER), ("billing", _STRANGER._replace(topics=frozenset()))]
+)
+def test_a_member_past_the_gateways_is_named(group: str, member: Member) -> None:
+    _is_one(
+        _found({"groups": {group: Group((member,))}}), "CLIENT_PAST_GATEWAY", '"old-app" at 10.0.0.2', group, ":9192"
+    )
+
+
+@pytest.mark.parametrize(
+    "member",
+    [
+        _STRANGER._replace(topics=frozenset({"other"})),
+        _STRANGER._replace(has_left=True),
+        _STRANGER._replace(client_id=CLIENT_ID),
+    ],
+)
+def test_other_members_are_not_in_the_way(member: Member) -> None:
+    assert _found({"groups": {"audit": Group((member,))}}) == []
+
+
+@pytest.mark.parametrize(
+    ("age", "has_changed", "counts"),
+    [(29_000, False, True), (30_000, False, False), (-(10**7), False, False), (10**9, True, True)],
+)
+def test_a_producer_past_the_gateways_counts_until_it_has_stopped(age: int, has_changed: bool, counts: bool) -> None:
+    producers = [PartitionProducer("orders", 0, 77, 0, 5, _NOW - age)]
+    found = _found({"producers": producers, "changed": frozenset({77} if has_changed else ())})
+    assert ["id 77 writes to" in finding.message for finding in found] == [True] * counts
+
+
+def test_a_transactional_producer_past_the_gateways_is_named_but_not_the_engine() -> None:
+    producers = [PartitionProducer("orders", 0, 77, 4, -1, _NOW)]
+    _is_one(_found({"producers": producers, "owners": {77: "legacy"}}), "CLIENT_PAST_GATEWAY", '"legacy"', '"orders"')
+    assert _found({"producers": producers, "owners": {77: transactional_ids("state", 4)[0]}}) == []
+    assert _found({"producers": producers}) == []
+
+
+def test_weak_producers_only_ask() -> None:
+    weak = replace(_CLIENT, lacks_idempotence=True)
+    _is_one(_found({"clients": [weak, weak]}), "NO_IDEMPOTENCE", '"app" at 10.0.0.1', refuses=False)
+    _is_one(_found({"clients": [replace(weak, uses_acks_zero=True)]}), "ACKS_ZERO", '"app"', refuses=False)
+
+
+def test_all_topics_of_a_client_must_move() -> None:
+    both = frozenset({"orders", "other"})
+    _is_one(_found({"clients": [replace(_CLIENT, read_topics=("other",))]}), "TOPIC_OUTSIDE_ROUTE", '"app"', '"other"')
+    groups = {"billing": Group((_MEMBER._replace(topics=both),))}
+    _is_one(_found({"groups": groups}), "TOPIC_OUTSIDE_ROUTE", '"billing"', '"other"')
+    _is_one(_found(transactions={"tx": TransactionState(2, 0, topics=both)}), "TOPIC_OUTSIDE_ROUTE", '"tx"', '"other"')
+
+
+def test_only_groups_of_consumers_with_one_protocol_move() -> None:
+    _is_one(
+        _found({"groups": {"billing": Group((_MEMBER,), protocol_type="connect")}}), "GROUP_NOT_MOVABLE", '"connect"'
+    )
+    _is_one(_found({"groups": {"billing": Group((_MEMBER,), True)}}), "GROUP_NOT_MOVABLE", "classic members", '"app"')
+    assert _found({"groups": {"billing": Group((_MEMBER._replace(is_classic=False),), True)}}) == []
+    _is_one(_found(other_groups={"jobs": "share"}), "GROUP_NOT_MOVABLE", 'share group "jobs"')
+
+
+def test_the_target_must_be_free_except_for_seats() -> None:
+    _is_one(_found(target_groups={"billing": Group((_STRANGER,))}), "GROUP_ON_TARGET", '"billing"', '"old-app"')
+    assert _found(target_groups={"billing": Group((Member("seat", CLIENT_ID),))}) == []
+    _is_one(_found(target_transactions={"tx": TransactionState(9, 0, is_open=True)}), "TRANSACTION_ON_TARGET", '"tx"')
+
+
+def test_a_long_transaction_asks() -> None:
+    state = TransactionState(2, 0, is_open=True, started_at=_NOW - 9000)
+    _is_one(_found(transactions={"tx": state}), "LONG_TRANSACTION", '"tx"', "9 s", refuses=False)
+    assert _found(transactions={"tx": state}, max_pause_ms=10_000) == []
+    assert _found(transactions={"tx": state._replace(is_open=False)}) == []
+
+
+def test_too_many_producers_are_refused() -> None:
+    producers = [_USAGE.producers[0]._replace(partition=index) for index in range(MAX_TABLE_ENTRIES)]
+    _is_one(_found({"producers": producers}), "TOO_MANY_PRODUCERS", f"{MAX_TABLE_ENTRIES + 1:,} entries")
+
+
+def test_missing_permissions_of_the_engine_are_named() -> None:
+    _is_one(_found(denied=["READ on billing"]), "PERMISSION_MISSING", "READ on billing")
+    _is_one(_found(target_access=Access(unreadable=("ACLs",))), "ACCESS_NOT_COMPARED", "local", refuses=False)
+
+
+@pytest.mark.parametrize(("acls", "refuses"), [(None, True), ({_acl()}, True), ({_acl(name="other")}, False)])
+def test_a_missing_user_refuses_unless_acls_keep_it_from_the_route(acls: set[Acl] | None, refuses: bool) -> None:
+    old = Access(frozenset({("app", "SCRAM-SHA-256"), ("link", "SCRAM-SHA-256")}), frozenset(acls) if acls else None)
+    found = _found(old_access=old, target_access=Access(frozenset()), own_users=frozenset({"link"}))
+    _is_one(found, "USER_MISSING", '"app"', refuses=refuses)
+
+
+def test_missing_acls_and_quotas_ask() -> None:
+    old = Access(acls=frozenset({_acl(), _acl(name="other"), denial("orders")}))
+    _is_one(
+        _found(old_access=old, target_access=Access(acls=frozenset())), "ACLS_MISSING", f": {_acl()}.", refuses=False
+    )
+    wider = Access(acls=frozenset({_acl(name="ord", pattern="PREFIXED", operation="ALL")}))
+    assert _found(old_access=old, target_access=wider) == _found(old_access=old) == []
+    old = Access(quotas=frozenset({("user=app", "producer_byte_rate")}))
+    _is_one(
+        _found(old_access=old, target_access=Access(quotas=frozenset())), "QUOTAS_MISSING", "user=app", refuses=False
+    )
+
+
+def test_refusals_come_first_and_many_findings_are_counted() -> None:
+    clients = [replace(_CLIENT, client_id=f"app\n{index}", lacks_idempotence=True) for index in range(25)]
+    found = _found({"clients": clients}, denied=["READ"])
+    assert [finding.refuses for finding in found] == [True] + [False] * 21
+    assert "5 more findings" in found[-1].message
+    assert all(finding.message.isprintable() for finding in found)
