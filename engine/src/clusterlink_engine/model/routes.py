@@ -122,6 +122,8 @@ class GroupHandover(Stored):
     uses_consumer_protocol: bool = False
     guests: tuple[str, ...] = ()
     """Member ids."""
+    idle_guests: tuple[str, ...] = ()
+    """Those that have no partitions to give up, so that they count as arrived."""
     has_static_members: bool = False
     seat: Seat | None = None
     is_complete: bool = False
@@ -138,7 +140,7 @@ class Switchover(Stored):
     topics: tuple[str, ...] = ()
     """Mirror topics that move. They are fixed at the start."""
     groups: tuple[str, ...] = ()
-    """Consumer groups that move."""
+    """Consumer groups that move. The offset sync leaves them alone until this is emptied, after the switchover."""
     result: SwitchoverResult = SwitchoverResult.RUNNING
     message: str = ""
     """What it waits for, or why it is rolled back."""
