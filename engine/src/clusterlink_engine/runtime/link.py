@@ -194,6 +194,7 @@ class LinkRuntime:
             groups=lambda: self._view().groups,
             forget=listeners.leader.forget_groups,
             failed_over_within=partial(self._failed_over, direction),
+            is_moving=self._is_moving,
         )
         return ReplicationFlow(
             direction,
@@ -403,6 +404,11 @@ class LinkRuntime:
             and not mirror.paused
             and len(view.failures(mirror)) < mirror.partition_count
         )
+
+    def _is_moving(self, group: str) -> bool:
+        """Return whether the switchover of a route of this link looks after the offsets of a group."""
+        routes = self._view().routes.values()
+        return any(one.link == self.name and one.switchover and group in one.switchover.groups for one in routes)
 
     def _copying(self, direction: Direction, topic: str) -> Collection[int] | None:
         """Return the partitions of a mirror topic that are expected to catch up, or None if it was failed over."""

@@ -1,41 +1,204 @@
-"""Switchovers: drive each route from its stored phase back to READY."""
+"""Switchovers: drive each route from its stored phase back to READY.
 
-from clusterlink_engine.aio import Tasks
+Each phase has one step, which stores the next phase as its last action. So if a process dies at any point, the next
+leader repeats the step of the stored phase. A step may wait for as long as it likes. This loop watches it, and rolls
+the switchover back when `model.switchovers` has a reason.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+
+from clusterlink_engine.aio import Tasks, run_all
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
+from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
+from clusterlink_engine.lifecycle.commands.failback import prepare_failback
+from clusterlink_engine.lifecycle.routes import arrival, departure, producers
 from clusterlink_engine.lifecycle.routes.gateways import Gateways
-from clusterlink_engine.model.routes import Route, Side
+from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Parts, Step, now_ms
+from clusterlink_engine.model import switchovers
+from clusterlink_engine.model.resources import MirrorTopic, Stored
+from clusterlink_engine.model.routes import Route, RoutePhase
+from clusterlink_engine.retries import Backoff
 from clusterlink_engine.state.store import StateStore
+
+log = logging.getLogger(__name__)
+
+_STEPS: Mapping[RoutePhase, Callable[[Step], Awaitable[None]]] = {
+    RoutePhase.READY: departure.tidy_up,
+    RoutePhase.PREPARING: departure.prepare,
+    RoutePhase.DRAINING: departure.drain,
+    RoutePhase.HOLDING: departure.hold,
+    RoutePhase.COMMITTING: departure.commit,
+    RoutePhase.ROLLING_BACK: departure.unblock,
+    RoutePhase.REVERSING: arrival.reverse,
+    RoutePhase.COPYING_GROUPS: arrival.copy_groups,
+    RoutePhase.SETTLING: arrival.settle,
+}
+
+# Time between two changes of the stored message. Shorter phases pay no write for it.
+_MESSAGE_SECONDS = 1.0
+
+# Time between two looks at the producers of the tables. None is taken while writes are held.
+_TABLES_SECONDS = {RoutePhase.SETTLING: 0.3, RoutePhase.READY: 3.0, RoutePhase.PREPARING: 3.0}
+
+# Longest wait of a route at rest. Any change of a route ends it.
+_IDLE_SECONDS = 1.0
+
+# Time after which the active cluster counts as dead.
+_RESPONSE_SECONDS = 5.0
 
 
 class Switchovers:
     """Starts, continues and cancels the switchovers of all routes. It exists only in the process that leads."""
 
     def __init__(
-        self, state: StateStore, local_worker: LocalWorker, coordinator: Coordinator, gateways: Gateways, tasks: Tasks
+        self,
+        state: StateStore,
+        local_worker: LocalWorker,
+        coordinator: Coordinator,
+        gateways: Gateways,
+        tasks: Tasks,
+        waits_for: Callable[[str], str] = lambda _: "",
     ) -> None:
-        """Build the steps. None runs before `run`."""
+        """Set the parts of the leader. No step runs before `run`. See `Parts` for `waits_for`."""
+        self._parts = Parts(state, local_worker, coordinator, gateways, waits_for)
+        self._state = state
+        self._tasks = tasks
+        self._created = asyncio.Event()
+        self._driven: set[str] = set()
+        state.listeners.append(self._on_change)
 
-    async def run(self) -> None:
-        """Continue the switchovers of an earlier leader, and carry out new ones, until cancelled."""
+    # Commands.
 
     async def start(self, name: str, to: Side, max_pause_ms: int = 0, *, validate_only: bool = False) -> Route:
-        """Begin a switchover after the checks of its clients, and return the stored route.
+        """Begin a switchover, and return the stored route. The caller checks the clients.
 
         A route that is at this side, or on its way there, is not changed. 0 stands for the pause of the route.
 
         Raises:
             RequestError: The route is on its way to the other side, its active cluster does not respond, or its
                 mirror topics cannot be reversed.
+            KafkaError: A cluster has refused a request.
             StateError: Nothing was stored.
         """
-        raise NotImplementedError
+        state = self._state
+
+        def begin(route: Route) -> Route | None:
+            is_needed = switchovers.is_needed(route, to)
+            return switchovers.begun(route, to, max_pause_ms, state.mirrors, now_ms()) if is_needed else None
+
+        if (wanted := begin(state.route(name))) is not None:
+            mirror = switchovers.moving(wanted, state.mirrors)[0]
+            await self.require_active_cluster(wanted)
+            worker = self._parts.local_worker
+            await prepare_failback(state, worker, mirror, ignores_transactions=False, validate_only=validate_only)
+            if not validate_only:
+                await self._parts.store(name, begin)
+        return state.route(name)
+
+    async def require_active_cluster(self, route: Route) -> None:
+        """Raise FailedPreconditionError if the cluster that the clients of a route use does not respond."""
+        try:
+            async with asyncio.timeout(_RESPONSE_SECONDS):
+                cluster = self._parts.flow_from(route, route.active).source.cluster
+                await cluster.hedged(partial(cluster.metadata, []))
+        except (ClusterUnavailableError, TimeoutError) as error:
+            raise FailedPreconditionError(
+                f'The {route.active} cluster, which the route "{route.name}" leads to, does not respond. A switchover '
+                "needs both clusters. If that one is lost, use `clusterlink mirror failover`, and restart the "
+                "applications with the address of the other cluster.",
+                field="name",
+                reason="ACTIVE_CLUSTER_UNAVAILABLE",
+            ) from error
 
     async def cancel(self, name: str) -> Route:
-        """Begin to roll a switchover back, and return the stored route.
+        """Begin to roll a switchover back, and return the stored route. Without a switchover nothing is changed.
 
         Raises:
             RequestError: The point of no return has passed.
             StateError: Nothing was stored.
         """
-        raise NotImplementedError
+        mirrors = self._state.mirrors
+
+        def cancelled(route: Route) -> tuple[Route, Sequence[MirrorTopic]] | None:
+            if switchovers.has_passed(route, mirrors):
+                raise FailedPreconditionError(
+                    f'The switchover of the route "{name}" has passed its point of no return. Wait for its end, and '
+                    "then switch back.",
+                    field="name",
+                    reason="POINT_OF_NO_RETURN",
+                )
+            if not switchovers.can_roll_back(route, mirrors):
+                return None
+            return switchovers.rolling_back(route, mirrors, "The switchover was cancelled.", now_ms())
+
+        await self._parts.store(name, cancelled)
+        return self._state.route(name)
+
+    # Loops.
+
+    async def run(self) -> None:
+        """Continue the switchovers of an earlier leader, and carry out new ones, until cancelled."""
+        while True:
+            self._created.clear()
+            for name in self._state.routes.keys() - self._driven:
+                self._driven.add(name)
+                self._tasks.start(f'the switchover of the route "{name}"', self._drive(name))
+            await self._created.wait()
+
+    def _on_change(self, changes: Mapping[str, Stored | None]) -> None:
+        if any(isinstance(record, Route) and record.name not in self._driven for record in changes.values()):
+            self._created.set()
+
+    async def _drive(self, name: str) -> None:
+        """Take the step of each phase, for as long as the route exists."""
+        while (route := self._state.routes.get(name)) is not None:
+            step = Step(self._parts, route)
+            work = asyncio.create_task(run_all([step.persist(partial(_STEPS[route.phase], step)), _keep_tables(step)]))
+            try:
+                await self._watch(step)
+            finally:
+                work.cancel()
+                await asyncio.wait({work})
+            if (after := self._state.routes.get(name)) is not None and after.switchover is not None:
+                log.info("route %s is %s now. %s", name, after.phase, after.switchover.message)
+        self._driven.remove(name)
+
+    async def _watch(self, step: Step) -> None:
+        """Wait for the end of a phase. Meanwhile say what it waits for, and roll back if there is a reason."""
+        gateways, clock = self._parts.gateways, asyncio.get_running_loop().time
+        said_at = clock()
+        while step.is_current:
+            route = step.route
+            if not route.is_switching:
+                await gateways.news(_IDLE_SECONDS)
+            elif reason := switchovers.reason_to_roll_back(
+                route, self._state.mirrors, gateways.abandoning(route), step.obstacle, now_ms()
+            ):
+                await step.roll_back(reason)
+            elif clock() - said_at > _MESSAGE_SECONDS and step.obstacle != step.switchover.message:
+                await step.try_to_store(partial(switchovers.noted, message=step.obstacle))
+                said_at = clock()
+            else:
+                await gateways.news(LOOK_SECONDS)
+
+
+async def _keep_tables(step: Step) -> None:
+    """Note the producers that have continued on the active cluster, and drop the entries that have expired."""
+    if (seconds := _TABLES_SECONDS.get(step.route.phase)) is None:
+        return
+    backoff = Backoff(seconds, activity=f'reading the producers of the route "{step.route.name}"')
+    while True:
+        await asyncio.sleep(seconds)
+        route = step.route
+        try:
+            active = step.parts.flow_from(route, route.active).source.cluster
+            if (tables := await producers.refreshed_tables(active, route, now_ms())) != route.tables:
+                await step.store(partial(Route.changed, tables=tables))
+        except Exception:  # Whatever a cluster sends, the step of the phase has to go on.
+            await backoff.wait()
+        else:
+            backoff.reset()

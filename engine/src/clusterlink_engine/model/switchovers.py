@@ -1,0 +1,278 @@
+"""Rules of a switchover: its start, its point of no return, and its rollback. No I/O.
+
+The functions return the next records. Callers apply them to the stored ones inside a transaction of the state. Times
+are milliseconds since 1970.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import TypedDict, Unpack
+
+from clusterlink_engine.errors import FailedPreconditionError, Side
+from clusterlink_engine.model import route_rules, transitions
+from clusterlink_engine.model.resources import Cohort, MirrorTopic, Phase, Stop, Terms
+from clusterlink_engine.model.routes import (
+    IRREVERSIBLE,
+    GroupHandover,
+    PreparedId,
+    ProducerTables,
+    Route,
+    RoutePhase,
+    Seat,
+    Switchover,
+    SwitchoverResult,
+    source_side,
+)
+from clusterlink_engine.printable import some_of
+
+PREPARATION_MS = 60_000
+"""Time limit for the phase PREPARING, in which clients work."""
+
+_MAX_WARNINGS = 50
+
+_HELD = Terms(is_held=True, ignores_groups=True)
+
+Mirrors = Mapping[str, MirrorTopic]
+"""All mirror topics by name."""
+
+
+class SwitchoverChanges(TypedDict, total=False):
+    """Fields of a switchover that can change."""
+
+    groups: tuple[str, ...]
+    result: SwitchoverResult
+    message: str
+    deadline: int
+    pause_ms: int
+    cohort_id: str
+    rollback_reason: str
+    seats: dict[str, Seat]
+    prepared_ids: dict[str, PreparedId]
+    pending: ProducerTables
+
+
+def of(route: Route) -> Switchover:
+    """Return the switchover of a route that has had one."""
+    assert route.switchover is not None, route.name  # noqa: S101 - only a switchover leaves the phase READY
+    return route.switchover
+
+
+def moving(route: Route, mirrors: Mirrors) -> list[MirrorTopic]:
+    """Return the mirror topics of a switchover that still exist."""
+    return [mirrors[name] for name in of(route).topics if name in mirrors]
+
+
+def noted(route: Route, warnings: Sequence[str] = (), **changes: Unpack[SwitchoverChanges]) -> Route:
+    """Return the route with other values of its switchover, and more warnings."""
+    return route.changed(switchover=_changed(route, warnings, changes))
+
+
+def advanced(
+    route: Route, phase: RoutePhase, warnings: Sequence[str] = (), **changes: Unpack[SwitchoverChanges]
+) -> Route:
+    """Return the route in its next phase, in which it waits for nothing yet."""
+    return route.entering(phase, switchover=_changed(route, warnings, {"message": "", **changes}))
+
+
+def _changed(route: Route, warnings: Sequence[str], changes: SwitchoverChanges) -> Switchover:
+    kept = tuple(dict.fromkeys((*of(route).warnings, *warnings)))[:_MAX_WARNINGS]
+    return of(route).model_copy(update={**changes, "warnings": kept})
+
+
+# Before the point of no return.
+
+
+def is_needed(route: Route, to: Side) -> bool:
+    """Return whether a route is neither at a side nor on its way there.
+
+    Raises:
+        FailedPreconditionError: Another switchover has to end first.
+    """
+    if not route.is_switching:
+        return route.active is not to
+    if of(route).to is to and route.phase is not RoutePhase.ROLLING_BACK:
+        return False
+    raise FailedPreconditionError(
+        f'A switchover of the route "{route.name}" to the {of(route).to} cluster is in the phase {route.phase}; wait '
+        "for its end.",
+        field="name",
+        reason="SWITCHOVER_RUNNING",
+    )
+
+
+def begun(route: Route, to: Side, max_pause_ms: int, mirrors: Mirrors, now: int) -> Route:
+    """Return a READY route with a new switchover.
+
+    Raises:
+        FailedPreconditionError: Its mirror topics cannot be reversed now.
+    """
+    switchover = Switchover(
+        attempt=route.attempt + 1,
+        to=to,
+        max_pause_ms=max_pause_ms or route.max_pause_ms,
+        topics=tuple(mirror.name for mirror in route.mirrors_among(mirrors.values())),
+        # After a rollback, the offset sync may not have them back yet.
+        groups=route.switchover.groups if route.switchover else (),
+        started_at=now,
+    )
+    started = route.entering(RoutePhase.PREPARING, switchover=switchover)
+    if problem := _unfit(started, mirrors):
+        raise FailedPreconditionError(problem, field="name", reason="MIRROR_TOPIC_NOT_READY")
+    for mirror in moving(started, mirrors):
+        transitions.outcome(mirror, transitions.Command.REVERSE_AND_START)
+    return started
+
+
+def _unfit(route: Route, mirrors: Mirrors) -> str:
+    """Return why the mirror topics of a switchover cannot be reversed. Empty if they can."""
+    switchover = of(route)
+    covered = {mirror.name for mirror in route.mirrors_among(mirrors.values())}
+    if not switchover.topics:
+        return f'The route "{route.name}" has no mirror topics; create them first.'
+    if different := sorted(covered.symmetric_difference(switchover.topics)):
+        return f"These mirror topics were created or deleted during the switchover: {some_of(different)}. Try again."
+    phase = Phase.PROMOTING if switchover.cohort_id else Phase.ACTIVE
+    unfit = [
+        mirror.name
+        for mirror in moving(route, mirrors)
+        if mirror.phase is not phase or mirror.paused or _is_turned(mirror, route)
+    ]
+    if unfit and switchover.cohort_id:
+        return f"The reverse of these mirror topics was cancelled: {some_of(unfit)}. Check their state."
+    if unfit:
+        return (
+            f"These are not ACTIVE mirror topics of the {route.active} cluster: {some_of(unfit)}. Check their state, or "
+            "take them out of the route."
+        )
+    return ""
+
+
+def _is_turned(mirror: MirrorTopic, route: Route) -> bool:
+    return source_side(mirror.direction) is of(route).to
+
+
+def reversing(route: Route, mirrors: Mirrors, cohort_id: str) -> tuple[Route, list[MirrorTopic]]:
+    """Begin the reverse of all topics, after the gateways have promised to hold the writes.
+
+    Raises:
+        FailedPreconditionError: A mirror topic has changed.
+    """
+    if problem := _unfit(route, mirrors):
+        raise FailedPreconditionError(problem)
+    cohort = Cohort(id=cohort_id, size=len(of(route).topics))
+    found = [
+        transitions.stop_when_equal(mirror, Stop.REVERSE_AND_START, _HELD, cohort=cohort)
+        for mirror in moving(route, mirrors)
+    ]
+    return noted(route, cohort_id=cohort_id), [mirror for mirror in found if isinstance(mirror, MirrorTopic)]
+
+
+def has_passed(route: Route, mirrors: Mirrors) -> bool:
+    """Return whether a switchover has passed its point of no return, even if its phase does not show that yet.
+
+    A failover of all its topics during their reverse counts too: they had all records, and writes are still held.
+    """
+    if route.phase is not RoutePhase.COMMITTING or not of(route).cohort_id:
+        return route.phase in IRREVERSIBLE
+    phases = {Phase.STOPPED if _is_turned(mirror, route) else mirror.phase for mirror in moving(route, mirrors)}
+    return bool(phases & {Phase.SEALING, Phase.RELEASING, Phase.STOPPED}) and not phases & {
+        Phase.ACTIVE,
+        Phase.PROMOTING,
+    }
+
+
+def can_roll_back(route: Route, mirrors: Mirrors) -> bool:
+    """Return whether a switchover runs that neither has passed its point of no return nor rolls back already."""
+    return route.phase not in (RoutePhase.READY, RoutePhase.ROLLING_BACK) and not has_passed(route, mirrors)
+
+
+def reason_to_roll_back(route: Route, mirrors: Mirrors, abandoning: Collection[str], waits: str, now: int) -> str:
+    """Return why a switchover has to be rolled back now. Empty if it goes on.
+
+    Args:
+        route: The route.
+        mirrors: All mirror topics.
+        abandoning: Gateways that have released the writes by themselves.
+        waits: What the current step waits for.
+        now: Current time.
+    """
+    if not can_roll_back(route, mirrors):
+        return ""
+    switchover = of(route)
+    if reason := switchover.rollback_reason or _unfit(route, mirrors):
+        return reason
+    if route.phase is RoutePhase.PREPARING:
+        is_late = now > switchover.started_at + PREPARATION_MS
+        return f"The preparation has not ended after {PREPARATION_MS // 1000} s: {waits}." if is_late else ""
+    if now > switchover.deadline:
+        limit = f"{switchover.max_pause_ms / 1000:g} s"
+        return f"The pause has reached its limit of {limit}: {waits}. Remove the cause, or allow a longer pause."
+    if abandoning:
+        return f"These gateways have released the writes at their time limit: {some_of(sorted(abandoning))}; {waits}."
+    return ""
+
+
+def rolling_back(route: Route, mirrors: Mirrors, reason: str, now: int) -> tuple[Route, list[MirrorTopic]]:
+    """Give a switchover up, and cancel its reverse. Writes are released at once unless producers may be blocked."""
+    if route.phase is not RoutePhase.COMMITTING:
+        return rolled_back(noted(route, rollback_reason=reason), now), []
+    held = [one for one in moving(route, mirrors) if one.phase is Phase.PROMOTING and one.stopping.terms.is_held]
+    cancelled = [mirror for mirror in map(transitions.cancel, held) if isinstance(mirror, MirrorTopic)]
+    return advanced(route, RoutePhase.ROLLING_BACK, rollback_reason=reason), cancelled
+
+
+def rolled_back(route: Route, now: int) -> Route:
+    """Release the writes to the old cluster. The groups remain until their seats are left."""
+    return advanced(
+        route,
+        RoutePhase.READY,
+        result=SwitchoverResult.ROLLED_BACK,
+        message=of(route).rollback_reason,
+        pause_ms=_pause_ms(route, now),
+        prepared_ids={},
+        pending=ProducerTables(),
+    )
+
+
+def _pause_ms(route: Route, now: int) -> int:
+    switchover = of(route)
+    return max(now - switchover.deadline + switchover.max_pause_ms, 0) if switchover.deadline else 0
+
+
+# After the point of no return.
+
+
+def unwritable(route: Route, mirrors: Mirrors) -> list[str]:
+    """Return the topics that do not accept the writes of clients on the target yet."""
+    ending = (Phase.SEALING, Phase.RELEASING)
+    return [one.name for one in moving(route, mirrors) if one.phase in ending and not _is_turned(one, route)]
+
+
+def is_failed_over(route: Route, mirrors: Mirrors) -> bool:
+    """Return whether a user has given the old cluster up."""
+    return any(mirror.stop is Stop.FAILOVER for mirror in moving(route, mirrors))
+
+
+def switched(
+    route: Route, mirrors: Mirrors, handovers: Sequence[GroupHandover], warnings: Sequence[str], now: int
+) -> Route:
+    """Send the clients to the target, with all that the gateways need there."""
+    switchover = of(route)
+    there = route.changed(active=switchover.to, generation=route.generation + 1)
+    there = there.changed(
+        topic_ids=route_rules.topic_ids(there, mirrors.values()), tables=switchover.pending, handovers=tuple(handovers)
+    )
+    pause_ms = _pause_ms(route, now)
+    return advanced(there, RoutePhase.SETTLING, warnings, pause_ms=pause_ms, prepared_ids={}, pending=ProducerTables())
+
+
+def handed_over(route: Route, groups: Collection[str], warnings: Sequence[str]) -> Route:
+    """Note that groups do not wait for their guests any more."""
+    handovers = tuple(
+        one.model_copy(update={"is_complete": True}) if one.group in groups else one for one in route.handovers
+    )
+    return noted(route, warnings).changed(handovers=handovers)
+
+
+def completed(route: Route, warnings: Sequence[str]) -> Route:
+    """End a switchover, and give its groups back to the offset sync."""
+    return advanced(route, RoutePhase.READY, warnings, result=SwitchoverResult.COMPLETED, groups=(), seats={})
