@@ -3,6 +3,7 @@
 import struct
 from uuid import UUID
 
+from kafka.protocol.consumer.group import HeartbeatRequest
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 
 from clusterlink_engine.gateway.clients import Client
@@ -91,7 +92,7 @@ class Talk:
 
     def answer(self, message):
         assert self.sent is not None
-        return self._go_on(frame_of(message, self._version))
+        return self._go_on(frame_of(message, self.sent.API_VERSION))
 
     def got(self, kind):
         """Return the response for the client as a message."""
@@ -110,5 +111,7 @@ class Talk:
         else:
             self.is_held = self.step is None
             if self.step is not None:
-                self.sent = self._kind.decode(bytes(self.step.frame), version=self._version, header=True, framed=True)
+                key, version = struct.unpack_from(">hh", self.step.frame, 4)
+                kind = self._kind if key == self._kind.API_KEY else HeartbeatRequest
+                self.sent = kind.decode(bytes(self.step.frame), version=version, header=True, framed=True)
         return self

@@ -44,12 +44,11 @@ class _Scene:
     def __init__(self, limits):
         self.port, self.requests, self.responds, self.writers = free_port(), [], asyncio.Event(), []
         self.responds.set()
-        self.is_logged_in = True
         self.gateway = Gateway(GatewaySettings(route="r", listen=f"127.0.0.1:{self.port}", limits=limits))
 
     async def broker(self, reader, writer):
         self.writers.append(writer)
-        while self.is_logged_in and (request := await _read(reader)) is not None:
+        while (request := await _read(reader)) is not None:
             if request[:2] == b"\0\3":
                 writer.write(frame_of(MetadataResponse(cluster_id="second"), int.from_bytes(request[2:4])))
                 continue
@@ -148,6 +147,45 @@ async def test_a_client_beyond_a_limit_is_closed_without_harm_to_others():
         assert await _read((await scene.client(WRITE))[0]) is None
         writer.write(WRITE)
         assert await _read(reader) is not None
+
+
+@_runs
+async def test_writes_without_acknowledgement_arrive_although_their_client_has_gone():
+    async with _scene() as scene:
+        _, writer = await scene.client(bytes(frame_of(produce(batch(-1), acks=0), 9)))
+        writer.close()
+        await _until(lambda: scene.requests)
+
+
+@_runs
+async def test_clients_without_a_login_are_closed_first():
+    async with _scene(max_buffered_bytes=1 << 20) as scene:
+        reader, writer = await scene.client(WRITE)
+        await _read(reader)
+        for _ in range(2):
+            await scene.client((500_000).to_bytes(4) + bytes(400_000))
+        await asyncio.sleep(0.1)
+        writer.write(frame_of(produce(batch(-1) + bytes(900_000)), 9))
+        assert await _read(reader) is not None
+
+
+def test_a_client_at_the_port_of_an_absent_broker_is_closed_when_the_broker_returns(monkeypatch):
+    async def talk():
+        async with _scene() as scene:
+            port = free_port()
+            await scene.gateway.follow(
+                orders(bootstrap_servers=[scene.servers], broker_ports={2: 9192 + port - scene.port})
+            )
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            writer.write(WRITE)
+            assert await _read(reader) is not None
+            scene.gateway.route.active_brokers[2] = ("127.0.0.1", free_port())
+            monkeypatch.setattr(scene.gateway.route, "clock", lambda: float("inf"))
+            writer.write(WRITE)
+            assert await _read(reader) is None
+            writer.close()
+
+    asyncio.run(talk())
 
 
 def test_a_damaged_request_is_not_logged(caplog):

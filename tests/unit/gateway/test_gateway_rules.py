@@ -320,9 +320,12 @@ def test_a_classic_guest_commits_as_the_seat_and_joins_with_a_new_id():
     assert not join.answer(group.JoinGroupResponse(member_id="new")).got(group.JoinGroupResponse).error_code
 
 
-def test_a_static_guest_joins_in_one_step():
+def test_a_static_guest_arrives_only_at_its_coordinator():
     route = route_with("SETTLING", handovers=_handover())
-    join = Talk(route, group.JoinGroupRequest(group_id="g", member_id="guest", group_instance_id="i"), 7)
+    joining = group.JoinGroupRequest(group_id="g", member_id="guest", group_instance_id="i")
+    wrong = Talk(route, joining, 7).answer(group.HeartbeatResponse(error_code=Code.NOT_COORDINATOR))
+    assert (wrong.got(group.JoinGroupResponse).error_code, route.arrived_guests) == (Code.NOT_COORDINATOR, set())
+    join = Talk(route, joining, 7).answer(group.HeartbeatResponse(error_code=Code.UNKNOWN_MEMBER_ID))
     assert (join.sent.member_id, route.arrived_guests) == ("", {"guest"})
 
 
@@ -380,3 +383,12 @@ def test_the_preparation_lasts_until_all_heartbeats_are_frequent():
     assert (interval(), route.confirms) == (300, False)
     now[0] += 5
     assert route.confirms
+
+
+def test_a_member_whose_session_ended_before_the_switchover_gets_no_fatal_error():
+    talk = Talk(route_with(), Beat(group_id="g", member_id="late", member_epoch=4), 1)
+    assert talk.answer(Beaten(error_code=Code.GROUP_ID_NOT_FOUND)).got(Beaten).error_code == Code.FENCED_MEMBER_EPOCH
+
+
+def test_a_large_first_batch_passes():
+    assert Talk(route_with(sequences=LAST), produce(batch(OLD, 3, 10) + bytes(9 << 20)), 9).sent is not None

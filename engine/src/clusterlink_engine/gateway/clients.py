@@ -67,11 +67,10 @@ def described(clients: Iterable[Client], gateway: str) -> tuple[list[v1.RouteCli
             uses_acks_zero=any(one.uses_acks_zero for one in same),
             lacks_idempotence=any(one.lacks_idempotence for one in same),
         )
-        size += merged.ByteSize()
-        if size > _MAX_REPORT_BYTES:
-            return found, True
-        found.append(merged)
-    return found, False
+        if size + merged.ByteSize() <= _MAX_REPORT_BYTES:
+            size += merged.ByteSize()
+            found.append(merged)
+    return found, len(found) < len(alike)
 
 
 def _union(names: Iterable[Iterable[str]]) -> list[str]:

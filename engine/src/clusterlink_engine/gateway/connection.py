@@ -7,6 +7,7 @@ import asyncio
 import logging
 import struct
 from collections.abc import Callable
+from math import inf
 from typing import Any, Protocol, cast
 
 from clusterlink_engine.gateway.clients import Client
@@ -29,6 +30,12 @@ _MAX_FIRST_BYTES = 512 * 1024
 
 # If the connection to a broker breaks, the broker may still execute its last request within this time.
 _IN_DOUBT_SECONDS = 1.0
+
+# Time for which the requests of a client that has gone are still carried out. Its broker may have vanished silently.
+_ORPHAN_SECONDS = 30.0
+
+# A client at the port of an id that the cluster lacks is checked again after this time, because the broker may return.
+_PLACE_SECONDS = 1.0
 
 # Time in which a closed client can still read its last response.
 _FLUSH_SECONDS = 2.0
@@ -98,6 +105,7 @@ class Connection(asyncio.Protocol):
     Attributes:
         client: What it has used.
         buffered_bytes: Size of its requests in memory.
+        is_logged_in: Whether its broker has responded to a request that needs a login.
     """
 
     def __init__(self, owner: Owner, broker_id: int | None) -> None:
@@ -110,7 +118,8 @@ class Connection(asyncio.Protocol):
         self._broker = _BrokerSide(self._broker_sent, self._go_on, self.close)
         self._connecting: asyncio.Task[None] | None = None
         self._address: Address | None = None  # Of the broker, once it is connected.
-        self._is_placed = False  # Whether the broker is known to be the right one, and to accept the client.
+        self.is_logged_in = False
+        self._placed_until = -inf  # Time until which the broker is taken for the right one.
         self._is_closed = self._is_reading_paused = self._is_client_slow = False
         self._input = bytearray()
         self._exchange: Exchange | None = None
@@ -138,10 +147,17 @@ class Connection(asyncio.Protocol):
             self._go_on()
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - signature of asyncio
-        """End the connection. A write stays in flight until the broker has responded."""
+        """Carry out the received requests, as a broker would. A write stays in flight until the broker has responded."""
         self._transport = None
-        if self._sent is None or self._sent.kind is None:
+        if self._is_closed:
+            return
+        is_held = self._exchange is not None and self._sent is None
+        is_reading = self._sent is not None and self._sent.kind is None and self._sent.reply is Reply.RELAY
+        if is_held or is_reading or self._is_client_slow:
             self.close()
+        else:
+            asyncio.get_running_loop().call_later(_ORPHAN_SECONDS, self.close)
+            self._go_on()
 
     def pause_writing(self) -> None:
         """Stop reading from the broker, because the client does not read."""
@@ -193,15 +209,17 @@ class Connection(asyncio.Protocol):
 
     def _go_on(self) -> None:
         """Start requests until one has to wait, and read from the client only what is needed."""
-        while not self._is_closed and self._transport is not None:
+        while not self._is_closed:
             size = SIZE.size + SIZE.unpack_from(self._input)[0] if len(self._input) >= SIZE.size else SIZE.size
-            most = self._owner.max_request_bytes if self._is_placed else _MAX_FIRST_BYTES
+            most = self._owner.max_request_bytes if self.is_logged_in else _MAX_FIRST_BYTES
             is_slow = self._is_client_slow or self._broker.is_slow
             is_busy = self._exchange is not None or self._address is None or is_slow
             if not SIZE.size <= size <= self._owner.max_request_bytes:
                 self.close(
                     f"it announced a request of {size} bytes; check limits.max_request_bytes, and its use of TLS"
                 )
+            elif self._transport is None and self._exchange is None and len(self._input) < size:
+                self.close()
             elif is_busy or len(self._input) < size:
                 if not is_busy and size > most and len(self._input) >= _READ_AHEAD_BYTES:
                     self._start(self._placed(None))  # Only a client that is logged in may use more memory.
@@ -229,7 +247,8 @@ class Connection(asyncio.Protocol):
         except (ValueError, IndexError, struct.error) as error:
             self._fail(error)
             return
-        self._start(exchange if self._is_placed or request.key in BEFORE_LOGIN else self._placed(exchange))
+        is_placed = self._placed_until == inf or self._route.clock() < self._placed_until
+        self._start(exchange if is_placed or request.key in BEFORE_LOGIN else self._placed(exchange))
 
     def _start(self, exchange: Exchange) -> None:
         self._exchange = exchange
@@ -240,9 +259,11 @@ class Connection(asyncio.Protocol):
         yield from find_brokers(self._route)
         broker_id = self.client.broker_id
         # An id that the active cluster lacks leads to any broker, from which the client learns the new ids.
-        if broker_id is not None and self._route.active_brokers.get(broker_id, self._address) != self._address:
+        address = self._address if broker_id is None else self._route.active_brokers.get(broker_id)
+        if address not in (None, self._address):
             raise _MisplacedError
-        self._is_placed = True
+        self.is_logged_in = True
+        self._placed_until = self._route.clock() + _PLACE_SECONDS if address is None else inf
         return None if exchange is None else (yield from exchange)
 
     def _step(self, response: Any) -> None:
@@ -257,6 +278,8 @@ class Connection(asyncio.Protocol):
                 self._fail(error)
                 break
             if step is None or self._broker.transport is None:
+                if self._transport is None:
+                    self.close()
                 break
             self._broker.transport.write(step.frame)
             if step.reply is not Reply.NONE:
@@ -271,10 +294,10 @@ class Connection(asyncio.Protocol):
         self._exchange = None
         self._count(-self._request_bytes)
         self._request_bytes = 0
-        if self._transport is None:
-            self.close()
-        elif response is not None:
+        if self._transport is not None and response is not None:
             self._transport.write(response)
+        if self.client.has_too_many_names:
+            self.close("it has used too many topics, groups and transactional ids")
 
     def _fail(self, error: Exception) -> None:
         # Other errors could quote a request, which may have a password.

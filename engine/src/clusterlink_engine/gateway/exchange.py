@@ -19,7 +19,7 @@ _HEADER = struct.Struct(">4xhhi")  # API key, version, correlation id.
 _RESPONSE_HEADER = struct.Struct(">ii")  # Size, correlation id.
 _API_VERSIONS = 18
 
-# Maximum memory of a decoded request. All clients wait while one is decoded.
+# Maximum memory of a decoded request beyond its bytes. All clients wait while one is decoded.
 _MAX_REQUEST_MEMORY = 8 * 1024 * 1024
 
 
@@ -97,7 +97,8 @@ class Request:
         """Return the body as a message of kafka-python."""
         if not self._body_at:
             self.begin_body(is_flexible=kind.flexible_version_q(self.version))
-        return validation.decode(kind, memoryview(self.frame)[self._body_at :], self.version, _MAX_REQUEST_MEMORY)
+        most = len(self.frame) + _MAX_REQUEST_MEMORY
+        return validation.decode(kind, memoryview(self.frame)[self._body_at :], self.version, most)
 
     def with_body(self, message: Any) -> bytes:
         """Return the frame with another body. The request must be decoded."""

@@ -21,6 +21,9 @@ log = logging.getLogger(__name__)
 # A client is reported for this time after its connection has ended, because it may be about to connect again.
 _REMEMBER_SECONDS = 10.0
 
+# Maximum number of topics, groups and transactional ids, summed over the connections.
+_MAX_NAMES = 250_000
+
 _HANDSHAKE_SECONDS = 10.0
 _BACKLOG = 1024
 
@@ -72,6 +75,7 @@ class Gateway:
         """Return what the engine has to know of the connections. `name` is that of the gateway."""
         while self._gone and self._gone[0][0] < monotonic() - _REMEMBER_SECONDS:
             self._gone.popleft()
+        self._limit_names()
         everyone = [*(connection.client for connection in self._connections), *(client for _, client in self._gone)]
         clients, has_more = described(everyone, name)
         self.news.clear()
@@ -100,14 +104,14 @@ class Gateway:
     def forget(self, connection: Connection) -> None:
         """See `connection.Owner`."""
         self._connections.discard(connection)
-        if connection.client.names:
+        if connection.client.names and not connection.client.has_too_many_names:
             self._gone.append((monotonic(), connection.client))
 
     def buffered(self, amount: int) -> None:
         """See `connection.Owner`."""
         self._buffered_bytes += amount
         if amount > 0 and self._buffered_bytes > self._settings.limits.max_buffered_bytes:
-            largest = max(self._connections, key=lambda connection: connection.buffered_bytes)
+            largest = max(self._connections, key=_dispensability)
             largest.close("the requests of all clients take more memory than limits.max_buffered_bytes allows")
 
     def progressed(self) -> None:
@@ -134,6 +138,15 @@ class Gateway:
                 "port of `listen`, and one port after it for each broker id."
             ) from error
 
+    def _limit_names(self) -> None:
+        """Close the connections that have used the most names, while all of them together have too many."""
+        total = sum(connection.client.names for connection in self._connections)
+        for connection in sorted(self._connections, key=lambda one: -one.client.names) if total > _MAX_NAMES else ():
+            if total > _MAX_NAMES:
+                total -= connection.client.names
+                connection.client = Client(connection.client.host)
+                connection.close("all clients together have used too many topics, groups and transactional ids")
+
     def _close_connections(self) -> None:
         for connection in list(self._connections):
             connection.close()
@@ -151,3 +164,8 @@ class Gateway:
         self.route.holds.release()
         self._holds_changed()
         self.news.set()
+
+
+def _dispensability(connection: Connection) -> tuple[bool, int]:
+    """Return the order in which connections are closed for memory. Clients without a login must not displace others."""
+    return connection.buffered_bytes > 0 and not connection.is_logged_in, connection.buffered_bytes

@@ -4,6 +4,8 @@ The engine has joined the group on the new cluster: the seat. It does not join a
 until all guests have joined and the seat has left.
 """
 
+from collections.abc import Generator
+
 from kafka.protocol.consumer.group import (
     HeartbeatRequest,
     HeartbeatResponse,
@@ -16,12 +18,13 @@ from kafka.protocol.consumer.group import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Held, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.wire.error_codes import Code
 
 _MEMBER_ID_REQUIRED_SINCE = 4  # KIP-394.
 _SEVERAL_LEAVE_SINCE = 3
+_NO_COORDINATOR = (Code.NOT_COORDINATOR, Code.COORDINATOR_NOT_AVAILABLE, Code.COORDINATOR_LOAD_IN_PROGRESS)
 
 
 def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
@@ -58,6 +61,9 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
             if response.error_code != Code.MEMBER_ID_REQUIRED:
                 return frame
             message.member_id = response.member_id
+        elif error := (yield from _coordinator_error(message.group_id, guest)):
+            # This join gets no response before the seat leaves. So it must not count as arrived if it cannot succeed.
+            return request.response(JoinGroupResponse(error_code=error, protocol_name="", member_id=guest))
         route.arrived_guests.add(guest)
     # A join waits for the other members, which may be held. So it does not count as in flight.
     frame = yield Send(request.with_body(message))
@@ -65,6 +71,15 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
     if response.error_code in (Code.NONE, Code.MEMBER_ID_REQUIRED):
         client.uses_group(message.group_id, response.member_id)
     return frame
+
+
+def _coordinator_error(group: str, guest: str) -> Generator[Send, Frame, int]:
+    """Return why the broker cannot serve a group now, or 0 if it can."""
+    asked = HeartbeatRequest(version=1, group_id=group, member_id=guest)
+    asked.with_header(0, None)
+    request = Request(bytearray(asked.encode(header=True, framed=True)), 0)
+    error: int = request.decode_response(HeartbeatResponse, (yield Send(request.frame))).error_code
+    return error if error in _NO_COORDINATOR else Code.NONE
 
 
 def leave(request: Request, route: RouteView, client: Client) -> Exchange:

@@ -32,7 +32,8 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
         topic.topic_id = route.active_ids.get(topic.topic_id, topic.topic_id)
     frame = yield Send(request.with_body(message), Held.GROUP_CHANGES)
     response = request.decode_response(ConsumerGroupHeartbeatResponse, frame)
-    if handover is not None and response.error_code in (Code.GROUP_ID_NOT_FOUND, Code.UNKNOWN_MEMBER_ID):
+    # A member may be from the other cluster also if it is not a guest, because its session had ended.
+    if message.member_epoch > _JOINING and response.error_code in (Code.GROUP_ID_NOT_FOUND, Code.UNKNOWN_MEMBER_ID):
         response.error_code = Code.FENCED_MEMBER_EPOCH  # The first of these errors is fatal for a client.
     if not response.error_code:
         client.uses_group(message.group_id, response.member_id or message.member_id)

@@ -122,14 +122,12 @@ def exchange_of(request: Request, route: RouteView, client: Client) -> Exchange:
     """Return the exchange for a request.
 
     Raises:
-        RefusalError: The gateway does not offer the request, or the client uses too much.
+        RefusalError: The gateway does not offer the request.
     """
     api = APIS.get(request.key)
     if api is None or not api.lowest <= request.version <= api.highest:
         if request.key == _API_VERSIONS:
             return _older_api_versions(request)
         raise RefusalError(f"the gateway does not offer version {request.version} of the request {request.key}")
-    if client.has_too_many_names:
-        raise RefusalError("it has used too many topics, groups and transactional ids")
     client.client_id = request.client_id[:MAX_NAME_LENGTH]
     return api.rule(request, route, client)
