@@ -11,7 +11,7 @@ from clusterlink_engine.aio import run_all
 from clusterlink_engine.lifecycle.routes import groups
 from clusterlink_engine.lifecycle.routes.departure import reported_groups, return_groups
 from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS
-from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, now_ms
+from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, both, now_ms
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.resources import Phase
 from clusterlink_engine.model.routes import GroupHandover, Route, RoutePhase, other_side
@@ -45,7 +45,7 @@ async def copy_groups(step: Step) -> None:
         f"the groups are being copied; if the {old} cluster is lost, go on with `clusterlink mirror failover` for the "
         "topics of the route"
     )
-    refusals, guests = await asyncio.gather(
+    refusals, guests = await both(
         step.unless_lost(groups.copy_offsets(step.old, step.target, names, switchover.topics, switchover.seats)),
         step.unless_lost(groups.read_guests(step.old, names, switchover.seats)),
     )

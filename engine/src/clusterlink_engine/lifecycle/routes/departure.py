@@ -11,7 +11,7 @@ from clusterlink_engine.admin.open_transactions import described
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.routes import groups, producers
-from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, now_ms
+from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, both, now_ms
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.promotion import missing_offsets
 from clusterlink_engine.model import switchovers
@@ -68,10 +68,10 @@ async def hold(step: Step) -> None:
     await step.await_gateways()
     step.waits = f"new groups and transactional ids are being prepared on the {step.switchover.to} cluster"
     await _claim_groups(step, reported_groups(step))
-    seats, prepared = await asyncio.gather(_take_seats(step), _prepare_ids(step))
+    seats, prepared = await both(_take_seats(step), _prepare_ids(step))
     await _await_transactions(step, set(prepared))
     step.waits = f"the producers are being read from the {step.route.active} cluster"
-    tables, ends = await asyncio.gather(
+    tables, ends = await both(
         producers.read_tables(step.old, step.route, step.switchover.topics, prepared, now_ms()), _source_ends(step)
     )
     while not await _await_records(step, ends, _LAG_SECONDS):
@@ -122,10 +122,13 @@ async def unblock(step: Step) -> None:
 
 async def tidy_up(step: Step) -> None:
     """Leave the seats after a rollback, and give the groups back to the offset sync: the step of the phase READY."""
-    if step.route.switchover is not None and (names := step.switchover.groups):
+    if step.route.switchover is None:
+        return
+    if names := step.switchover.groups:
         await groups.leave_seats(step.target, names)
         await return_groups(step)
         await step.store(lambda route: switchovers.noted(route, groups=(), seats={}))
+    step.parts.flow_from(step.route, step.route.active).offset_sync.run_now()
 
 
 # Groups.

@@ -25,6 +25,7 @@ from clusterlink_engine.wire.cluster import Cluster
 log = logging.getLogger(__name__)
 
 Result = TypeVar("Result")
+Other = TypeVar("Other")
 
 Change = Callable[[Route], Route | tuple[Route, Sequence[MirrorTopic]] | None]
 """Returns the next record of a route, maybe with changed mirror topics. None to store nothing."""
@@ -42,6 +43,17 @@ _LOST_SECONDS = 3.0
 def now_ms() -> int:
     """Return the time in milliseconds since 1970. Deadlines have to outlast a process."""
     return time.time_ns() // 1_000_000
+
+
+async def both(one: Coroutine[Any, Any, Result], other: Coroutine[Any, Any, Other]) -> tuple[Result, Other]:
+    """Run two coroutines concurrently. If one fails, cancel the other, so that it has no effect after a rollback."""
+    first, second = asyncio.create_task(one), asyncio.create_task(other)
+    try:
+        await asyncio.gather(first, second)
+    finally:
+        first.cancel()
+        second.cancel()
+    return first.result(), second.result()
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,13 +195,16 @@ class Step:
         backoff = Backoff(0.03, _ERROR_SECONDS)
         while True:
             try:
-                return await work()
+                result = await work()
             except Exception as error:
                 # A remote cluster may send data that no version of Kafka sends. The engine must not stop for that.
                 reason = self._explain(error)
                 backoff.failed(reason)
                 if not (isinstance(error, ClusterlinkError) and is_retriable(error)):
                     await self.roll_back(reason)
+            else:
+                self._failure = ""
+                return result
             await backoff.wait()
 
     def _explain(self, error: Exception) -> str:

@@ -13,7 +13,7 @@ from functools import partial
 from clusterlink_engine.aio import Tasks, run_all
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
+from clusterlink_engine.errors import FailedPreconditionError, Side
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.routes import arrival, departure, producers
 from clusterlink_engine.lifecycle.routes.gateways import Gateways
@@ -47,9 +47,6 @@ _TABLES_SECONDS = {RoutePhase.SETTLING: 0.3, RoutePhase.READY: 3.0, RoutePhase.P
 # Longest wait of a route at rest. Any change of a route ends it.
 _IDLE_SECONDS = 1.0
 
-# Time after which the active cluster counts as dead.
-_RESPONSE_SECONDS = 5.0
-
 
 class Switchovers:
     """Starts, continues and cancels the switchovers of all routes. It exists only in the process that leads."""
@@ -74,14 +71,13 @@ class Switchovers:
     # Commands.
 
     async def start(self, name: str, to: Side, max_pause_ms: int = 0, *, validate_only: bool = False) -> Route:
-        """Begin a switchover, and return the stored route. The caller checks the clients.
+        """Begin a switchover, and return the stored route. The caller checks the clusters and the clients.
 
         A route that is at this side, or on its way there, is not changed. 0 stands for the pause of the route.
 
         Raises:
-            RequestError: The route is on its way to the other side, its active cluster does not respond, or its
-                mirror topics cannot be reversed.
-            KafkaError: A cluster has refused a request.
+            RequestError: The route is on its way to the other side, or its mirror topics cannot be reversed.
+            KafkaError: The active cluster does not respond.
             StateError: Nothing was stored.
         """
         state = self._state
@@ -92,27 +88,11 @@ class Switchovers:
 
         if (wanted := begin(state.route(name))) is not None:
             mirror = switchovers.moving(wanted, state.mirrors)[0]
-            await self.require_active_cluster(wanted)
             worker = self._parts.local_worker
             await prepare_failback(state, worker, mirror, ignores_transactions=False, validate_only=validate_only)
             if not validate_only:
                 await self._parts.store(name, begin)
         return state.route(name)
-
-    async def require_active_cluster(self, route: Route) -> None:
-        """Raise FailedPreconditionError if the cluster that the clients of a route use does not respond."""
-        try:
-            async with asyncio.timeout(_RESPONSE_SECONDS):
-                cluster = self._parts.flow_from(route, route.active).source.cluster
-                await cluster.hedged(partial(cluster.metadata, []))
-        except (ClusterUnavailableError, TimeoutError) as error:
-            raise FailedPreconditionError(
-                f'The {route.active} cluster, which the route "{route.name}" leads to, does not respond. A switchover '
-                "needs both clusters. If that one is lost, use `clusterlink mirror failover`, and restart the "
-                "applications with the address of the other cluster.",
-                field="name",
-                reason="ACTIVE_CLUSTER_UNAVAILABLE",
-            ) from error
 
     async def cancel(self, name: str) -> Route:
         """Begin to roll a switchover back, and return the stored route. Without a switchover nothing is changed.

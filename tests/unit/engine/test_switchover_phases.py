@@ -1,0 +1,356 @@
+"""The order of a switchover's phases, its rollback, and a new leader after each write. Brokers are stand-ins."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from itertools import groupby
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from clusterlink_engine.aio import Tasks
+from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
+from clusterlink_engine.lifecycle.routes import arrival, departure, groups, producers, step, switchover
+from clusterlink_engine.lifecycle.routes.gateways import GatewayReport, Gateways, RouteClient
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.resources import Direction, Phase, SourceAtFailover, Terms
+from clusterlink_engine.model.routes import (
+    GroupHandover,
+    PreparedId,
+    ProducerSequence,
+    ProducerTables,
+    Route,
+    RoutePhase,
+    Seat,
+    SwitchoverResult,
+)
+from tests.support.stored import mirror_topic, state_of
+from tests.support.waiting import until
+
+_SEAT = Seat("seat", 1)
+_TABLES = ProducerTables(sequences=(ProducerSequence("a", 0, 5, 0, 17),))
+_AWAY = ClusterUnavailableError("The remote cluster is away.", side=Side.REMOTE)
+_ROUTE = Route(name="r", link="l", advertise="h:1", active=Side.REMOTE, cluster_id="c", gateways={"g": "one"})
+
+
+class _Scene:
+    """A leader with one route of two topics. Its gateway and the steps of the topics go on unless a test stops them."""
+
+    def __init__(self, monkeypatch, transactions=()):
+        self.state, self.topic = state_of(*(mirror_topic(name, phase=Phase.ACTIVE) for name in "ab"))
+        for changes in ({"route/r": _ROUTE}, *transactions):
+            self.state.put(changes)
+        self.unconfirmed, self.stuck = set(), set()
+        self.abandoned, self.arrived, self.log_end = 0, {"member"}, 9
+        handover = GroupHandover(group="app", guests=("member",), seat=_SEAT)
+        self.kafka = Mock()
+        for module, name, result in (
+            (groups, "find_groups", ["app"]),
+            (groups, "take_seats", {"app": _SEAT}),
+            (groups, "copy_offsets", []),
+            (groups, "read_guests", groups.Guests((handover,), frozenset())),
+            (groups, "leave_seats", None),
+            (groups, "remove_guests", None),
+            (producers, "find_transactional_ids", {"tx"}),
+            (producers, "prepare_ids", {"tx": PreparedId(1, 0)}),
+            (producers, "open_transactions", []),
+            (producers, "read_tables", _TABLES),
+            (producers, "refreshed_tables", _TABLES),
+            (departure, "is_applied", True),
+            (switchover, "prepare_failback", None),
+        ):
+            self.kafka.attach_mock(AsyncMock(return_value=result), name)
+            monkeypatch.setattr(module, name, getattr(self.kafka, name))
+        self.flows = {direction: self._flow() for direction in Direction}
+        worker = SimpleNamespace(find=lambda _: SimpleNamespace(flow=self.flows.get))
+        coordinator = SimpleNamespace(statuses=self._statuses, wait_until=self._wait_until)
+        self.gateways, self.tasks = Gateways(self.state), Tasks(Mock(side_effect=AssertionError))
+        self.switchovers = switchover.Switchovers(
+            self.state, worker, coordinator, self.gateways, self.tasks, lambda _: "a broker is slow"
+        )
+
+    def _flow(self):
+        flow = AsyncMock()
+        flow.offset_sync.run_now = Mock()
+        flow.config_sync.sync_last.return_value = []
+        flow.source.topics.log_ends.side_effect = lambda _: {0: 9}
+        return flow
+
+    def _statuses(self, _):
+        return {0: SimpleNamespace(log_end=self.log_end, is_copying=True, is_held=False)}
+
+    async def _wait_until(self, holds, _):
+        await asyncio.sleep(0.001)
+        return holds()
+
+    @property
+    def route(self):
+        return self.state.routes["r"]
+
+    @property
+    def phases(self):
+        stored = [changes["route/r"].phase for changes in self.topic.transactions if "route/r" in changes]
+        return [phase for phase, _ in groupby(stored)]
+
+    async def reach(self, phase):
+        await until(lambda: self.route.phase is phase, f"the phase {phase}")
+
+    async def start(self, max_pause_ms=60_000):
+        await self.switchovers.start("r", Side.LOCAL, max_pause_ms)
+
+    async def end(self):
+        await until(lambda: not self.route.is_switching and not self.route.switchover.groups, "the end")
+        return self.route.switchover
+
+    async def change_mirrors(self, change):
+        mirrors = self.state.mirrors
+        await self.state.transact(
+            lambda: {f"mirror/{name}": new for name, one in mirrors.items() if (new := change(one)) is not None}
+        )
+
+    async def gateway(self):
+        clients = (RouteClient(groups=("app",), transactional_ids=("tx",)),)
+        while True:
+            self.gateways.take(
+                GatewayReport(
+                    *("r", "g", "one"),
+                    known_revision=self.route.revision,
+                    confirms=self.route.phase not in self.unconfirmed,
+                    abandoned_attempt=self.abandoned,
+                    clients=clients,
+                    arrived_guests=frozenset(self.arrived),
+                )
+            )
+            await asyncio.sleep(0.002)
+
+    async def reconciler(self):
+        while True:
+            await self.change_mirrors(self._next)
+            await asyncio.sleep(0.002)
+
+    def _next(self, mirror):
+        if mirror.phase is Phase.PROMOTING and not mirror.producer_block:
+            return mirror.changed(producer_block={"max.message.bytes": "1000"})
+        match None if mirror.phase in self.stuck else mirror.phase:
+            case Phase.ACTIVE if mirror.producer_block:
+                return mirror.changed(producer_block={})
+            case Phase.PROMOTING:
+                return transitions.caught_up(mirror, {0: 9}, {})
+            case Phase.SEALING:
+                return transitions.sealed(mirror, {0: 9}, (), {})
+            case Phase.RELEASING if mirror.is_being_reversed:
+                return transitions.turned(mirror, replication_factor=1, remote_config={}, desired={}, warnings={})
+            case Phase.RELEASING:
+                return transitions.released(mirror)
+            case Phase.REVERSING:
+                return transitions.prepared(mirror, {})
+        return None
+
+
+@asynccontextmanager
+async def _leading(monkeypatch, transactions=()):
+    scene = _Scene(monkeypatch, transactions)
+    for loop in (scene.switchovers.run(), scene.gateway(), scene.reconciler()):
+        scene.tasks.start("loop", loop)
+    try:
+        yield scene
+    finally:
+        await scene.tasks.cancel()
+
+
+@pytest.fixture
+async def scene(monkeypatch):
+    async with _leading(monkeypatch) as found:
+        yield found
+
+
+def _assert_switched(scene):
+    route = scene.route
+    assert (route.active, route.generation, route.tables) == (Side.LOCAL, 2, _TABLES)
+    assert route.switchover.result is SwitchoverResult.COMPLETED
+    assert [handover.is_complete for handover in route.handovers] == [True]
+    assert {ids.active_id for ids in route.topic_ids.values()} == {"m"}
+
+
+def _assert_rolled_back(scene):
+    route = scene.route
+    assert (route.active, route.generation, route.tables) == (Side.REMOTE, 1, ProducerTables())
+    assert route.switchover.result is SwitchoverResult.ROLLED_BACK
+    for mirror in scene.state.mirrors.values():
+        assert (mirror.phase, mirror.direction, mirror.producer_block) == (Phase.ACTIVE, Direction.REMOTE_TO_LOCAL, {})
+    scene.kafka.leave_seats.assert_awaited()
+    scene.flows[Direction.REMOTE_TO_LOCAL].offset_sync.adopt.assert_awaited()
+
+
+async def test_a_switchover_takes_each_phase_once_and_gives_the_groups_to_the_other_sync(scene) -> None:
+    await scene.start()
+    assert (await scene.end()).warnings == ()
+    assert scene.phases == [
+        *("PREPARING", "DRAINING", "HOLDING", "COMMITTING"),
+        *("REVERSING", "COPYING_GROUPS", "SETTLING", "READY"),
+    ]
+    _assert_switched(scene)
+    names, mirrors = scene.flows[Direction.LOCAL_TO_REMOTE].offset_sync.adopt.await_args.args
+    assert (names, [mirror.name for mirror in mirrors]) == (("app",), ["a", "b"])
+
+
+async def test_a_new_leader_completes_it_after_any_write(monkeypatch) -> None:
+    async with _leading(monkeypatch) as first:
+        await first.start()
+        await first.end()
+    for count in range(1, len(first.topic.transactions)):
+        async with _leading(monkeypatch, first.topic.transactions[:count]) as second:
+            await second.end()
+            _assert_switched(second)
+            second.kafka.leave_seats.assert_awaited()
+
+
+async def test_a_new_leader_completes_a_rollback_after_any_write(monkeypatch) -> None:
+    async with _leading(monkeypatch) as first:
+        first.stuck = {Phase.PROMOTING}
+        await first.start()
+        await until(lambda: first.state.mirrors["a"].producer_block, "the block")
+        began = len(first.topic.transactions)
+        await first.switchovers.cancel("r")
+        await first.end()
+    for count in range(began + 1, len(first.topic.transactions)):
+        async with _leading(monkeypatch, first.topic.transactions[:count]) as second:
+            assert (await second.end()).message == "The switchover was cancelled."
+            _assert_rolled_back(second)
+
+
+@pytest.mark.parametrize("phase", [RoutePhase.DRAINING, RoutePhase.HOLDING, RoutePhase.COMMITTING])
+async def test_a_gateway_that_does_not_confirm_is_named_and_no_topic_is_touched(scene, phase) -> None:
+    scene.unconfirmed = {phase}
+    await scene.start(300)
+    ended = await scene.end()
+    assert f"limit of 0.3 s: these gateways have not confirmed the phase {phase}: g." in ended.message
+    assert ended.pause_ms >= 300
+    assert not any("mirror/a" in changes for changes in scene.topic.transactions)
+    _assert_rolled_back(scene)
+
+
+async def test_an_open_transaction_is_named(scene) -> None:
+    scene.kafka.open_transactions.return_value = ["tx"]
+    await scene.start(300)
+    assert 'the transactional id "tx" has not ended' in (await scene.end()).message
+    assert scene.phases == ["PREPARING", "DRAINING", "READY"]
+
+
+async def test_missing_records_are_named(scene) -> None:
+    scene.unconfirmed = {RoutePhase.HOLDING}
+    await scene.start(500)
+    await scene.reach(RoutePhase.HOLDING)
+    scene.unconfirmed, scene.log_end = set(), 7
+    assert 'mirror topic "a": 2 offsets are missing' in (await scene.end()).message
+
+
+async def test_writes_stay_held_until_all_brokers_have_ended_the_block(scene) -> None:
+    async def is_applied(*_, blocked):
+        await asyncio.sleep(0.001)
+        return has_ended and not blocked
+
+    scene.stuck, has_ended = {Phase.PROMOTING, Phase.ACTIVE}, False
+    scene.kafka.is_applied.side_effect = is_applied
+    await scene.start(300)
+    await scene.reach(RoutePhase.ROLLING_BACK)
+    assert scene.state.mirrors["a"].producer_block
+    scene.kafka.is_applied.assert_not_awaited()
+    scene.stuck = set()
+    await until(lambda: scene.kafka.is_applied.await_count > 4, "several tests of the block")
+    assert scene.route.phase is RoutePhase.ROLLING_BACK
+    has_ended = True
+    assert 'mirror topic "a": a broker is slow' in (await scene.end()).message
+    _assert_rolled_back(scene)
+
+
+async def test_no_reverse_begins_after_a_gateway_has_released_the_writes(scene) -> None:
+    scene.unconfirmed = {RoutePhase.COMMITTING}
+    await scene.start()
+    await scene.reach(RoutePhase.COMMITTING)
+    scene.unconfirmed, scene.abandoned = set(), 1
+    assert "released the writes" in (await scene.end()).message
+    assert not any("mirror/a" in changes for changes in scene.topic.transactions)
+
+
+async def test_a_cancelled_reverse_is_not_begun_again(scene) -> None:
+    scene.stuck = {Phase.PROMOTING}
+    await scene.start()
+    await until(lambda: scene.state.mirrors["a"].producer_block, "the block")
+    await scene.change_mirrors(lambda mirror: transitions.cancel(mirror) if mirror.name == "a" else None)
+    assert "was cancelled: a." in (await scene.end()).message
+    _assert_rolled_back(scene)
+
+
+async def test_a_passing_error_is_retried_and_a_lasting_one_rolls_back(scene) -> None:
+    scene.kafka.take_seats.side_effect = [_AWAY, FailedPreconditionError("Stop these consumers.")]
+    await scene.start()
+    assert (await scene.end()).message == "Stop these consumers."
+    _assert_rolled_back(scene)
+
+
+async def test_neither_the_deadline_nor_a_user_ends_it_after_the_point_of_no_return(scene, monkeypatch) -> None:
+    scene.stuck = {Phase.SEALING}
+    await scene.start()
+    await scene.reach(RoutePhase.REVERSING)
+    monkeypatch.setattr(switchover, "now_ms", lambda: scene.route.switchover.deadline + 1)
+    monkeypatch.setattr(switchover, "_MESSAGE_SECONDS", 0.0)
+    await until(lambda: "a broker is slow" in scene.route.switchover.message, "the message")
+    with pytest.raises(FailedPreconditionError, match="point of no return"):
+        await scene.switchovers.cancel("r")
+    with pytest.raises(FailedPreconditionError, match="wait for its end"):
+        await scene.switchovers.start("r", Side.REMOTE)
+    assert (await scene.switchovers.start("r", Side.LOCAL)).attempt == 1
+    scene.stuck = set()
+    await scene.end()
+    _assert_switched(scene)
+
+
+async def test_after_a_failover_it_goes_on_without_the_old_cluster(scene, monkeypatch) -> None:
+    async def hang(*_):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(step, "_LOST_SECONDS", 0.05)
+    scene.stuck = {Phase.RELEASING}
+    await scene.start()
+    await scene.reach(RoutePhase.REVERSING)
+    scene.kafka.copy_offsets.side_effect = scene.kafka.remove_guests.side_effect = _AWAY
+    scene.kafka.read_guests.side_effect = hang
+    await scene.change_mirrors(lambda mirror: transitions.fail_over(mirror, SourceAtFailover()))
+    scene.stuck = set()
+    warnings = " ".join((await scene.end()).warnings)
+    assert all(text in warnings for text in ("last offsets", "members of groups", "cannot go back"))
+    _assert_switched(scene)
+
+
+async def test_the_old_cluster_does_not_delay_a_handover(scene) -> None:
+    scene.kafka.remove_guests.side_effect = _AWAY
+    await scene.start()
+    await until(lambda: scene.kafka.leave_seats.await_count, "the end of the handover")
+    assert scene.route.phase is RoutePhase.SETTLING
+
+
+async def test_guests_stay_in_the_old_groups_until_their_connections_are_closed(scene) -> None:
+    scene.unconfirmed = {RoutePhase.SETTLING}
+    await scene.start()
+    await until(lambda: scene.kafka.leave_seats.await_count, "the end of the handover")
+    scene.kafka.remove_guests.assert_not_awaited()
+
+
+async def test_a_guest_that_does_not_arrive_is_given_up_with_a_warning(scene, monkeypatch) -> None:
+    monkeypatch.setattr(arrival, "_GUEST_SECONDS", 0.1)
+    scene.arrived = set()
+    await scene.start()
+    (warning,) = (await scene.end()).warnings
+    assert 'the group "app" have not arrived within 0.1 s: member.' in warning
+
+
+async def test_a_paused_topic_is_refused_by_name(scene) -> None:
+    await scene.change_mirrors(lambda mirror: transitions.pause(mirror) if mirror.name == "b" else None)
+    with pytest.raises(FailedPreconditionError, match="not ACTIVE mirror topics of the remote cluster: b"):
+        await scene.start()
+
+
+def test_terms_without_a_hold_are_stored_as_before() -> None:
+    assert Terms(quiet_ms=1).model_dump() == {"quiet_ms": 1, "blocks_producers": False, "ignores_groups": False}
+    assert Terms.model_validate(Terms(is_held=True).model_dump()).is_held
