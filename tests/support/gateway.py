@@ -76,7 +76,7 @@ class Talk:
     """One request on its way through the rules.
 
     Attributes:
-        sent: Message that the broker has got and not answered, or None.
+        sent: Message that the broker has got and not responded to, or None.
         response: Frame for the client, once the rule has made one.
     """
 
@@ -90,7 +90,7 @@ class Talk:
         assert self.is_held
         return self._go_on(b"")
 
-    def answer(self, message):
+    def respond(self, message):
         assert self.sent is not None
         return self._go_on(frame_of(message, self.sent.API_VERSION))
 

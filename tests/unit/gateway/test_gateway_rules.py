@@ -69,7 +69,7 @@ def _handover(**fields):
 @pytest.mark.parametrize("version", [4, 9, 12])
 def test_metadata_show_the_gateway_the_first_ids_and_no_epoch(version):
     route = route_with()
-    got = Talk(route, MetadataRequest(), version).answer(_metadata()).got(MetadataResponse)
+    got = Talk(route, MetadataRequest(), version).respond(_metadata()).got(MetadataResponse)
     assert [(one.node_id, one.host, one.port) for one in got.brokers] == [(1, "gateway", 9193)]
     assert (got.cluster_id, got.topics[0].partitions[0].leader_epoch) == ("first", -1)
     assert got.topics[0].topic_id == (SHOWN if version >= 10 else None)
@@ -84,7 +84,7 @@ def test_a_topic_is_found_by_the_id_that_clients_know():
 def test_brokers_of_another_cluster_are_never_used():
     route = route_with()
     with pytest.raises(RefusalError, match='"third", not to "second"'):
-        Talk(route, MetadataRequest(), 12).answer(_metadata("third"))
+        Talk(route, MetadataRequest(), 12).respond(_metadata("third"))
     assert not route.active_brokers
 
 
@@ -93,7 +93,7 @@ def test_brokers_of_another_cluster_are_never_used():
 def test_no_real_address_of_a_coordinator_is_shown(version, node, shown):
     real = {"node_id": node, "host": "real", "port": 9092}
     response = FindCoordinatorResponse(coordinators=[FindCoordinatorResponse.Coordinator(key="g", **real)], **real)
-    got = Talk(route_with(), FindCoordinatorRequest(), version).answer(response).got(FindCoordinatorResponse)
+    got = Talk(route_with(), FindCoordinatorRequest(), version).respond(response).got(FindCoordinatorResponse)
     found = got.coordinators[0] if version >= 4 else got
     assert (found.error_code, found.host, found.port) == shown
 
@@ -101,7 +101,7 @@ def test_no_real_address_of_a_coordinator_is_shown(version, node, shown):
 def test_a_described_cluster_has_the_gateways_addresses():
     brokers = [DescribeClusterResponse.DescribeClusterBroker(broker_id=1, host="real", port=1)]
     talk = Talk(route_with(), DescribeClusterRequest(), 0)
-    got = talk.answer(DescribeClusterResponse(cluster_id="second", brokers=brokers)).got(DescribeClusterResponse)
+    got = talk.respond(DescribeClusterResponse(cluster_id="second", brokers=brokers)).got(DescribeClusterResponse)
     assert (got.cluster_id, got.brokers[0].host) == ("first", "gateway")
 
 
@@ -112,7 +112,7 @@ def test_only_known_requests_of_both_clusters_are_offered_and_no_feature():
         finalized_features=[ApiVersionsResponse.FinalizedFeatureKey(name="transaction.version", max_version_level=2)],
     )
     talk = Talk(route_with(apis=ranges), ApiVersionsRequest(client_software_name="a", client_software_version="1"), 4)
-    got = talk.answer(response).got(ApiVersionsResponse)
+    got = talk.respond(response).got(ApiVersionsResponse)
     assert [(api.api_key, api.max_version) for api in got.api_keys] == [(0, 9), (3, 9)]
     assert not got.finalized_features
     assert talk.client.software == "a 1"
@@ -141,7 +141,7 @@ def test_a_fetch_loses_its_epochs_and_nothing_else(version):
 
     talk = Talk(route_with("COPYING_GROUPS"), asked(0), version)
     assert talk.sent.encode(version=version) == asked(-1).encode(version=version)
-    assert talk.answer(fetch.FetchResponse()).client.read_topics == {"t", "u"}
+    assert talk.respond(fetch.FetchResponse()).client.read_topics == {"t", "u"}
 
 
 def test_other_requests_lose_their_epochs():
@@ -187,11 +187,11 @@ def test_what_each_phase_holds(phase, held):
 def test_a_transaction_is_open_from_its_first_accepted_request_to_its_end():
     route = route_with()
     adding = txn.AddOffsetsToTxnRequest(transactional_id="x", group_id="g")
-    Talk(route, adding, 3).answer(txn.AddOffsetsToTxnResponse(error_code=Code.CONCURRENT_TRANSACTIONS))
+    Talk(route, adding, 3).respond(txn.AddOffsetsToTxnResponse(error_code=Code.CONCURRENT_TRANSACTIONS))
     assert not route.open_transactions
-    Talk(route, adding, 3).answer(txn.AddOffsetsToTxnResponse())
+    Talk(route, adding, 3).respond(txn.AddOffsetsToTxnResponse())
     assert route.open_transactions == {"x"}
-    Talk(route, txn.EndTxnRequest(transactional_id="x"), 3).answer(txn.EndTxnResponse())
+    Talk(route, txn.EndTxnRequest(transactional_id="x"), 3).respond(txn.EndTxnResponse())
     assert not route.open_transactions
 
 
@@ -221,7 +221,7 @@ def test_a_gateway_that_has_released_never_promises_and_one_that_has_promised_ne
 def test_producers_of_two_generations_never_share_an_id():
     def id_in(generation):
         talk = Talk(route_with(generation=generation), txn.InitProducerIdRequest(transactional_id=None), 4)
-        return talk.answer(txn.InitProducerIdResponse(producer_id=5)).got(txn.InitProducerIdResponse).producer_id
+        return talk.respond(txn.InitProducerIdResponse(producer_id=5)).got(txn.InitProducerIdResponse).producer_id
 
     assert len({5, id_in(1), id_in(2)}) == 3
 
@@ -245,14 +245,14 @@ def test_a_batch_that_the_old_cluster_has_is_acknowledged_and_not_written(versio
     assert _errors(Talk(route, produce(batch(OLD, 3, 9)), version)) == {0: Code.DUPLICATE_SEQUENCE_NUMBER}
     talk = Talk(route, produce(batch(OLD, 3, 9), batch(OLD, 3, 9)), version)
     assert [part.index for part in talk.sent.topic_data[0].partition_data] == [1]
-    assert _errors(talk.answer(produced({1: 0}))) == {0: Code.DUPLICATE_SEQUENCE_NUMBER, 1: 0}
+    assert _errors(talk.respond(produced({1: 0}))) == {0: Code.DUPLICATE_SEQUENCE_NUMBER, 1: 0}
 
 
 def test_no_batch_overtakes_the_first():
     route, second = route_with(sequences=LAST), produce(batch(OLD, 3, 11))
-    Talk(route, produce(batch(OLD, 3, 10)), 9).answer(produced({0: Code.NOT_LEADER_OR_FOLLOWER}))
+    Talk(route, produce(batch(OLD, 3, 10)), 9).respond(produced({0: Code.NOT_LEADER_OR_FOLLOWER}))
     assert _errors(Talk(route, second, 9)) == {0: Code.NOT_LEADER_OR_FOLLOWER}
-    Talk(route, produce(batch(OLD, 3, 10)), 9).answer(produced({0: 0}))
+    Talk(route, produce(batch(OLD, 3, 10)), 9).respond(produced({0: 0}))
     route.follow(orders(sequences=LAST))
     assert Talk(route, second, 9).sent is not None
 
@@ -285,17 +285,17 @@ def test_the_end_of_a_transaction_whose_response_was_lost_can_be_repeated(commit
     ending = txn.EndTxnRequest(transactional_id="x", producer_id=OLD, producer_epoch=3, committed=committed)
     talk = Talk(route_with(transactional_ids=MOVED), ending, 3)
     assert (
-        talk.answer(txn.EndTxnResponse(error_code=Code.INVALID_TXN_STATE)).got(txn.EndTxnResponse).error_code == error
+        talk.respond(txn.EndTxnResponse(error_code=Code.INVALID_TXN_STATE)).got(txn.EndTxnResponse).error_code == error
     )
 
 
 def test_only_what_a_broker_has_accepted_is_reported():
     route, client = route_with(), Client("10.0.0.1")
     refused = txn.InitProducerIdResponse(error_code=Code.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-    Talk(route, txn.InitProducerIdRequest(transactional_id="foreign"), 4, client).answer(refused)
+    Talk(route, txn.InitProducerIdRequest(transactional_id="foreign"), 4, client).respond(refused)
     talk = Talk(route, produce(batch(-1), acks=0), 9, client)
     assert described([client], "a") == ([], False)
-    talk.answer(produced({}))
+    talk.respond(produced({}))
     expected = v1.RouteClient(client_id="app", host="10.0.0.1", gateway="a", written_topics=["t"])
     expected.uses_acks_zero = expected.lacks_idempotence = True
     assert described([client], "a") == ([expected], False)
@@ -315,17 +315,17 @@ def test_a_classic_guest_commits_as_the_seat_and_joins_with_a_new_id():
     assert Talk(route, _commit("other"), 8).sent.member_id == "other"
     join = Talk(route, group.JoinGroupRequest(group_id="g", member_id="guest"), 7)
     assert (join.sent.member_id, route.arrived_guests) == ("", set())
-    join.answer(group.JoinGroupResponse(error_code=Code.MEMBER_ID_REQUIRED, member_id="new"))
+    join.respond(group.JoinGroupResponse(error_code=Code.MEMBER_ID_REQUIRED, member_id="new"))
     assert (join.sent.member_id, route.arrived_guests) == ("new", {"guest"})
-    assert not join.answer(group.JoinGroupResponse(member_id="new")).got(group.JoinGroupResponse).error_code
+    assert not join.respond(group.JoinGroupResponse(member_id="new")).got(group.JoinGroupResponse).error_code
 
 
 def test_a_static_guest_arrives_only_at_its_coordinator():
     route = route_with("SETTLING", handovers=_handover())
     joining = group.JoinGroupRequest(group_id="g", member_id="guest", group_instance_id="i")
-    wrong = Talk(route, joining, 7).answer(group.HeartbeatResponse(error_code=Code.NOT_COORDINATOR))
+    wrong = Talk(route, joining, 7).respond(group.HeartbeatResponse(error_code=Code.NOT_COORDINATOR))
     assert (wrong.got(group.JoinGroupResponse).error_code, route.arrived_guests) == (Code.NOT_COORDINATOR, set())
-    join = Talk(route, joining, 7).answer(group.HeartbeatResponse(error_code=Code.UNKNOWN_MEMBER_ID))
+    join = Talk(route, joining, 7).respond(group.HeartbeatResponse(error_code=Code.UNKNOWN_MEMBER_ID))
     assert (join.sent.member_id, route.arrived_guests) == ("", {"guest"})
 
 
@@ -357,7 +357,7 @@ def test_a_guest_of_the_consumer_protocol_gives_up_its_partitions_before_any_mem
     route.follow(orders("SETTLING", handovers=_handover(uses_consumer_protocol=True, is_complete=True)))
     assert newcomer.wake().sent.member_id == "new"
     fenced = Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4), 1)
-    assert fenced.answer(Beaten(error_code=Code.GROUP_ID_NOT_FOUND)).got(Beaten).error_code == Code.FENCED_MEMBER_EPOCH
+    assert fenced.respond(Beaten(error_code=Code.GROUP_ID_NOT_FOUND)).got(Beaten).error_code == Code.FENCED_MEMBER_EPOCH
 
 
 def test_heartbeats_have_the_topic_ids_of_their_receiver():
@@ -367,7 +367,7 @@ def test_heartbeats_have_the_topic_ids_of_their_receiver():
     assignment = Beaten.Assignment(
         topic_partitions=[Beaten.Assignment.TopicPartitions(topic_id=ACTIVE, partitions=[0])]
     )
-    assert talk.answer(Beaten(assignment=assignment)).got(Beaten).assignment.topic_partitions[0].topic_id == SHOWN
+    assert talk.respond(Beaten(assignment=assignment)).got(Beaten).assignment.topic_partitions[0].topic_id == SHOWN
 
 
 def test_the_preparation_lasts_until_all_heartbeats_are_frequent():
@@ -376,7 +376,7 @@ def test_the_preparation_lasts_until_all_heartbeats_are_frequent():
 
     def interval():
         talk = Talk(route, Beat(group_id="g", member_id="m", member_epoch=1), 1)
-        return talk.answer(Beaten(heartbeat_interval_ms=5000)).got(Beaten).heartbeat_interval_ms
+        return talk.respond(Beaten(heartbeat_interval_ms=5000)).got(Beaten).heartbeat_interval_ms
 
     assert interval() == 5000
     route.follow(orders("PREPARING"))
@@ -387,7 +387,7 @@ def test_the_preparation_lasts_until_all_heartbeats_are_frequent():
 
 def test_a_member_whose_session_ended_before_the_switchover_gets_no_fatal_error():
     talk = Talk(route_with(), Beat(group_id="g", member_id="late", member_epoch=4), 1)
-    assert talk.answer(Beaten(error_code=Code.GROUP_ID_NOT_FOUND)).got(Beaten).error_code == Code.FENCED_MEMBER_EPOCH
+    assert talk.respond(Beaten(error_code=Code.GROUP_ID_NOT_FOUND)).got(Beaten).error_code == Code.FENCED_MEMBER_EPOCH
 
 
 def test_a_large_first_batch_passes():

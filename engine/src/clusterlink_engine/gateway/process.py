@@ -95,7 +95,7 @@ class _Process:
 
     def _report(self, **fields: Any) -> v1.GatewayReport:
         report = self._gateway.report(self._name)
-        identity = {"route": self._settings.route, "name": self._name, "incarnation": self._incarnation}
+        identity: dict[str, Any] = {"route": self._settings.route, "name": self._name, "incarnation": self._incarnation}
         report.MergeFrom(v1.GatewayReport(number=next(self._numbers), **identity, **fields))
         return report
 
