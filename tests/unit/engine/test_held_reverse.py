@@ -1,0 +1,73 @@
+"""What a switchover changes in a reverse and in the offset sync."""
+
+import time
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from clusterlink_engine.admin.group_offsets import Committed
+from clusterlink_engine.lifecycle.steps import promotion
+from clusterlink_engine.model.resources import Phase, Terms
+from clusterlink_engine.sync import offset_writer
+from clusterlink_engine.sync.offset_ages import OffsetAges
+from clusterlink_engine.sync.source_offsets import Snapshot
+from clusterlink_engine.sync.task import CONSUMER_GROUP_IN_USE_ERROR
+from tests.support.stored import LINK, mirror_topic, state_of
+
+
+@pytest.mark.parametrize("is_held", [True, False])
+async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypatch, is_held) -> None:
+    terms = Terms(is_held=is_held, ignores_groups=True)
+    state, _ = state_of(mirror_topic(phase=Phase.PROMOTING, stop="REVERSE_AND_START", terms=terms))
+    flow = AsyncMock()
+    flow.source.topics.described.return_value = SimpleNamespace(error=0, topic_id="s")
+    flow.source.topics.log_ends.return_value = {0: 9}
+    flow.config_sync.sync_last.return_value = flow.offset_sync.sync_last.return_value = []
+    coordinator = SimpleNamespace(statuses=lambda _: {0: SimpleNamespace(log_end=9, is_copying=True, is_held=False)})
+    blocks = AsyncMock()
+    blocks.announce.return_value = {"t"}
+    monkeypatch.setattr(promotion, "open_transactions", AsyncMock(return_value={}))
+    monkeypatch.setattr(promotion, "silence_of", lambda _: (0, (time.time() + 60) * 1000))
+    step = promotion.Promotion(state, SimpleNamespace(flow=lambda _: flow), coordinator, blocks)
+    await step.catch_up([state.mirrors["t"]])
+    assert state.mirrors["t"].phase is (Phase.SEALING if is_held else Phase.PROMOTING)
+    assert flow.offset_sync.sync_last.called is flow.config_sync.sync_last.called is not is_held
+    blocks.block.assert_awaited()  # Against producers that go past the gateways.
+
+
+async def test_the_sync_leaves_a_moving_group_alone_and_replaces_its_offsets_after_adopting_them(monkeypatch) -> None:
+    mirror, stored, moving = mirror_topic(phase=Phase.ACTIVE, knows_groups=True), {}, {"app"}
+    there = {("t", 0): Committed(5, "")}
+    commit = AsyncMock(return_value={("t", 0): 0})
+    monkeypatch.setattr(offset_writer, "describe_listed", AsyncMock(return_value=[]))
+    monkeypatch.setattr(offset_writer, "read_offsets", AsyncMock(return_value=there))
+    monkeypatch.setattr(offset_writer, "commit_offsets", commit)
+
+    async def fetch_offsets(_cluster, _node, groups, *_, **__):
+        return dict.fromkeys(groups, there), {}
+
+    async def store(records):
+        stored.update((record.name, record) for record in records)
+
+    monkeypatch.setattr(offset_writer, "fetch_offsets", fetch_offsets)
+    mirrors = Mock(
+        logs=lambda _: {0: (0, 9)},
+        group=lambda topic, group: stored.get(f"{topic}/{group}"),
+        store=store,
+        is_moving=moving.__contains__,
+    )
+    cluster = Mock(hedged=AsyncMock(return_value=({"app": 1}, {})), open=AsyncMock(return_value=Mock()))
+    writer = offset_writer.OffsetWriter(cluster, lambda: LINK, mirrors, OffsetAges(), AsyncMock(return_value=True))
+
+    async def errors():
+        snapshot = Snapshot(time.monotonic(), offsets={"app": {("t", 0): Committed(8, "")}})
+        return [error.code for error in await writer.write(1, ["app"], snapshot, [mirror])]
+
+    assert await errors() == []
+    moving.clear()
+    assert await errors() == [CONSUMER_GROUP_IN_USE_ERROR]
+    commit.assert_not_awaited()
+    await writer.adopt(["app"], [mirror])
+    assert await errors() == []
+    assert commit.await_args.args[2] == {("t", 0): Committed(8, "")}
