@@ -42,7 +42,8 @@ def _fill(message, values):
         if field.message_type is None:
             target.append(sample) if field.is_repeated else setattr(message, field.name, sample)
         elif field.message_type.GetOptions().map_entry:
-            target["x"] = _SAMPLES.get(field.message_type.fields_by_name["value"].cpp_type, 1)
+            key, value = field.message_type.fields
+            target["x" if key.type == key.TYPE_STRING else 1] = _SAMPLES.get(value.cpp_type, 1)
         else:
             _fill(target.add() if field.is_repeated else target, values)
 

@@ -148,7 +148,9 @@ async def test_every_route_for_each_role_and_without_a_role(role: Role | None) -
             else:
                 assert (response.status, response.json["error_code"]) == (403, 40301), route
                 assert not rest.commands
-        refused = [route for route, (_, needed, _) in ROUTES.items() if role and not role.includes(needed)]
+        # A gateway may not even read the cluster, so it gets to no command.
+        may_read = role is not None and role.includes(Role.VIEWER)
+        refused = [route for route, (_, needed, _) in ROUTES.items() if role and may_read and not role.includes(needed)]
         assert [event.caller for event in rest.process.events] == [f'the token "the-{role}"'] * len(refused)
         assert set(rest.process.callers) <= {f'the token "the-{role}"'}
 

@@ -197,7 +197,9 @@ class Leader:
             state_tracker=self.state_tracker,
             local_security=self.local_cluster,
         )
-        self.switchovers = Switchovers(state, worker, self.coordinator, self.gateways, self._tasks)
+        self.switchovers = Switchovers(
+            state, worker, self.coordinator, self.gateways, self._tasks, self.reconciler.waits_for
+        )
         self.launch = Launch(state, self.enrollment, self._route_clusters, self.route_checks, self.switchovers)
 
     def start(self) -> None:
