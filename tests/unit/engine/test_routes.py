@@ -345,7 +345,8 @@ async def test_the_history_has_gateways_and_the_end_of_a_switchover(engine):
     assert (events[1].link, events[1].message) == ("l", 'Route "apps": The switchover was rolled back. Too slow.')
 
 
-def test_gateways_have_their_own_role_and_limits():
+async def test_gateways_have_their_own_role_and_limits():
+    """It runs in a task, because the caller of a call stays in the context."""
     tokens = [{"name": role, "role": role, "sha256": hash_of(role)} for role in ("gateway", "operator")]
     gate = Gate(Api(tokens=tokens, max_calls_per_second=1, max_concurrent_calls=1), lambda: 0.0, lambda *_: None)
     operator = gate.identify("Bearer operator", [], "h")
