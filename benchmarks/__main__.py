@@ -12,6 +12,7 @@ from benchmarks.cases.clients import clients
 from benchmarks.cases.cutover import cutover
 from benchmarks.cases.failover import failover
 from benchmarks.cases.gaps import gaps
+from benchmarks.cases.gateway import gateway
 from benchmarks.cases.headline import headline
 from benchmarks.cases.live import commits, latency, many
 from benchmarks.cases.provider import provider
@@ -40,6 +41,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "cutover": cutover,
     "failover": failover,
     "scale": scale,
+    "gateway": gateway,
     "provider": provider,
 }
 
