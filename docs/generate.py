@@ -9,12 +9,10 @@ import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any
 from unittest.mock import Mock
 
 import yaml
-from pydantic import BaseModel
-from pydantic.fields import FieldInfo
 
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.cli import main
@@ -30,8 +28,9 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_provider.resources.provider import ClusterlinkProvider
-from generator import errors, rest, versions
+from generator import errors, gateway, rest, versions
 from generator.markdown import name_list, paragraph, table_head, table_row
+from generator.settings import sections
 from generator.sources import DOCS, ROOT
 
 _NOTE = "<!-- Made by `make docs` from the code; do not edit. -->"
@@ -56,31 +55,7 @@ def _settings() -> tuple[str, list[str]]:
         engine refuses to start if it does not know a key.
         """
     )
-    plain = []
-    for name, field in Settings.model_fields.items():
-        section = field.annotation
-        if isinstance(section, type) and issubclass(section, BaseModel):
-            lines += [f"## `[{name}]`", "", *paragraph(section.__doc__), *table_head("key", "default", "meaning")]
-            lines += [row for key, entry in section.model_fields.items() for row in _setting(key, entry)] + [""]
-        else:
-            plain += _setting(name, field)
-    return "Settings of the engine", [
-        *lines,
-        "## Top of the file",
-        "",
-        *table_head("key", "default", "meaning"),
-        *plain,
-    ]
-
-
-def _setting(name: str, field: FieldInfo) -> list[str]:
-    """Return the row of a key, and those of the keys below it."""
-    default = "required" if field.is_required() else "" if field.default in (None, "", ()) else f"`{field.default}`"
-    rows = [table_row(f"`{name}`", default, field.description)]
-    for kind in get_args(field.annotation):
-        if isinstance(kind, type) and issubclass(kind, BaseModel):
-            rows += [row for key, entry in kind.model_fields.items() for row in _setting(f"{name}.{key}", entry)]
-    return rows
+    return "Settings of the engine", [*lines, *sections(Settings)]
 
 
 def _helm_values() -> tuple[str, list[str]]:
@@ -314,6 +289,7 @@ def _terraform() -> tuple[str, list[str]]:
 
 _PAGES: Mapping[str, Callable[[], tuple[str, list[str]]]] = {
     "reference/settings.md": _settings,
+    "reference/gateway.md": gateway.page,
     "reference/helm-values.md": _helm_values,
     "reference/link-properties.md": _link_properties,
     "reference/topic-settings.md": _topic_settings,

@@ -1,0 +1,60 @@
+"""Page of the gateway's settings, limits and requests."""
+
+import re
+
+from kafka.protocol.api_key import ApiKey
+
+from clusterlink_engine.gateway import clients, connection, exchange
+from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
+from clusterlink_engine.gateway.rules.requests import APIS
+from clusterlink_engine.gateway.settings import GatewaySettings
+from clusterlink_engine.model.route_tables import MAX_TABLE_BYTES
+from clusterlink_engine.model.routes import MAX_TABLE_ENTRIES
+from generator.markdown import paragraph, table_head, table_row
+from generator.settings import sections
+
+# Rows of the keys that a gateway refuses in its TLS settings for brokers, which are those of the engine.
+_CLIENT_CERTIFICATE = re.compile(
+    r"\| `tls\.\w+` \|.*(client certificate|replaces `(certificate|key)_pem`)", re.IGNORECASE
+)
+_KIB = 1024
+
+
+def page() -> tuple[str, list[str]]:
+    """Return the title and the lines of the page."""
+    lines = paragraph(
+        """
+        `clusterlink gateway serve --config gateway.toml` reads these settings at its start. `--route`, `--listen` and
+        `--name` override the file. The address of the engine and the token are
+        [options of the command](command-line.md#options-of-all-commands-that-ask-an-engine). A gateway has no login
+        and no client certificate for the brokers. [Migrate without downtime](../how-to/migrate-without-downtime.md)
+        describes how to use it.
+        """
+    )
+    lines += [line for line in sections(GatewaySettings) if not _CLIENT_CERTIFICATE.match(line)]
+    lines += ["", "## Fixed limits", "", *table_head("what", "limit", "beyond it")]
+    closed, refused = "The connection is closed.", "A switchover is refused."
+    lines += [
+        table_row(*row)
+        for row in (
+            ("request before a client has logged in", f"{connection._MAX_FIRST_BYTES // _KIB} KiB", closed),
+            ("topics in a request, and partitions of each", f"{MAX_PARTITIONS:,}", closed),
+            ("memory of a decoded request", f"{exchange._MAX_REQUEST_MEMORY // _KIB**2} MiB", closed),
+            ("topics, groups and transactional ids of one connection", f"{clients._MAX_NAMES:,}", closed),
+            ("list of the clients of one gateway", f"{clients._MAX_REPORT_BYTES // _KIB} KiB", refused),
+            (
+                "producers of a route: one entry for each partition of each producer, and for each transactional id",
+                f"{MAX_TABLE_ENTRIES:,} entries, or {MAX_TABLE_BYTES // 1000} KB",
+                refused,
+            ),
+        )
+    ]
+    lines += ["", "## Requests", ""]
+    lines += paragraph(
+        """
+        The gateway offers these requests, as far as both clusters support them. It closes the connection of a client
+        that sends another one.
+        """
+    )
+    rows = (table_row(ApiKey(key).name, str(api.lowest), str(api.highest)) for key, api in APIS.items())
+    return "Gateway", [*lines, *table_head("request", "lowest version", "highest version"), *sorted(rows)]
