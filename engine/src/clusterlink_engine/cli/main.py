@@ -116,6 +116,7 @@ def _switchover(parser: Parser) -> None:
 def _gateway(parser: Parser) -> None:
     from clusterlink_engine.cli import gateway
 
+    add_global_options(parser, is_shown=False)
     gateway.add_commands(parser)
 
 
