@@ -23,6 +23,7 @@ from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_engine.observability import metrics
 from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.problems import problem_metric
+from clusterlink_engine.observability.routes import route_metrics
 from clusterlink_engine.preflight.permissions import RIGHTS
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
@@ -262,6 +263,7 @@ async def _families() -> list[Any]:
     return [
         *await metrics.describe(worker, local, states, {}, CallerTurns()),
         *former_source_metrics([]),
+        *route_metrics([], Mock()),
         problem_metric([]),
     ]
 

@@ -8,6 +8,7 @@ from clusterlink_engine.gateway import clients, connection, exchange
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
 from clusterlink_engine.gateway.rules.requests import APIS
 from clusterlink_engine.gateway.settings import GatewaySettings
+from clusterlink_engine.model.route_rules import MAX_GATEWAYS, MAX_ROUTES, MAX_TOPICS
 from clusterlink_engine.model.route_tables import MAX_TABLE_BYTES
 from clusterlink_engine.model.routes import MAX_TABLE_ENTRIES
 from generator.markdown import paragraph, table_head, table_row
@@ -37,6 +38,9 @@ def page() -> tuple[str, list[str]]:
     lines += [
         table_row(*row)
         for row in (
+            ("routes of an engine", f"{MAX_ROUTES}", "Another route is refused."),
+            ("gateways of all routes", f"{MAX_GATEWAYS}", "Another gateway does not start."),
+            ("topics of a route", f"{MAX_TOPICS:,}", "The route is refused."),
             ("request before a client has logged in", f"{connection._MAX_FIRST_BYTES // _KIB} KiB", closed),
             ("topics in a request, and partitions of each", f"{MAX_PARTITIONS:,}", closed),
             ("memory of a decoded request", f"{exchange._MAX_REQUEST_MEMORY // _KIB**2} MiB", closed),
