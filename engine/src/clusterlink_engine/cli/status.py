@@ -15,7 +15,7 @@ from clusterlink_engine.cli.lag import short_lag, time_of
 from clusterlink_engine.cli.output import for_scripts, is_for_scripts, name_of, table, wrapped
 from clusterlink_engine.cli.parser import Parser
 from clusterlink_engine.model.properties import CLIENTS_FIRST
-from clusterlink_engine.printable import counted, describe_build, printable, some_of
+from clusterlink_engine.printable import command_line, counted, describe_build, printable, some_of
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import Stub
 
@@ -151,7 +151,7 @@ def _slowed_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
             name, count = printable(link.name), counted(link.slowed_partitions, "partition")
             yield ""
             yield f"Link {name} slows down the backlog of {count} for clients of the destination. For full speed:"
-            yield f"  clusterlink link update {name} --config {CLIENTS_FIRST}=0"
+            yield "  " + command_line("link update", [name], config=f"{CLIENTS_FIRST}=0")
 
 
 def _paused(links: Iterable[v1.LinkSummary]) -> str:
