@@ -39,7 +39,7 @@ def page() -> tuple[str, list[str]]:
         table_row(*row)
         for row in (
             ("routes of an engine", f"{MAX_ROUTES}", "Another route is refused."),
-            ("gateways of all routes", f"{MAX_GATEWAYS}", "Another gateway does not start."),
+            ("gateways of all routes", f"{MAX_GATEWAYS}", "Another gateway serves no client."),
             ("topics of a route", f"{MAX_TOPICS:,}", "The route is refused."),
             ("request before a client has logged in", f"{connection._MAX_FIRST_BYTES // _KIB} KiB", closed),
             ("topics in a request, and partitions of each", f"{MAX_PARTITIONS:,}", closed),
