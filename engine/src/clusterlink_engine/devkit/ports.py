@@ -22,17 +22,24 @@ def keep_to_share(index: int, shares: int) -> None:
         shares: Number of shares.
     """
     global _mine  # noqa: PLW0603 - the share applies to the whole process
-    _mine = _RANGE[index::shares]
+    size = len(_RANGE) // shares
+    _mine = _RANGE[index * size : (index + 1) * size]
 
 
 def free_port() -> int:
     """Return a free port. This process never gets the same one twice."""
+    return free_ports(1).start
+
+
+def free_ports(count: int) -> range:
+    """Return consecutive free ports, as a gateway needs them. This process never gets the same one twice."""
     with _lock:
-        for port in random.sample(_mine, k=len(_mine)):
-            if port not in _given and is_free(port):
-                _given.add(port)
-                return port
-    raise RuntimeError(f"no port is free between {_RANGE.start} and {_RANGE.stop}")
+        for first in random.sample(_mine, k=len(_mine)):
+            found = range(first, first + count)
+            if all(port in _mine and port not in _given and is_free(port) for port in found):
+                _given.update(found)
+                return found
+    raise RuntimeError(f"no port is free between {_RANGE.start} and {_RANGE.stop}, or not {count} in a row")
 
 
 def is_free(port: int) -> bool:
