@@ -1,0 +1,41 @@
+"""Spread connections over gateways: `python balancer.py FILE`.
+
+The file has JSON: `port` and `count` for its own ports on 127.0.0.1, and `gateways` with the host and first port of each.
+"""
+
+import asyncio
+import itertools
+import json
+import sys
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+
+async def _serve(port, count, gateways):
+    turns = itertools.count()
+
+    async def connect(index, reader, writer):
+        first = next(turns) % len(gateways)
+        for host, base in gateways[first:] + gateways[:first]:
+            with suppress(OSError):
+                far_reader, far_writer = await asyncio.open_connection(host, base + index)
+                await asyncio.gather(_carry(reader, far_writer), _carry(far_reader, writer))
+                break
+        writer.close()
+
+    for index in range(count):
+        await asyncio.start_server(partial(connect, index), "127.0.0.1", port + index)
+    await asyncio.Event().wait()
+
+
+async def _carry(reader, writer):
+    with suppress(OSError):
+        while data := await reader.read(1 << 16):
+            writer.write(data)
+            await writer.drain()
+    writer.close()
+
+
+if __name__ == "__main__":
+    asyncio.run(_serve(**json.loads(Path(sys.argv[1]).read_text())))

@@ -1,0 +1,170 @@
+"""Applications with librdkafka: `python clients.py FILE...`. See `roles.py`."""
+# ruff: noqa: T201 - the events are its output
+
+import itertools
+import sys
+import threading
+import time
+from pathlib import Path
+
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+
+_ABORTS_EVERY = 5
+_RECORDS_IN_TRANSACTION = 3
+_printing = threading.Lock()
+
+
+class Member:
+    """One client, or the consumer and the producer of a copy loop."""
+
+    def __init__(self, file):
+        values = dict(line.split("=", 1) for line in Path(file).read_text().splitlines())
+        self.task = {key.removeprefix("test."): value for key, value in values.items() if key.startswith("test.")}
+        self.settings = {key: value for key, value in values.items() if not key.startswith("test.")}
+        self.role = self.task["role"]
+        self.topics = self.task["topics"].split(",")
+        self.places = list(itertools.product(self.topics, range(int(self.task["partitions"]))))
+        self.numbers = itertools.count()
+
+    def run(self):
+        try:
+            getattr(self, self.task["work"])()
+        except Exception as error:
+            self.say("fatal", repr(error))
+
+    def say(self, kind, *details):
+        with _printing:
+            print(time.time_ns() // 1_000_000, self.role, self.task["member"], kind, *details, flush=True)
+
+    def say_record(self, kind, message):
+        offset = message.offset()
+        self.say(kind, message.topic(), message.partition(), -1 if offset is None else offset, message.value().decode())
+
+    def produce(self):
+        producer = Producer(self.settings)
+
+        def report(error, message):
+            if error:
+                self.say("fatal", message.value(), error)
+            else:
+                self.say_record("acknowledged", message)
+
+        for _ in self._turns():
+            self._send(producer, report)
+            producer.poll(0)
+        producer.flush()
+        self.say("done")
+
+    def transact(self):
+        producer = self._transactional()
+        for turn in self._turns():
+            sent = []
+            try:
+                producer.begin_transaction()
+                for _ in range(_RECORDS_IN_TRANSACTION):
+                    self._send(producer, lambda _, message, sent=sent: sent.append(message))
+                if turn % _ABORTS_EVERY == _ABORTS_EVERY - 1:
+                    producer.flush()
+                    _retried(producer.abort_transaction)
+                    continue
+                _retried(producer.commit_transaction)
+            except KafkaException as error:
+                self._abort(producer, error)
+            else:
+                for message in sent:
+                    self.say_record("acknowledged", message)
+        self.say("done")
+
+    def copy(self):
+        producer = self._transactional()
+        consumer = self._subscribed({"enable.auto.commit": False})
+        while True:
+            messages = [message for message in consumer.consume(500, 0.1) if self._is_record(message)]
+            if not messages:
+                continue
+            try:
+                producer.begin_transaction()
+                for message in messages:
+                    value = f"{self.role} {message.topic()} {message.offset()} {message.value().decode()}"
+                    producer.produce(self.task["output"], value, partition=message.partition())
+                ends = {(message.topic(), message.partition()): message.offset() + 1 for message in messages}
+                offsets = [TopicPartition(*place, end) for place, end in ends.items()]
+                _retried(producer.send_offsets_to_transaction, offsets, consumer.consumer_group_metadata())
+                _retried(producer.commit_transaction)
+            except KafkaException as error:
+                self._abort(producer, error)
+                for committed in consumer.committed(consumer.assignment()):
+                    consumer.seek(TopicPartition(committed.topic, committed.partition, max(committed.offset, 0)))
+            else:
+                for message in messages:
+                    self.say_record("read", message)
+
+    def subscribe(self):
+        self._read(self._subscribed({}))
+
+    def assign(self):
+        consumer = self._consumer({"enable.auto.commit": False})
+        consumer.assign([TopicPartition(*place, 0) for place in self.places])
+        self._read(consumer)
+
+    def _turns(self):
+        self.say("ready")
+        switch = Path(self.task["switch"])
+        while not switch.exists():
+            time.sleep(0.05)
+        return itertools.takewhile(lambda _: switch.exists(), itertools.count())
+
+    def _send(self, producer, report):
+        number = next(self.numbers)
+        topic, partition = self.places[number % len(self.places)]
+        producer.produce(topic, f"{self.role}:{number}", partition=partition, on_delivery=report)
+        time.sleep(int(self.task["pause.ms"]) / 1000)
+
+    def _transactional(self):
+        common = {key: self.settings[key] for key in ("bootstrap.servers", "client.id")}
+        producer = Producer({**common, "transactional.id": self.task["transactional.id"]})
+        _retried(producer.init_transactions)
+        return producer
+
+    def _abort(self, producer, error):
+        if not error.args[0].txn_requires_abort():
+            raise error
+        self.say("error", error)
+        _retried(producer.abort_transaction)
+
+    def _consumer(self, more):
+        return Consumer({**self.settings, "group.id": self.task["group"], "auto.offset.reset": "earliest", **more})
+
+    def _subscribed(self, more):
+        consumer = self._consumer(more)
+        consumer.subscribe(
+            self.topics,
+            on_assign=lambda _, partitions: partitions and self.say("ready"),
+            on_lost=lambda *_: self.say("error", "partitions lost"),
+        )
+        return consumer
+
+    def _read(self, consumer):
+        while True:
+            message = consumer.poll(0.3)
+            if message is not None and self._is_record(message):
+                self.say_record("read", message)
+
+    def _is_record(self, message):
+        if error := message.error():
+            self.say("fatal" if error.fatal() else "error", error)
+        return not error
+
+
+def _retried(call, *arguments):
+    while True:
+        try:
+            return call(*arguments)
+        except KafkaException as error:
+            if not error.args[0].retriable():
+                raise
+
+
+if __name__ == "__main__":
+    for path in sys.argv[1:]:
+        threading.Thread(target=Member(path).run).start()
