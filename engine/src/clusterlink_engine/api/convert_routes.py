@@ -51,7 +51,7 @@ def route(stored: Route, gateways: Gateways) -> v1.Route:
         topics=stored.topics,
         max_pause_ms=stored.max_pause_ms,
         active=_SIDES[stored.active],
-        phase=f"ROUTE_PHASE_{stored.phase}",
+        phase=v1.RoutePhase.Value(f"ROUTE_PHASE_{stored.phase}"),
         generation=stored.generation,
         broker_ports=stored.broker_ports,
         gateways=[
@@ -66,7 +66,7 @@ def _switchover(stored: Switchover) -> v1.Switchover:
     return v1.Switchover(
         attempt=stored.attempt,
         to=_SIDES[stored.to],
-        result=f"SWITCHOVER_RESULT_{stored.result}",
+        result=v1.SwitchoverResult.Value(f"SWITCHOVER_RESULT_{stored.result}"),
         message=stored.message,
         pause_ms=stored.pause_ms,
         warnings=stored.warnings,
@@ -117,7 +117,7 @@ def orders(stored: Route, now_ms: int) -> v1.GatewayOrders:
     deadline = stored.switchover.deadline if stored.switchover and stored.phase in SELF_RELEASING else 0
     return v1.GatewayOrders(
         revision=stored.revision,
-        phase=f"ROUTE_PHASE_{stored.phase}",
+        phase=v1.RoutePhase.Value(f"ROUTE_PHASE_{stored.phase}"),
         active=_SIDES[stored.active],
         generation=stored.generation,
         attempt=stored.attempt,
