@@ -210,4 +210,24 @@ ALERTS = [
         "Records are copied, but commands such as a failover are refused. Do not stop the engine before this is repaired.",
         "state-topic-is-lost",
     ),
+    Alert(
+        "ClusterlinkGatewaySilent",
+        "warning",
+        "2m",
+        "max by (job, link, route) (clusterlink_route_silent_gateways) > 0",
+        "Silent gateways of route {{ $labels.route }}: {{ $value }}.",
+        "They have ended, or cannot reach the engine, and no switchover is possible. "
+        "`clusterlink route describe {{ $labels.route }}` names them.",
+        "route-needs-attention",
+    ),
+    Alert(
+        "ClusterlinkSwitchoverHoldsClients",
+        "critical",
+        "30s",
+        'max by (job, link, route) (clusterlink_route_phase{phase!~"READY|PREPARING|SETTLING"}) == 1',
+        "A switchover of route {{ $labels.route }} keeps holding its clients.",
+        "Producers wait, and soon reach their time limits. `clusterlink route describe {{ $labels.route }}` shows what the "
+        "switchover waits for.",
+        "route-needs-attention",
+    ),
 ]

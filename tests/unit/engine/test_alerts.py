@@ -39,6 +39,8 @@ _HEALTHY = {
     f"clusterlink_mirror_lag_offsets{{{_PARTITION}}}" % "a": "0x180",
     f"clusterlink_mirror_log_end_offset{{{_PARTITION}}}" % "a": "100+10x180",
     f"clusterlink_mirror_offsets_lost_total{{{_PARTITION}}}" % "a": "7x180",
+    f'clusterlink_route_silent_gateways{{{_LINK},route="apps"}}' % "a": "0x180",
+    f'clusterlink_route_phase{{{_LINK},route="apps",phase="REVERSING"}}' % "a": "_x180",
     f'clusterlink_problems{{{_LINK},code="RETRYING"}}' % "a": "_x180",
     f'clusterlink_former_source_unacknowledged_offsets{{{_LINK},topic="orders"}}' % "a": "0x180",
     f'clusterlink_mirror_offsets_lost_recently{{{_LINK},topic="orders"}}' % "a": "_x180",
@@ -70,7 +72,25 @@ _OF_TOPIC = {"job": "clusterlink", "link": "shop", "topic": "orders"}
 _OF_ENGINE = {"job": "clusterlink"}
 _OF_PROCESS = {"job": "clusterlink", "instance": "a"}
 
+_OF_ROUTE = {"job": "clusterlink", "link": "shop", "route": "apps"}
+
 _CASES = [
+    _Case(
+        {"clusterlink_route_silent_gateways a": "0x3 1x177"},
+        "ClusterlinkGatewaySilent",
+        "2m45s",
+        "3m",
+        "Silent gateways of route apps: 1.",
+        _OF_ROUTE,
+    ),
+    _Case(
+        {"clusterlink_route_phase a": "_x4 1x177"},
+        "ClusterlinkSwitchoverHoldsClients",
+        "1m15s",
+        "1m30s",
+        "A switchover of route apps keeps holding its clients.",
+        _OF_ROUTE,
+    ),
     _Case(
         {"clusterlink_problems a": "_x3 1x177"},
         "ClusterlinkWorkIsStuck",

@@ -151,3 +151,21 @@ groups:
       summary: The engine in job {{ $labels.job }} cannot write to its state topic.
       description: Records are copied, but commands such as a failover are refused. Do not stop the engine before this is repaired.
       runbook_url: docs/operations/runbooks/state-topic-is-lost.md
+  - alert: ClusterlinkGatewaySilent
+    expr: max by (job, link, route) (clusterlink_route_silent_gateways) > 0
+    for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Silent gateways of route {{ $labels.route }}: {{ $value }}.'
+      description: They have ended, or cannot reach the engine, and no switchover is possible. `clusterlink route describe {{ $labels.route }}` names them.
+      runbook_url: docs/operations/runbooks/route-needs-attention.md
+  - alert: ClusterlinkSwitchoverHoldsClients
+    expr: max by (job, link, route) (clusterlink_route_phase{phase!~"READY|PREPARING|SETTLING"}) == 1
+    for: 30s
+    labels:
+      severity: critical
+    annotations:
+      summary: A switchover of route {{ $labels.route }} keeps holding its clients.
+      description: Producers wait, and soon reach their time limits. `clusterlink route describe {{ $labels.route }}` shows what the switchover waits for.
+      runbook_url: docs/operations/runbooks/route-needs-attention.md

@@ -1,0 +1,82 @@
+"""What an operator does around a switchover: the runbook, and a gateway with TLS and logins."""
+
+import pytest
+from confluent_kafka import KafkaError, KafkaException, Producer
+
+from clusterlink_engine.devkit import kafka, ports
+from clusterlink_engine.devkit.settings import Listener
+from tests.support.certificates import Authority
+from tests.support.runbooks import Runbook
+from tests.switchover.drill import LINK, ROUTE
+from tests.switchover.gateway import GatewayProcess
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_dead_gateway_is_removed_as_the_runbook_says(new_drill, source_cluster, destination_cluster, tmp_path):
+    drill = new_drill(source_cluster, destination_cluster)
+    drill.link()
+    drill.serve(gateways=2)
+    drill.gateways[0].kill()
+    book = Runbook("route-needs-attention", drill.engine, tmp_path, {})
+    book.follow("What you see")
+    assert "GATEWAY_SILENT" in drill.command("local", code=1).stdout
+    book.follow("A gateway is silent")
+    assert not book.steps
+    assert drill.route()["active"] == "LOCAL"
+
+
+@pytest.mark.kafka
+def test_a_client_logs_in_at_both_clusters_through_a_gateway_with_tls(new_drill, log_directory):
+    authority, password = Authority("test"), "password-of-app"
+    issued = authority.issue("server", "127.0.0.1")
+    remote, local = (
+        kafka.KafkaCluster(
+            name=f"secured-{side}",
+            users={"app": password},
+            listeners={"CLIENTS": Listener("SASL_SSL", issued.certificate, issued.key)},
+            settings={"super.users": "User:ANONYMOUS;User:app"},
+            log_directory=log_directory,
+        )
+        for side in ("remote", "local")
+    )
+    with kafka.running(remote, local):
+        drill = new_drill(remote, local)
+        drill.link()
+        address = f"127.0.0.1:{ports.free_ports(2).start}"
+        drill.engine.run("route", "create", ROUTE, "--link", LINK, "--advertise", address)
+        gateway = GatewayProcess(ROUTE, "secured", address, drill.engine, drill.directory)
+        drill.gateways.append(gateway)
+        files = {name: drill.directory / f"{name}.pem" for name in ("ca", "certificate", "key")}
+        for name, text in {"ca": authority.pem, "certificate": issued.certificate, "key": issued.key}.items():
+            files[name].write_text(text)
+        lines = [f'tls = {{ certificate_file = "{files["certificate"]}", key_file = "{files["key"]}" }}']
+        for side, cluster in drill.clusters.items():
+            lines.append(f'{side}_cluster.bootstrap_servers = "{cluster.servers("CLIENTS")}"')
+            lines.append(f'{side}_cluster.tls.ca_file = "{files["ca"]}"')
+        (drill.directory / "secured.toml").write_text("\n".join(lines))
+        gateway.start()
+
+        login = {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "app"}
+        settings = {"bootstrap.servers": address, "ssl.ca.pem": authority.pem, "log_level": 0, **login}
+        errors = []
+        with pytest.raises(KafkaException):
+            (stranger := Producer({**settings, "sasl.password": "wrong", "error_cb": errors.append})).list_topics(
+                timeout=2
+            )
+        stranger.poll(0)
+        assert KafkaError._AUTHENTICATION in [error.code() for error in errors]
+        del stranger
+
+        producer = Producer({**settings, "sasl.password": password, "enable.idempotence": True})
+        for side in ("local", "remote", None):
+            producer.produce(drill.inputs[0], f"before {side}", partition=0)
+            assert producer.flush(30) == 0
+            if side:
+                drill.command(side)
+        values = [record.value for record in drill.log("remote", drill.inputs[0])]
+        assert values == ["before local", "before remote", "before None"]
+        assert password not in gateway.log()
+        drill.kill()
+        drill.engine.close()
+        drill._stack.pop_all()  # The topics end with their clusters.
