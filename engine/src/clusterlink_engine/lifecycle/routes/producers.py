@@ -78,12 +78,13 @@ async def prepare_ids(
 
 
 async def open_transactions(old: Cluster, names: Collection[str]) -> list[str]:
-    """Return the sorted transactional ids whose transaction runs, or has markers that are still to be written.
+    """Return the transactional ids whose transaction runs, or has markers that are still to be written, the oldest first.
 
     Raises:
         KafkaError: A request failed.
     """
-    return sorted(name for name, state in (await describe_transactions(old, names)).items() if state.is_open)
+    states = await describe_transactions(old, names)
+    return [name for _, name in sorted((state.started_at, name) for name, state in states.items() if state.is_open)]
 
 
 async def read_tables(
