@@ -139,6 +139,7 @@ def test_all_topics_of_a_client_must_move() -> None:
     groups = {"billing": Group((_MEMBER._replace(topics=both),))}
     _is_one(_found({"groups": groups}), "TOPIC_OUTSIDE_ROUTE", '"billing"', '"other"')
     _is_one(_found(transactions={"tx": TransactionState(2, 0, topics=both)}), "TOPIC_OUTSIDE_ROUTE", '"tx"', '"other"')
+    assert _found(transactions={"tx": TransactionState(2, 0, topics=frozenset({"orders", "__consumer_offsets"}))}) == []
 
 
 def test_only_groups_of_consumers_with_one_protocol_move() -> None:

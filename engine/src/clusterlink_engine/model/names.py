@@ -9,6 +9,8 @@ _LEGAL = re.compile(r"[a-zA-Z0-9._-]+")
 MAX_TOPIC_NAME = 249
 MAX_PREFIX = MAX_TOPIC_NAME - 1
 
+OFFSETS_TOPIC = "__consumer_offsets"
+
 
 def _check(what: str, value: str, longest: int, field: str) -> None:
     if not value:

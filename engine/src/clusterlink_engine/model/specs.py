@@ -28,7 +28,7 @@ from clusterlink_engine.security import pem
 from clusterlink_engine.security.connection import SECURITY_PROTOCOLS
 
 # Topics of Kafka itself. Their records are meaningful only in their own cluster.
-_INTERNAL_TOPICS = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"})
+_INTERNAL_TOPICS = frozenset({names.OFFSETS_TOPIC, "__transaction_state", "__share_group_state", "__cluster_metadata"})
 
 # Python's parser also accepts formats that RFC 3339 does not allow: weeks, and times without
 # seconds or time zone.

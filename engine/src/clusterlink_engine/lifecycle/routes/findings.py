@@ -15,6 +15,7 @@ from clusterlink_engine.lifecycle.routes.groups import is_seat
 from clusterlink_engine.model import route_tables
 from clusterlink_engine.model.acls import Acl, denial
 from clusterlink_engine.model.lag import TopicLag
+from clusterlink_engine.model.names import OFFSETS_TOPIC
 from clusterlink_engine.model.producer_ids import is_through_gateway
 from clusterlink_engine.model.route_tables import PartitionProducer, TransactionState
 from clusterlink_engine.model.routes import PreparedId, Route, other_side
@@ -346,7 +347,7 @@ def _groups(facts: Facts) -> Iterator[Finding]:
 def _transactions(facts: Facts) -> Iterator[Finding]:
     for name, state in sorted(facts.transactions.items()):
         who = f"transactional id {_quoted(name)}"
-        yield from _outside(facts, who, state.topics)
+        yield from _outside(facts, who, state.topics - {OFFSETS_TOPIC})  # Offsets move with their group.
         if name in facts.target_transactions and facts.target_transactions[name].is_open:
             yield Finding(
                 "TRANSACTION_ON_TARGET",

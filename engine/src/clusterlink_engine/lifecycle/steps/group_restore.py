@@ -13,6 +13,7 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterUnavailableError, KafkaError
 from clusterlink_engine.lifecycle.steps.storing import store_step
+from clusterlink_engine.model.names import OFFSETS_TOPIC
 from clusterlink_engine.model.resources import MirrorTopic, Phase, Replacement, SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
@@ -21,8 +22,6 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import broker_error
 
 log = logging.getLogger(__name__)
-
-_OFFSETS_TOPIC = "__consumer_offsets"
 
 # Time to wait for group coordinators that are still loading. The caller of the command waits, too.
 _LOADING_SECONDS = 15.0
@@ -175,11 +174,11 @@ async def committed_offsets(cluster: Cluster, topic: str) -> dict[str, dict[int,
 
 async def _committed_offsets(cluster: Cluster, topic: str) -> dict[str, dict[int, Committed]]:
     found: dict[str, dict[int, Committed]] = {}
-    offsets_topic = (await cluster.topics([_OFFSETS_TOPIC])).get(_OFFSETS_TOPIC)
+    offsets_topic = (await cluster.topics([OFFSETS_TOPIC])).get(OFFSETS_TOPIC)
     lost = [info for info in offsets_topic.partitions.values() if info.leader < 0] if offsets_topic is not None else []
     if lost:  # No broker lists the groups that are stored there.
         raise ClusterUnavailableError(
-            f"The offsets of some groups cannot be read, because {len(lost)} partitions of {_OFFSETS_TOPIC} on the "
+            f"The offsets of some groups cannot be read, because {len(lost)} partitions of {OFFSETS_TOPIC} on the "
             f"{cluster.side} cluster have no leader. Start the brokers that are missing, and try again.",
             side=cluster.side,
         )
