@@ -14,10 +14,10 @@ from kafka.protocol.producer import transaction as txn
 from clusterlink_engine.devkit.ports import free_port
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Request
+from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest
 from clusterlink_engine.gateway.rules.requests import APIS, exchange_of
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
-from clusterlink_engine.wire.protocol.messages import ConsumerGroupHeartbeatRequest
 from tests.support.certificates import Authority
 from tests.support.gateway import batch, frame_of, orders, produce, route_with
 

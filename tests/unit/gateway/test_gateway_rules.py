@@ -11,11 +11,11 @@ from kafka.protocol.producer.produce import ProduceResponse
 
 from clusterlink_engine.gateway.clients import Client, described
 from clusterlink_engine.gateway.exchange import Held, RefusalError, Request
+from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest as Beat
+from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatResponse as Beaten
 from clusterlink_engine.gateway.rules.requests import exchange_of
 from clusterlink_engine.model.producer_ids import shown_id, writer_of
 from clusterlink_engine.wire.error_codes import Code
-from clusterlink_engine.wire.protocol.messages import ConsumerGroupHeartbeatRequest as Beat
-from clusterlink_engine.wire.protocol.messages import ConsumerGroupHeartbeatResponse as Beaten
 from clusterlink_proto import v1
 from tests.support.gateway import ACTIVE, SHOWN, Talk, batch, orders, produce, produced, producer_of, route_with
 

@@ -8,9 +8,9 @@ from typing import Any
 
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import WAIT, Exchange, Held, Request, Send
+from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.wire.error_codes import Code
-from clusterlink_engine.wire.protocol.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 
 _SHORT_INTERVAL_MS = 300
 _JOINING = 0  # The epoch of a member that joins. One that leaves has a negative epoch.
