@@ -362,3 +362,12 @@ async def test_gateways_have_their_own_role_and_limits():
     with pytest.raises(PermissionDeniedError):
         gate.authorize(gateway, "/clusterlink.v1.RouteService/Switchover", v1.SwitchoverRequest(validate_only=True))
     assert not is_command(_SYNC, v1.GatewayReport())
+
+
+async def test_a_topic_is_not_reversed_behind_the_back_of_its_gateways(engine):
+    await engine.sync()
+    stops = StopCommands(engine.state, None, SimpleNamespace(statuses=lambda _: {}), None, None)
+    (outcome,) = await stops.stop_when_equal(["a"], "", OrderlyStop(Stop.REVERSE_AND_START), validate_only=False)
+    assert outcome.error.reason == "ROUTE_HAS_CLIENTS"
+    mirror = engine.state.mirrors["a"]
+    route_rules.check_not_turned_away(mirror.changed(direction=mirror.direction.reversed), [engine.route])

@@ -170,3 +170,14 @@ def check_not_switching(mirror: MirrorTopic, routes: Iterable[Route]) -> None:
                 f"wait for its end, or cancel it with `clusterlink switchover {route.name} --cancel`.",
                 reason="SWITCHOVER_RUNNING",
             )
+
+
+def check_not_turned_away(mirror: MirrorTopic, routes: Iterable[Route]) -> None:
+    """Raise FailedPreconditionError if a reverse would make the topic a mirror to which gateways pass writes."""
+    for route in routes:
+        if route.gateways and route.covers(mirror) and source_side(mirror.direction) is route.active:
+            raise FailedPreconditionError(
+                f'The gateways of the route "{route.name}" would keep writing to the topic "{mirror.name}" after it has '
+                f"become the mirror; reverse it together with its clients by `clusterlink switchover {route.name}`.",
+                reason="ROUTE_HAS_CLIENTS",
+            )

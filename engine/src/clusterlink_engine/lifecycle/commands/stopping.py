@@ -20,7 +20,7 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.resources import Cohort, Direction, MirrorTopic, Phase, SourceAtFailover, Stop, Terms
-from clusterlink_engine.model.route_rules import check_not_switching
+from clusterlink_engine.model.route_rules import check_not_switching, check_not_turned_away
 from clusterlink_engine.model.transitions import Unchanged
 from clusterlink_engine.state.store import StateStore
 
@@ -93,6 +93,8 @@ class StopCommands:
     def _begin(self, mirror: MirrorTopic, wanted: OrderlyStop, cohort: Cohort | None = None) -> MirrorTopic | Unchanged:
         check_not_switching(mirror, self._state.routes.values())
         found = transitions.stop_when_equal(mirror, wanted.stop, wanted.terms, cohort=cohort, to=wanted.to)
+        if isinstance(found, MirrorTopic) and wanted.stop.is_reverse:
+            check_not_turned_away(mirror, self._state.routes.values())
         if isinstance(found, MirrorTopic) and mirror.phase is Phase.ACTIVE:
             is_seeding = any(status.is_seeding for status in self._coordinator.statuses(mirror.name).values())
             transitions.require_complete(mirror, is_seeding=is_seeding, has_failed=bool(self._state.failures(mirror)))
