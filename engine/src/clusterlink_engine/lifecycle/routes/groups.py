@@ -5,7 +5,7 @@ coordinators that load or move.
 """
 
 import asyncio
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from clusterlink_engine.admin.consumer_groups import SHARE, ListedGroup, describe_listed
@@ -19,6 +19,7 @@ from clusterlink_engine.printable import some_of
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import CLIENT_ID
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_engine.wire.protocol.types import TopicPartition
 
 # A seat sends no heartbeats, and has to outlast a change of the engine leader.
 _SEAT_SESSION_SECONDS = 300.0
@@ -37,10 +38,12 @@ class Guests(NamedTuple):
 
     Attributes:
         idle: Member ids of the guests that have nothing to give up, so that they count as arrived.
+        warnings: Sentence for each group whose members the old cluster refuses to tell.
     """
 
     handovers: tuple[GroupHandover, ...]
     idle: frozenset[str]
+    warnings: tuple[str, ...] = ()
 
 
 def is_seat(member: Member) -> bool:
@@ -61,7 +64,8 @@ async def list_all(cluster: Cluster) -> list[ListedGroup]:
 async def find_groups(old: Cluster, target: Cluster, topics: Collection[str], reported: Iterable[str]) -> list[str]:
     """Return the sorted groups that move: those that the gateways have seen, and all with offsets on the topics.
 
-    A group that no gateway has seen is left alone if its members read only other topics, or are only on the target.
+    A group that no gateway has seen is left alone if its members read only other topics. So is one without members that
+    has moved already: it has members on the target, or is ahead there.
 
     Raises:
         KafkaError: A request failed.
@@ -78,7 +82,14 @@ async def find_groups(old: Cluster, target: Cluster, topics: Collection[str], re
         if assigned and assigned.isdisjoint(topics):
             others.remove(name)
     others -= {name for name, group in there.complete().items() if not all(map(is_seat, group.members))}
+    ahead = (await _read_offsets(target, others & unused, topics, stable=False)).complete()
+    others -= {name for name, found in ahead.items() if _behind(offsets.results[name], found)}
     return sorted(seen | others)
+
+
+def _behind(offsets: Offsets, others: Offsets) -> set[TopicPartition]:
+    """Return the partitions in which the other offsets are higher."""
+    return {key for key in offsets.keys() & others.keys() if offsets[key].offset < others[key].offset}
 
 
 async def take_seats(
@@ -168,15 +179,23 @@ async def _join(target: Cluster, groups: Mapping[str, Group]) -> dict[str, Seat]
     return (await at_coordinators(target, GROUP, groups, for_each(join), "Joining the group")).complete()
 
 
-async def leave_seats(target: Cluster, groups: Collection[str]) -> None:
-    """Leave groups on the target, also with seats that were never stored.
+async def leave_seats(target: Cluster, groups: Collection[str]) -> list[str]:
+    """Leave groups on the target, also with seats that were never stored. Return a warning for each refused group.
 
     Raises:
-        KafkaError: A request failed.
+        KafkaError: A coordinator was unavailable for a long time.
     """
-    there = (await describe_members(target, groups)).complete()
-    seats = {name: list(filter(is_seat, group.members)) for name, group in there.items()}
-    (await remove_members(target, seats)).complete()
+    errors = await _remove(target, groups, is_seat)
+    return _warnings(
+        errors, "Its consumers there can wait for some minutes, until the member of the engine has expired."
+    )
+
+
+async def _remove(cluster: Cluster, groups: Collection[str], goes: Callable[[Member], bool]) -> dict[str, KafkaError]:
+    """Remove some members of groups, and return the errors by group."""
+    described = await describe_members(cluster, groups)
+    members = {name: list(filter(goes, group.members)) for name, group in described.results.items()}
+    return described.errors | (await remove_members(cluster, members)).errors
 
 
 async def copy_offsets(
@@ -196,7 +215,8 @@ async def copy_offsets(
         groups: Groups that move.
         topics: Topics that move.
         seats: Seats by group. Other groups must have no members on the target.
-        stable: Whether to wait for offsets that a transaction is about to change. Use False while transactions run.
+        stable: False for an early copy, while the clients work. It does not wait for offsets that a transaction is
+            about to change, and it lowers no offset, because the switchover may be rolled back.
 
     Returns:
         A sentence for each group that a cluster has refused for good.
@@ -207,11 +227,12 @@ async def copy_offsets(
     here, there = await asyncio.gather(
         _read_offsets(old, groups, topics, stable=stable), _read_offsets(target, groups, topics, stable=False)
     )
-    changes = {
-        group: changed
-        for group, offsets in here.results.items()
-        if (changed := dict(offsets.items() - there.results.get(group, {}).items()))
-    }
+    changes: dict[str, Offsets] = {}
+    for name, offsets in here.results.items():
+        before = there.results.get(name, {})
+        kept = set() if stable else _behind(offsets, before)
+        if changed := {key: one for key, one in offsets.items() if one != before.get(key) and key not in kept}:
+            changes[name] = changed
 
     async def commit(node: int, group: str) -> None:
         connection = await target.controlled(node)
@@ -222,9 +243,7 @@ async def copy_offsets(
             raise broker_error(code, "OffsetCommit", target.side)
 
     committed = await at_coordinators(target, GROUP, changes, for_each(commit), "Committing the offsets of the group")
-    errors = here.errors | committed.errors
-    raise_passing(errors.values())
-    return [f"{error} Check its offsets on the {target.side} cluster." for _, error in sorted(errors.items())]
+    return _warnings(here.errors | committed.errors, f"Check its offsets on the {target.side} cluster.")
 
 
 async def _read_offsets(
@@ -249,13 +268,24 @@ def raise_passing(errors: Iterable[KafkaError]) -> None:
         raise error
 
 
+def _warnings(errors: Mapping[str, KafkaError], advice: str) -> list[str]:
+    """Return a warning for each group that is refused for good, because it must not hold up the others.
+
+    Raises:
+        KafkaError: An error may pass.
+    """
+    raise_passing(errors.values())
+    return [f"{error} {advice}" for _, error in sorted(errors.items())]
+
+
 async def read_guests(old: Cluster, groups: Collection[str], seats: Mapping[str, Seat]) -> Guests:
     """Return the handovers of the groups that have members or a seat. Joins must be held.
 
     Raises:
-        KafkaError: A request failed.
+        KafkaError: A coordinator was unavailable for a long time.
     """
-    described = (await describe_members(old, groups)).complete()
+    described, errors = await describe_members(old, groups)
+    warnings = _warnings(errors, "Its members were not handed over, so restart the consumers that fail.")
     handovers = []
     for name in sorted(described.keys() | seats.keys()):
         group = described.get(name, Group(()))
@@ -270,14 +300,17 @@ async def read_guests(old: Cluster, groups: Collection[str], seats: Mapping[str,
             )
         )
     idle = frozenset(member.member_id for group in described.values() for member in group.members if member.is_idle)
-    return Guests(tuple(handovers), idle)
+    return Guests(tuple(handovers), idle, tuple(warnings))
 
 
-async def remove_guests(old: Cluster, handovers: Iterable[GroupHandover]) -> None:
+async def remove_guests(old: Cluster, handovers: Iterable[GroupHandover]) -> list[str]:
     """Empty the groups on the old cluster, because their members would block the offset sync and the failback.
 
+    Returns:
+        A warning for each group that the cluster has refused for good.
+
     Raises:
-        KafkaError: A request failed.
+        KafkaError: A coordinator was unavailable for a long time.
     """
-    described = (await describe_members(old, [handover.group for handover in handovers])).complete()
-    (await remove_members(old, {name: group.members for name, group in described.items()})).complete()
+    errors = await _remove(old, [handover.group for handover in handovers], lambda _: True)
+    return _warnings(errors, "A failback has to wait until the sessions of its former members there have ended.")
