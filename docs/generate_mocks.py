@@ -14,12 +14,13 @@ from clusterlink_provider.resources.provider import ClusterlinkProvider
 
 OUTPUT = Path(__file__).resolve().parent.parent / "examples/terraform/testing/mocks/clusterlink.tfmock.hcl"
 
-# Values of a healthy engine, link and mirror topic, for attributes without a default.
+# Values of a healthy engine, link, mirror topic and route, for attributes without a default.
 _HEALTHY: Mapping[str, Any] = {
     "status": "ACTIVE",
     "state": "ACTIVE",
     "observed_status": "ACTIVE",
     "direction": "REMOTE_TO_LOCAL",
+    "active": "REMOTE",
     "error": None,
     "state_detail": None,
     "max_links": 10,

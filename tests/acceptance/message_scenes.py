@@ -8,6 +8,7 @@ from clusterlink_proto import v1
 from tests.acceptance.printed import Scene
 from tests.support.certificates import Authority
 from tests.support.fake_engine import Fault
+from tests.support.fake_routes import FakeRoutes
 
 
 def link(extra: str = "", *, label: str = "x", name: str = "from-primary", remote: str = "") -> str:
@@ -577,3 +578,54 @@ def _(s: Scene) -> None:
     s.terraform.run("plan", "-out=gone.tfplan", "-input=false")
     s.engine.topics.clear()
     s.show("apply", "gone.tfplan")
+
+
+def route(extra: str = "") -> str:
+    return f"""
+resource "clusterlink_route" "apps" {{
+  name      = "apps"
+  link      = "from-primary"
+  advertise = "kafka.example.com:9192"
+  {extra}
+}}
+"""
+
+
+@scene("A route that cannot be created, imported or changed")
+def _(s: Scene) -> None:
+    s.write(route('active = "LOCAL"'))
+    s.show("plan")
+    routes = FakeRoutes(s.engine)
+    s.show("apply")
+    assert (routes.route, s.terraform.state) == (None, {})
+    s.show("import", "clusterlink_route.apps", "from-primary/apps")
+    s.make(route())
+    routes.route = None
+    s.write(route('active = "LOCAL"'))
+    s.show("plan", "-refresh=false")
+    s.write(route("accept_risks = true"))
+    s.show("apply", "-refresh=false")
+
+
+@scene("A switchover that does not end well")
+def _(s: Scene) -> None:
+    routes = FakeRoutes(s.engine)
+    s.make(route())
+    s.write(route('active = "LOCAL"\n  timeouts = { update = "3s" }'))
+    routes.findings = [
+        v1.SwitchoverFinding(code="CLIENT_PAST_GATEWAY", message="A client bypasses the gateways.", refuses=True),
+        v1.SwitchoverFinding(code="ACKS_ZERO", message="A producer uses acks=0."),
+    ]
+    s.show("apply")
+    routes.findings = []
+    for outcome in (
+        v1.Switchover(attempt=1, result=v1.SWITCHOVER_RESULT_ROLLED_BACK, message="A transaction is still open."),
+        v1.Switchover(attempt=1, result=v1.SWITCHOVER_RESULT_RUNNING, message="The mirror topics lag."),
+        v1.Switchover(attempt=2, result=v1.SWITCHOVER_RESULT_RUNNING),
+        v1.Switchover(attempt=1, result=v1.SWITCHOVER_RESULT_COMPLETED, warnings=["A member did not join again."]),
+    ):
+        assert s.terraform.state["clusterlink_route.apps"]["active"] == "REMOTE"
+        routes.outcome = outcome
+        s.terraform.run("plan", "-out=move.tfplan", "-input=false")
+        s.show("apply", "move.tfplan")
+    s.terraform.expect_no_changes()

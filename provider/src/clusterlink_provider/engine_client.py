@@ -103,6 +103,7 @@ class EngineClient:
         self._engine = rpc.Stub(self._channel, v1.DESCRIPTOR, "EngineService")
         self._links = rpc.Stub(self._channel, v1.DESCRIPTOR, "LinkService")
         self._topics = rpc.Stub(self._channel, v1.DESCRIPTOR, "MirrorTopicService")
+        self._routes = rpc.Stub(self._channel, v1.DESCRIPTOR, "RouteService")
 
     def stop(self) -> None:
         """Stop retrying. Calls that are in progress continue."""
@@ -352,6 +353,52 @@ class EngineClient:
         request = v1.DeleteMirrorTopicRequest(name=name, link=link, topic_disposal=disposal)
         self._call_or_none(self._topics.DeleteMirrorTopic, request, seconds, f"delete the mirror topic {name}")
 
+    def require_routes(self) -> None:
+        """Raise EngineError if the engine is too old for routes."""
+        self._call_routes(self._routes.ListRoutes, v1.ListRoutesRequest(), READ_SECONDS, "list the routes")
+
+    def get_route(self, name: str) -> v1.Route | None:
+        """Return a route, or None if it does not exist."""
+        request = v1.GetRouteRequest(name=name)
+        try:
+            return self._call_for_route(self._routes.GetRoute, request, name, READ_SECONDS, f"read the route {name}")
+        except EngineError as error:
+            if error.code is grpc.StatusCode.NOT_FOUND:
+                return None
+            raise
+
+    def create_route(self, route: v1.Route, *, seconds: float, validate_only: bool = False) -> v1.Route:
+        """Create a route. Only a validation is repeated, because a second create would find the name taken."""
+        request = v1.CreateRouteRequest(route=route, validate_only=validate_only)
+        action = f"create the route {route.name}"
+        return self._call_for_route(self._routes.CreateRoute, request, route.name, seconds, action, retry=validate_only)
+
+    def update_route(self, route: v1.Route, mask: Sequence[str], *, seconds: float) -> v1.Route:
+        """Update the fields that the mask names."""
+        request = v1.UpdateRouteRequest(route=route)
+        request.update_mask.paths.extend(mask)
+        action = f"update the route {route.name}"
+        return self._call_for_route(self._routes.UpdateRoute, request, route.name, seconds, action)
+
+    def delete_route(self, name: str, *, seconds: float) -> None:
+        """Delete a route. A route that does not exist is not an error."""
+        request = v1.DeleteRouteRequest(name=name)
+        self._call_or_none(self._routes.DeleteRoute, request, seconds, f"delete the route {name}")
+
+    def switch_over(
+        self, wanted: v1.SwitchoverRequest, *, seconds: float, validate_only: bool = False
+    ) -> v1.SwitchoverResponse:
+        """Check and start a switchover. It is safe to repeat the call, because it names a side."""
+        request = v1.SwitchoverRequest(validate_only=validate_only)
+        request.MergeFrom(wanted)
+        action = f"switch the route {wanted.name} over"
+        # A check during plan must be quick, so it is not retried.
+        response: v1.SwitchoverResponse = self._call_routes(
+            self._routes.Switchover, request, seconds, action, retry=not validate_only
+        )
+        self._require_route(response.route, wanted.name, action)
+        return response
+
     def require_link(self, link: v1.Link, name: str, action: str) -> v1.Link:
         """Return the link if the response is about the requested one and this provider knows its mode.
 
@@ -376,6 +423,13 @@ class EngineClient:
             raise self._unexpected(action, f"a mirror topic of direction {topic.direction}")
         return topic
 
+    def _require_route(self, route: v1.Route, name: str, action: str) -> v1.Route:
+        if route.name != name:
+            raise self._unexpected(action, f'a route named "{route.name:.100}"')
+        if route.active not in (v1.ROUTE_SIDE_REMOTE, v1.ROUTE_SIDE_LOCAL):
+            raise self._unexpected(action, f"a route at the side {route.active}")
+        return route
+
     def _unexpected(self, action: str, response: str) -> EngineError:
         diagnostics = Diagnostics()
         diagnostics.error(
@@ -397,6 +451,26 @@ class EngineClient:
         # A request contains the mirror topic, or has its names itself.
         wanted = getattr(request, "mirror_topic", request)
         return self.require_mirror_topic(topic, wanted.name, wanted.link, action)
+
+    def _call_for_route(
+        self, method: Callable[..., Any], request: Any, name: str, seconds: float, action: str, *, retry: bool = True
+    ) -> v1.Route:
+        return self._require_route(self._call_routes(method, request, seconds, action, retry=retry), name, action)
+
+    def _call_routes(
+        self, method: Callable[..., Any], request: Any, seconds: float, action: str, *, retry: bool = True
+    ) -> Any:
+        try:
+            return self._call(method, request, seconds, action, retry=retry)
+        except EngineError as error:
+            if error.code is not grpc.StatusCode.UNIMPLEMENTED:
+                raise
+            diagnostics = Diagnostics()
+            diagnostics.error(
+                "Engine is too old for routes",
+                f"The engine at {self.endpoint} cannot {action}, because its version has no routes. Upgrade the engine.",
+            )
+            raise EngineError(error.code, error.reason, error.message, diagnostics) from error
 
     def _call_or_none(self, method: Callable[..., Any], request: Any, seconds: float, action: str) -> Any | None:
         try:

@@ -14,7 +14,6 @@ from clusterlink_provider.framework.paths import Key, Path
 from clusterlink_provider.framework.schema import Attribute, Schema
 from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.link import schema as link_schema
-from clusterlink_provider.resources.mirror_topic import schema as mirror_topic_schema
 from clusterlink_provider.resources.provider import ClusterlinkProvider
 
 PROVIDER = ClusterlinkProvider({})
@@ -54,7 +53,7 @@ def test_every_attribute_is_described(schema: Schema) -> None:
         assert attribute.description.endswith("."), name
 
 
-@pytest.mark.parametrize("schema", [link_schema.SCHEMA, mirror_topic_schema.SCHEMA], ids=["link", "mirror_topic"])
+@pytest.mark.parametrize("schema", [SCHEMAS[name] for name in PROVIDER.resources], ids=list(PROVIDER.resources))
 def test_every_setting_says_its_default_and_what_a_change_does(schema: Schema) -> None:
     for name, attribute in _all(schema.attributes):
         if attribute.optional and attribute.nested is None:

@@ -38,6 +38,18 @@ mock_resource "clusterlink_mirror_topic" {
   }
 }
 
+mock_resource "clusterlink_route" {
+  defaults = {
+    accept_risks = false
+    active       = "REMOTE"
+    broker_ports = {}
+    generation   = 1
+    id           = "mock-id"
+    max_pause    = "5s"
+    topics       = null
+  }
+}
+
 mock_data "clusterlink_consumer_groups" {
   defaults = {
     group_count = 1

@@ -1,4 +1,4 @@
-"""The identities of links and mirror topics: the id of the local cluster, and the names there."""
+"""The identities of links, mirror topics and routes: the id of the local cluster, and the names there."""
 
 from typing import Final
 
@@ -19,10 +19,11 @@ MIRROR_TOPIC: Final = Identity(
         "name": IdentityAttribute("Name of the mirror topic."),
     }
 )
+ROUTE: Final = Identity(attributes={"cluster_id": _CLUSTER, "name": IdentityAttribute("Name of the route.")})
 
 
 def identify(identity: Identity, session: Session, state: Object) -> Object:
-    """Return the identity of a link or a mirror topic."""
+    """Return the identity of a link, a mirror topic or a route."""
     return {**{name: state.get(name) for name in identity.attributes}, "cluster_id": session.engine.local_cluster_id}
 
 

@@ -33,6 +33,8 @@ from clusterlink_provider.resources.link.list_resource import LinkSearch
 from clusterlink_provider.resources.link.resource import LinkResource
 from clusterlink_provider.resources.mirror_topic.list_resource import MirrorTopicSearch
 from clusterlink_provider.resources.mirror_topic.resource import MirrorTopicResource
+from clusterlink_provider.resources.route.action import SwitchoverAction
+from clusterlink_provider.resources.route.resource import RouteResource
 from clusterlink_provider.resources.session import Session
 
 DEFAULT_ENDPOINT: Final = "127.0.0.1:7171"
@@ -56,10 +58,10 @@ def _pem(description: str, *, sensitive: bool = False) -> Attribute:
 
 
 class ClusterlinkProvider:
-    """The provider for the links and mirror topics of one engine."""
+    """The provider for the links, mirror topics and routes of one engine."""
 
     schema = Schema(
-        description="Manages the links and mirror topics of a clusterlink engine.",
+        description="Manages the links, mirror topics and routes of a clusterlink engine.",
         attributes={
             "endpoint": Attribute(
                 description=f"Address of the engine's API (`host:port`). Default: the environment variable "
@@ -97,7 +99,7 @@ class ClusterlinkProvider:
 
     def __init__(self, environment: Mapping[str, str] = os.environ) -> None:
         self._environment = environment
-        resources: tuple[Resource[Session], ...] = (LinkResource(), MirrorTopicResource())
+        resources: tuple[Resource[Session], ...] = (LinkResource(), MirrorTopicResource(), RouteResource())
         sources: tuple[DataSource[Session], ...] = (
             ConsumerGroupsDataSource(),
             LinkReadinessDataSource(),
@@ -113,6 +115,7 @@ class ClusterlinkProvider:
             FailoverAction(),
             PromoteAction(),
             ReverseAction(),
+            SwitchoverAction(),
             TruncateAndRestoreAction(),
             UnblockProducersAction(),
             VerifyAction(),

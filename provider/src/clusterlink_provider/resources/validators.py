@@ -82,6 +82,13 @@ def legal_name(value: Value, path: Path, diagnostics: Diagnostics) -> None:
         )
 
 
+def legal_names(value: Value, path: Path, diagnostics: Diagnostics) -> None:
+    """Check a set of names."""
+    for element in value:
+        if not isinstance(element, Unknown):
+            legal_name(element, path, diagnostics)
+
+
 def not_blank(value: Value, path: Path, diagnostics: Diagnostics) -> None:
     """Check that a string is not empty. The message does not show it, because it may be a secret."""
     if not value:

@@ -1,0 +1,6 @@
+action "clusterlink_switchover" "example" {
+  config {
+    route = "apps"
+    to    = "LOCAL"
+  }
+}

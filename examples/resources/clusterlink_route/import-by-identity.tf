@@ -1,0 +1,6 @@
+import {
+  to = clusterlink_route.apps
+  identity = {
+    name = "apps"
+  }
+}

@@ -1,0 +1,4 @@
+import {
+  to = clusterlink_route.apps
+  id = "apps"
+}

@@ -1,0 +1,1 @@
+"""The resource `clusterlink_route`, and the action `clusterlink_switchover`."""

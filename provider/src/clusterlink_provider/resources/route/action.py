@@ -1,0 +1,59 @@
+"""The action `clusterlink_switchover`."""
+
+from collections.abc import Iterator
+
+from clusterlink_provider.framework import cty
+from clusterlink_provider.framework.planning import Object, is_known
+from clusterlink_provider.framework.provider import ActionContext, Context
+from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.resources import durations, validators
+from clusterlink_provider.resources.actions.running import Run, WithoutRules, timeout_attribute
+from clusterlink_provider.resources.route import switchover
+from clusterlink_provider.resources.session import Session
+
+
+class SwitchoverAction(WithoutRules):
+    """Move of the running clients of a route to the other cluster."""
+
+    type_name = "clusterlink_switchover"
+    schema = Schema(
+        description="Pauses the producers of a route briefly. Moves its running clients to the other cluster, and reverses "
+        "its mirror topics. A route that is there already is not changed. Omit `active` in the `clusterlink_route`, or the "
+        "next apply moves the clients back.",
+        attributes={
+            "route": Attribute(
+                description="Name of the route.", type=cty.STRING, required=True, validators=(validators.legal_name,)
+            ),
+            "to": Attribute(
+                description="Cluster of the link that the clients use afterwards: `REMOTE` or `LOCAL`.",
+                type=cty.STRING,
+                required=True,
+                validators=(switchover.valid_side,),
+            ),
+            "max_pause": Attribute(
+                description=f"{switchover.MAX_PAUSE} Default: that of the route.",
+                type=cty.STRING,
+                optional=True,
+                validators=(durations.valid_duration,),
+            ),
+            "accept_risks": Attribute(description=switchover.ACCEPT_RISKS, type=cty.BOOL, optional=True),
+            "timeout": timeout_attribute(
+                switchover.DEFAULT_TIMEOUT,
+                "Longest time to wait for the end of the switchover. The engine continues afterwards.",
+            ),
+        },
+    )
+
+    def plan(self, context: Context[Session], config: Object) -> None:
+        """Report an engine without routes, and show the checks of the switchover."""
+        if context.session is None:
+            return
+        context.session.client.require_routes()
+        if is_known(config["route"]) and is_known(config["to"]):
+            wanted = switchover.request(config["route"], config["to"], config)
+            switchover.preview(context.session.client, wanted, context.diagnostics)
+
+    def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:
+        """Run the switchover, and wait for its end."""
+        wanted = switchover.request(config["route"], config["to"], config)
+        yield from switchover.perform(Run(context, config, switchover.DEFAULT_TIMEOUT), wanted, context.diagnostics)

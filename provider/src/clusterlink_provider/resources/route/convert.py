@@ -1,0 +1,51 @@
+"""Conversion between the state of a route and the engine's message. No I/O."""
+
+from typing import Final
+
+from clusterlink_proto import v1
+from clusterlink_provider.framework.cty import SetValue
+from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.resources import durations
+from clusterlink_provider.resources.enums import name_of
+
+# The fields that an update can change, by attribute.
+_FIELDS: Final = {"topics": "topics", "max_pause": "max_pause_ms"}
+
+
+def to_message(state: Object) -> v1.Route:
+    """Return the attributes that a user chooses. They must be known."""
+    return v1.Route(
+        name=state["name"],
+        link=state["link"],
+        advertise=state["advertise"],
+        topics=sorted(state["topics"] or ()),
+        max_pause_ms=durations.milliseconds(state["max_pause"]),
+    )
+
+
+def from_message(route: v1.Route, base: Object) -> Object:
+    """Return the state of a route. `base` has what only Terraform knows, and the user's spelling of the pause."""
+    pause = route.max_pause_ms
+    is_same = durations.milliseconds(base["max_pause"]) == pause
+    return {
+        **base,
+        "id": route.name,
+        "name": route.name,
+        "link": route.link,
+        "advertise": route.advertise,
+        "topics": SetValue(list(route.topics)) if route.topics else None,
+        "max_pause": base["max_pause"] if is_same else f"{pause}ms" if pause % 1000 else f"{pause // 1000}s",
+        "active": side(route.active),
+        "broker_ports": {str(broker): port for broker, port in route.broker_ports.items()},
+        "generation": route.generation,
+    }
+
+
+def changed_fields(prior: Object, planned: Object) -> list[str]:
+    """Return the mask of an update."""
+    return [field for name, field in _FIELDS.items() if prior[name] != planned[name]]
+
+
+def side(value: int) -> str:
+    """Return a cluster of the link as a configuration names it."""
+    return name_of(v1.RouteSide, value, "ROUTE_SIDE_")

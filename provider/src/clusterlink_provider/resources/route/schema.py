@@ -1,0 +1,84 @@
+"""The schema of `clusterlink_route`."""
+
+from typing import Final
+
+from clusterlink_provider.framework import cty
+from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.resources import validators
+from clusterlink_provider.resources.durations import timeouts_attribute, valid_duration
+from clusterlink_provider.resources.route import switchover
+
+SCHEMA: Final = Schema(
+    description="A route: the address at which clients reach the gateways, and the mirror topics that move with these "
+    "clients in a switchover. The gateways are processes of their own (`clusterlink gateway serve`), and destroy fails "
+    "until they are stopped. Destroy changes no topic.",
+    attributes={
+        "id": Attribute(description="Same as `name`.", type=cty.STRING, computed=True, keep_prior=True),
+        "name": Attribute(
+            description='Name of the route, unique on the engine. It may contain ASCII letters and digits, ".", "_" and "-". '
+            "A change replaces the route.",
+            type=cty.STRING,
+            required=True,
+            replace=True,
+            validators=(validators.legal_name,),
+        ),
+        "link": Attribute(
+            description="Name of a `BIDIRECTIONAL` link. A change replaces the route.",
+            type=cty.STRING,
+            required=True,
+            replace=True,
+            validators=(validators.legal_name,),
+        ),
+        "advertise": Attribute(
+            description="Address (`host:port`) at which clients reach the gateways. Each broker gets one of the next ports. "
+            "A change replaces the route.",
+            type=cty.STRING,
+            required=True,
+            replace=True,
+            validators=(validators.not_blank,),
+        ),
+        "topics": Attribute(
+            description="Names of the mirror topics that move together. Default: all mirror topics of the link. A change is "
+            "made in place.",
+            type=cty.set_of(cty.STRING),
+            optional=True,
+            computed=True,
+            default=None,
+            validators=(validators.not_empty, validators.legal_names),
+        ),
+        "max_pause": Attribute(
+            description=f"{switchover.MAX_PAUSE} Default `5s`. A change is made in place.",
+            type=cty.STRING,
+            optional=True,
+            computed=True,
+            default="5s",
+            validators=(valid_duration,),
+        ),
+        "active": Attribute(
+            description="Cluster of the link that the clients use: `REMOTE` or `LOCAL`. A new route starts at the cluster on "
+            "which its topics are written. Default: the cluster that they use now, so a switchover from outside causes no "
+            "planned change. A change runs a switchover and waits for its end, and the plan shows its checks as warnings.",
+            type=cty.STRING,
+            optional=True,
+            computed=True,
+            validators=(switchover.valid_side,),
+        ),
+        "accept_risks": Attribute(
+            description=f"{switchover.ACCEPT_RISKS} A change only updates Terraform's state.",
+            type=cty.BOOL,
+            optional=True,
+            computed=True,
+            default=False,
+        ),
+        "timeouts": timeouts_attribute({"update": f", or `{switchover.DEFAULT_TIMEOUT}` for a switchover"}),
+        "broker_ports": Attribute(
+            description="Advertised ports by broker id, for the brokers of both clusters. A broker keeps its port.",
+            type=cty.map_of(cty.NUMBER),
+            computed=True,
+            keep_prior=True,
+        ),
+        "generation": Attribute(
+            description="1, plus the number of completed switchovers.", type=cty.NUMBER, computed=True
+        ),
+    },
+)

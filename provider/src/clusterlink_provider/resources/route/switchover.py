@@ -1,0 +1,139 @@
+"""The preview and the run of a switchover, for the attribute `active` and for the action."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from clusterlink_proto import v1
+from clusterlink_provider.engine_client import EngineClient, EngineError
+from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
+from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.resources import durations, validators
+from clusterlink_provider.resources.actions.running import Run
+from clusterlink_provider.resources.enums import name_of
+from clusterlink_provider.resources.route.convert import side
+
+DEFAULT_TIMEOUT: Final = "10m"
+MAX_PAUSE: Final = (
+    "Longest time for which a switchover holds writes before its point of no return, from `100ms` to `5m`. If it "
+    "passes, the switchover is rolled back."
+)
+ACCEPT_RISKS: Final = (
+    "Whether a switchover starts although its checks find risks, such as producers with `acks=0`. Findings that "
+    "refuse it cannot be accepted. Default `false`."
+)
+valid_side: Final = validators.one_of("REMOTE", "LOCAL")
+
+# The checks ask both clusters, but a plan must not hang.
+_PREVIEW_SECONDS: Final = 30.0
+
+
+def request(name: str, to: str, config: Object) -> v1.SwitchoverRequest:
+    """Return the request for a side, with the known `max_pause` and `accept_risks` of a configuration."""
+    pause = config["max_pause"]
+    return v1.SwitchoverRequest(
+        name=name,
+        to=v1.RouteSide.Value(f"ROUTE_SIDE_{to}"),
+        max_pause_ms=durations.milliseconds(pause) if isinstance(pause, str) else 0,
+        accept_risks=config["accept_risks"] is True,
+    )
+
+
+def preview(client: EngineClient, wanted: v1.SwitchoverRequest, diagnostics: Diagnostics) -> None:
+    """Report what a switchover would do. Findings are only warnings, because they may be gone at the apply."""
+    try:
+        response = client.switch_over(wanted, seconds=_PREVIEW_SECONDS, validate_only=True)
+    except EngineError as error:
+        diagnostics.warning(
+            "Switchover could not be checked",
+            f"The checks of the route {wanted.name} did not run: {sentence(error.message)} Apply runs them again.",
+        )
+        return
+    if response.route.active != wanted.to:
+        diagnostics.warning(
+            "Clients move to the other cluster",
+            f"Apply moves the clients of the route {wanted.name} to the {side(wanted.to)} cluster, and reverses its "
+            "mirror topics. The gateways hold all writes meanwhile.",
+        )
+    # Terraform shows only one of the warnings with the same title, so each kind is one list.
+    if refusals := _listed(response, refuses=True):
+        diagnostics.warning("Switchover would be refused", f"Apply fails unless this is solved first:\n\n{refusals}")
+    if risks := _listed(response, refuses=False):
+        effect = "accepts them" if wanted.accept_risks else "fails unless they are solved, or `accept_risks` is true"
+        diagnostics.warning("Switchover has risks", f"The checks found risks. Apply {effect}:\n\n{risks}")
+
+
+def perform(run: Run, wanted: v1.SwitchoverRequest, diagnostics: Diagnostics) -> Iterator[str]:
+    """Start a switchover or join the running one, wait for its end, and yield its progress.
+
+    Raises:
+        DiagnosticError: It was refused or rolled back, or its result is not known.
+    """
+    response = run.session.client.switch_over(wanted, seconds=run.seconds)
+    route = response.route
+    if not response.is_started and not _is_running(route):
+        if route.active != wanted.to:
+            raise _refused(response)
+        yield f"The route {route.name} is on the {side(route.active)} cluster already."
+        return
+    run.heard()
+    look = f"See `clusterlink route describe {route.name}`."
+    while _is_running(route):
+        phase = name_of(v1.RoutePhase, route.phase, "ROUTE_PHASE_")
+        progress = sentence(": ".join(filter(None, [phase, route.switchover.message])))
+        if why := run.why_ended():
+            raise DiagnosticError.of(
+                "Switchover is still running",
+                f"The switchover of the route {route.name} did not end {why}. Its phase is {progress} The engine "
+                f"continues. {look}",
+            )
+        yield from run.progress(progress)
+        run.pause()
+        try:
+            found = run.session.client.get_route(route.name)
+        except EngineError as error:
+            yield from run.missed(error, f"The switchover continues or is rolled back when an engine runs. {look}")
+            continue
+        run.heard()
+        if found is None or found.switchover.attempt != route.switchover.attempt:
+            raise DiagnosticError.of(
+                "Result of the switchover is unknown",
+                f"Another client has deleted the route {route.name}, or has started another switchover. {look}",
+            )
+        route = found
+    yield _result(route, diagnostics)
+
+
+def _result(route: v1.Route, diagnostics: Diagnostics) -> str:
+    ended = route.switchover
+    if ended.result != v1.SWITCHOVER_RESULT_COMPLETED:
+        raise DiagnosticError.of(
+            "Switchover was rolled back",
+            f"The clients of the route {route.name} stay on the {side(route.active)} cluster: "
+            f"{sentence(ended.message)} Solve this or raise `max_pause`, and apply again.",
+        )
+    if ended.warnings:
+        diagnostics.warning("Switchover has completed with warnings", "\n".join(f"- {one}" for one in ended.warnings))
+    return (
+        f"The route {route.name} has moved to the {side(route.active)} cluster. Writes were held for "
+        f"{ended.pause_ms / 1000:g} s."
+    )
+
+
+def _refused(response: v1.SwitchoverResponse) -> DiagnosticError:
+    refusals, risks = _listed(response, refuses=True), _listed(response, refuses=False)
+    parts = [
+        refusals and f"Solve this first:\n\n{refusals}",
+        risks and f"Solve these risks, or set `accept_risks = true`:\n\n{risks}",
+    ]
+    found = "\n\n".join(filter(None, parts))
+    return DiagnosticError.of(
+        "Switchover is refused", f"The clients of the route {response.route.name} were not moved. {found}"
+    )
+
+
+def _listed(response: v1.SwitchoverResponse, *, refuses: bool) -> str:
+    return "\n".join(f"- {one.code}: {one.message}" for one in response.findings if one.refuses == refuses)
+
+
+def _is_running(route: v1.Route) -> bool:
+    return route.switchover.result == v1.SWITCHOVER_RESULT_RUNNING
