@@ -121,8 +121,7 @@ class Member:
         time.sleep(int(self.task["pause.ms"]) / 1000)
 
     def _transactional(self):
-        common = {key: self.settings[key] for key in ("bootstrap.servers", "client.id")}
-        producer = Producer({**common, "transactional.id": self.task["transactional.id"]})
+        producer = Producer({**self.settings, "transactional.id": self.task["transactional.id"]})
         _retried(producer.init_transactions)
         return producer
 

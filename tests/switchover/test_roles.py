@@ -1,0 +1,55 @@
+"""All kinds of applications move many times. `-s` shows their pauses."""
+
+import itertools
+import os
+
+import pytest
+
+from clusterlink_engine.devkit import kafka
+from tests.switchover import roles
+from tests.switchover.applications import Java, Librdkafka
+
+SWITCHOVERS = int(os.environ.get("CLUSTERLINK_TEST_SWITCHOVERS", "4"))
+
+_SECONDS = 600 + 60 * SWITCHOVERS
+# Six brokers and the applications can keep each other from running for seconds.
+_BUSY_BROKERS = {"broker.session.timeout.ms": 9000}
+
+
+def _move_all_roles(drill):
+    directory = drill.directory
+    # The consumer protocol of KIP-848 is only a preview in 3.9.
+    drill.start(
+        Librdkafka(roles.ALL, directory), Java("4.4.0", roles.ALL, directory), Java("3.9.2", roles.CLASSIC, directory)
+    )
+    sides = list(itertools.islice(itertools.cycle(("local", "remote")), SWITCHOVERS))
+    for side in sides:
+        drill.switch(side)
+    drill.finish(sides[-1])
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(_SECONDS)
+def test_all_roles_of_both_libraries_move_several_times(drill):
+    _move_all_roles(drill)
+
+
+@pytest.fixture
+def large_clusters(log_directory):
+    clusters = [
+        kafka.KafkaCluster(nodes=3, settings=_BUSY_BROKERS, name=f"{side}-of-3", log_directory=log_directory)
+        for side in ("remote", "local")
+    ]
+    with kafka.running(*clusters):
+        yield clusters
+
+
+@pytest.mark.slow
+@pytest.mark.kafka
+@pytest.mark.timeout(_SECONDS)
+def test_all_roles_move_between_three_brokers_through_two_gateways(large_clusters, new_drill):
+    drill = new_drill(*large_clusters)
+    drill.link(inputs=3)
+    drill.serve(gateways=2)
+    _move_all_roles(drill)
+    assert all(gateway["connections"] for gateway in drill.route()["gateways"])
