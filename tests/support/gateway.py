@@ -1,6 +1,8 @@
 """Messages of clients and brokers, and a conversation with the rules of the gateway, without any I/O."""
 
 import struct
+from collections.abc import Callable
+from typing import Any, Self
 from uuid import UUID
 
 from kafka.protocol.consumer.group import HeartbeatRequest
@@ -17,9 +19,9 @@ from clusterlink_proto import v1
 SHOWN, ACTIVE = UUID(int=11), UUID(int=22)
 
 
-def orders(phase="READY", **fields):
+def orders(phase: str = "READY", **fields: Any) -> v1.GatewayOrders:
     """Return orders after one switchover."""
-    usual = {
+    usual: dict[str, Any] = {
         "revision": 1,
         "phase": f"ROUTE_PHASE_{phase}",
         "active": v1.ROUTE_SIDE_LOCAL,
@@ -36,37 +38,37 @@ def orders(phase="READY", **fields):
     return v1.GatewayOrders(**usual | fields)
 
 
-def route_with(phase="READY", clock=lambda: 100.0, **fields):
+def route_with(phase: str = "READY", clock: Callable[[], float] = lambda: 100.0, **fields: Any) -> RouteView:
     route = RouteView(clock)
     route.follow(orders(phase, **fields))
     return route
 
 
-def frame_of(message, version):
+def frame_of(message: Any, version: int) -> bytearray:
     message.API_VERSION = version
     message.with_header(7, "app") if message.is_request() else message.with_header(7)
     return bytearray(message.encode(header=True, framed=True))
 
 
-def batch(producer_id, epoch=0, sequence=0):
+def batch(producer_id: int, epoch: int = 0, sequence: int = 0) -> bytes:
     checked = struct.pack(">hiqqqhii", 0, 0, 1, 1, producer_id, epoch, sequence, 1) + b"records"
     return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
 
 
-def producer_of(records):
+def producer_of(records: bytes) -> tuple[int, ...]:
     """Return producer id, epoch and sequence of a batch with a valid checksum."""
     assert struct.unpack_from(">I", records, 17)[0] == crc32c(bytes(records[21:]))
     return struct.unpack_from(">qhi", records, 43)
 
 
-def produce(*batches, name=None, acks=-1):
+def produce(*batches: bytes, name: str | None = None, acks: int = -1) -> Any:
     """Return a request with batches for the first partitions of the topic."""
     topic = ProduceRequest.TopicProduceData
     parts = [topic.PartitionProduceData(index=index, records=one) for index, one in enumerate(batches)]
     return ProduceRequest(transactional_id=name, acks=acks, topic_data=[topic(name="t", partition_data=parts)])
 
 
-def produced(errors):
+def produced(errors: dict[int, int]) -> Any:
     topic = ProduceResponse.TopicProduceResponse
     parts = [topic.PartitionProduceResponse(index=index, error_code=error) for index, error in errors.items()]
     return ProduceResponse(responses=[topic(name="t", partition_responses=parts)])
@@ -80,28 +82,33 @@ class Talk:
         response: Frame for the client, once the rule has made one.
     """
 
-    def __init__(self, route, message, version, client=None):
+    sent: Any
+    response: Any
+    step: Any
+    is_held: bool
+
+    def __init__(self, route: RouteView, message: Any, version: int, client: Client | None = None) -> None:
         self.client = client or Client("10.0.0.1")
         self._kind, self._version = type(message), version
         self._exchange = exchange_of(Request(frame_of(message, version), MAX_PARTITIONS), route, self.client)
         self._go_on(None)
 
-    def wake(self):
+    def wake(self) -> Self:
         assert self.is_held
         return self._go_on(b"")
 
-    def respond(self, message):
+    def respond(self, message: Any) -> Self:
         assert self.sent is not None
         return self._go_on(frame_of(message, self.sent.API_VERSION))
 
-    def got(self, kind):
+    def got(self, kind: Any) -> Any:
         """Return the response for the client as a message."""
         assert int.from_bytes(self.response[:4]) == len(self.response) - 4
         message = kind.decode(bytes(self.response), version=self._version, header=True, framed=True)
         assert message.header.correlation_id == 7
         return message
 
-    def _go_on(self, value):
+    def _go_on(self, value: Any) -> Self:
         self.sent = self.response = self.step = None
         self.is_held = False
         try:

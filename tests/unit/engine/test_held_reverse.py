@@ -8,11 +8,13 @@ import pytest
 
 from clusterlink_engine.admin.group_offsets import Committed
 from clusterlink_engine.lifecycle.steps import promotion
+from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.model.resources import Phase, Terms
 from clusterlink_engine.sync import offset_writer
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.source_offsets import Snapshot
 from clusterlink_engine.sync.task import CONSUMER_GROUP_IN_USE_ERROR
+from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
 from tests.support.stored import LINK, mirror_topic, state_of
 
 
@@ -71,3 +73,11 @@ async def test_the_sync_leaves_a_moving_group_alone_and_replaces_its_offsets_aft
     await writer.adopt(["app"], [mirror])
     assert await errors() == []
     assert commit.await_args.args[2] == {("t", 0): Committed(8, "")}
+
+
+async def test_a_partition_without_a_leader_does_not_delay_a_rollback():
+    end = AsyncMock()
+    end.topics.find.return_value = TopicInfo("t", "s", {0: PartitionInfo(1, 0, (1,)), 1: PartitionInfo(-1, 0, (2,))}, 0)
+    end.topics.refuses_size.return_value = {0: False}
+    assert await is_applied(end, "t", blocked=False, only_led=True)
+    assert list(end.topics.refuses_size.await_args.args[0].partitions) == [0]

@@ -37,6 +37,7 @@ from clusterlink_engine.model.routes import (
     Switchover,
     SwitchoverResult,
 )
+from clusterlink_engine.model.switchovers import late_write
 from clusterlink_engine.observability.routes import route_metrics
 from clusterlink_engine.settings import Api, Limits
 from clusterlink_engine.state import records
@@ -371,3 +372,20 @@ async def test_a_topic_is_not_reversed_behind_the_back_of_its_gateways(engine):
     assert outcome.error.reason == "ROUTE_HAS_CLIENTS"
     mirror = engine.state.mirrors["a"]
     route_rules.check_not_turned_away(mirror.changed(direction=mirror.direction.reversed), [engine.route])
+
+
+async def test_a_gateway_that_was_taken_for_dead_ends_a_switchover(engine):
+    await engine.begin()
+    await engine.sync(name="new")
+    assert not engine.route.switchover.rollback_reason
+    await engine.sync("other", name="cut-off", known_revision=1)
+    assert engine.route.switchover.rollback_reason == 'The gateway "cut-off" has returned.'
+
+
+async def test_a_write_after_the_tables_were_read_stops_the_reverse(engine):
+    await engine.begin()
+    switchover = engine.route.switchover.model_copy(update={"end_sums": {"a": 9}})
+    routes = [engine.route.model_copy(update={"phase": RoutePhase.COMMITTING, "switchover": switchover})]
+    assert not late_write(routes, engine.state.mirrors["a"], {0: 4, 1: 5})
+    assert "during the hold" in late_write(routes, engine.state.mirrors["a"], {0: 4, 1: 6})
+    assert not late_write(routes, engine.state.mirrors["b"], {0: 1})

@@ -50,7 +50,7 @@ class _Scene:
             (groups, "copy_offsets", []),
             (groups, "read_guests", groups.Guests((handover,), frozenset())),
             (groups, "leave_seats", None),
-            (groups, "remove_guests", None),
+            (groups, "remove_guests", []),
             (producers, "find_transactional_ids", {"tx"}),
             (producers, "prepare_ids", {"tx": PreparedId(1, 0)}),
             (producers, "open_transactions", []),
@@ -246,7 +246,7 @@ async def test_missing_records_are_named(scene) -> None:
 
 
 async def test_writes_stay_held_until_all_brokers_have_ended_the_block(scene) -> None:
-    async def is_applied(*_, blocked):
+    async def is_applied(*_, blocked, only_led):
         await asyncio.sleep(0.001)
         return has_ended and not blocked
 

@@ -160,6 +160,8 @@ class Switchover(Stored):
     """Producer ids on the target, by transactional id."""
     pending: ProducerTables = ProducerTables()
     """Tables that become valid with the phase SETTLING. Stored with the phase COMMITTING."""
+    end_sums: dict[str, int] = Field(default_factory=dict)
+    """Sum of the log ends of each source before `pending` was read. Any write after that raises it."""
 
 
 class RouteSpec(Named):

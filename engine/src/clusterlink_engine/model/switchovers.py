@@ -4,7 +4,7 @@ The functions return the next records. Callers apply them to the stored ones ins
 are milliseconds since 1970.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TypedDict, Unpack
 
 from clusterlink_engine.errors import FailedPreconditionError, Side
@@ -47,6 +47,7 @@ class SwitchoverChanges(TypedDict, total=False):
     rollback_reason: str
     seats: dict[str, Seat]
     prepared_ids: dict[str, PreparedId]
+    end_sums: dict[str, int]
     pending: ProducerTables
 
 
@@ -164,6 +165,15 @@ def reversing(route: Route, mirrors: Mirrors, cohort_id: str) -> tuple[Route, li
         for mirror in moving(route, mirrors)
     ]
     return noted(route, cohort_id=cohort_id), [mirror for mirror in found if isinstance(mirror, MirrorTopic)]
+
+
+def late_write(routes: Iterable[Route], mirror: MirrorTopic, ends: Mapping[int, int]) -> str:
+    """Return why a reverse under a hold must not go on, if its source has records that the tables do not know."""
+    for route in routes:
+        if route.phase is RoutePhase.COMMITTING and mirror.name in of(route).end_sums:
+            is_late = sum(ends.values()) != of(route).end_sums[mirror.name]
+            return "its source has received records during the hold, from a client past the gateways" if is_late else ""
+    return ""
 
 
 def has_passed(route: Route, mirrors: Mirrors) -> bool:

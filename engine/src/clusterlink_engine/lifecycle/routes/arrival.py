@@ -61,6 +61,7 @@ async def copy_groups(step: Step) -> None:
         )
         handovers = [GroupHandover(group=name, seat=seat) for name, seat in switchover.seats.items()]
     else:
+        warnings += guests.warnings
         handovers = [
             one.model_copy(update={"idle_guests": tuple(sorted(guests.idle.intersection(one.guests)))})
             for one in guests.handovers
@@ -109,7 +110,7 @@ async def _leave_old(step: Step) -> list[str]:
     warnings = await _await_most_gateways(step)
 
     async def leave() -> bool:
-        await groups.remove_guests(step.old, step.route.handovers)
+        warnings.extend(await groups.remove_guests(step.old, step.route.handovers))
         await step.await_mirrors(
             lambda: [one.name for one in step.mirrors if one.phase is Phase.REVERSING], "it is becoming a mirror"
         )

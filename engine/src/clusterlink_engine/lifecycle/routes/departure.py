@@ -71,13 +71,15 @@ async def hold(step: Step) -> None:
     seats, prepared = await both(_take_seats(step), _prepare_ids(step))
     await _await_transactions(step, set(prepared))
     step.waits = f"the producers are being read from the {step.route.active} cluster"
-    tables, ends = await both(
-        producers.read_tables(step.old, step.route, step.switchover.topics, prepared, now_ms()), _source_ends(step)
-    )
+    ends = await _source_ends(step)  # First, so that every write that the tables lack shows in the log ends.
+    tables = await producers.read_tables(step.old, step.route, step.switchover.topics, prepared, now_ms())
+    sums = {name: sum(some.values()) for name, some in ends.items()}
     while not await _await_records(step, ends, _LAG_SECONDS):
         pass
     await step.store(
-        lambda route: switchovers.advanced(route, RoutePhase.COMMITTING, seats=seats, prepared_ids={}, pending=tables)
+        lambda route: switchovers.advanced(
+            route, RoutePhase.COMMITTING, seats=seats, prepared_ids={}, pending=tables, end_sums=sums
+        )
     )
 
 
@@ -115,7 +117,9 @@ async def unblock(step: Step) -> None:
         )
         step.waits = "the brokers are ending the block of the producers"
         source = step.flow.source
-        while not all(await all_of(is_applied(source, one.source_topic, blocked=False) for one in staying())):
+        while not all(
+            await all_of(is_applied(source, one.source_topic, blocked=False, only_led=True) for one in staying())
+        ):
             pass
     await step.store(lambda route: switchovers.rolled_back(route, now_ms()))
 

@@ -80,6 +80,8 @@ class Enrollment:
                     f"An engine can have {MAX_GATEWAYS} gateways. Stop one, or remove dead ones with a switchover. "
                     "Give a gateway the same name after each restart."
                 )
+            if report.known_revision:  # It was taken for dead, so it has not held its clients.
+                return route.with_gateways(gateways, f'The gateway "{report.name}" has returned.')
             return route.changed(gateways=gateways)
         if report.known_revision:
             raise FailedPreconditionError(

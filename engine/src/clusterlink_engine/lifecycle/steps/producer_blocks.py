@@ -6,6 +6,7 @@ Kafka has no setting that makes a topic read-only, but a topic can reject batche
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -91,8 +92,10 @@ class ProducerBlocks:
         return ""
 
 
-async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool) -> bool:
+async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool, only_led: bool = False) -> bool:
     """Wait a moment until all partition leaders of a topic block producers, or none does, and return whether they do.
+
+    With `only_led`, partitions without a leader do not count. Their next leader gets the current settings.
 
     Raises:
         KafkaError: The cluster does not respond, or rejects a request.
@@ -100,6 +103,10 @@ async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool) -> bool:
     found = await end.topics.find(topic)
     if found is None:
         raise NotLeadingError(f'The topic "{topic}" does not exist any more.')
+    if only_led:
+        found = replace(found, partitions={index: one for index, one in found.partitions.items() if one.leader >= 0})
+        if not found.partitions:
+            return True
     loop, backoff = asyncio.get_running_loop(), Delays(0.01, _APPLY_SECONDS)
     until = loop.time() + _APPLY_SECONDS
     while set((await end.topics.refuses_size(found, int(BLOCK["max.message.bytes"]) + 1)).values()) != {blocked}:

@@ -27,6 +27,7 @@ from clusterlink_engine.model.applications import GroupWatch, Verdict
 from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS, value_of
 from clusterlink_engine.model.resources import MIRRORED, Direction, MirrorTopic, Phase, Stored
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.switchovers import late_write
 from clusterlink_engine.printable import counted, duration, some_of
 from clusterlink_engine.replication.status import PartitionStatus, silence_of
 from clusterlink_engine.state.store import StateStore
@@ -157,6 +158,7 @@ class Promotion:
         this.hold_if(lambda mirror: self._missing(mirror, ends) or self._working_group(mirror, verdict))
         await self._await_transactions(this)
         this.hold(await this.ask(this.ready, self._last_syncs, waits_for_all=True))
+        this.hold_if(lambda mirror: late_write(self._state.routes.values(), mirror, ends[mirror.name]))
         await self._check_unchanged(this, mirrors, ends, verdict)
         if this.ready:
             await store_steps(
