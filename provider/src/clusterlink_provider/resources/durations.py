@@ -13,7 +13,7 @@ from clusterlink_provider.framework.schema import Attribute
 _UNITS: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)")
 # It fits into a field of the API, and the engine refuses it.
-_MOST_MILLISECONDS: Final = 2**62
+_MAX_MILLISECONDS: Final = 2**62
 DEFAULTS: Final = {"create": "2m", "update": "2m", "delete": "5m"}
 
 
@@ -32,7 +32,7 @@ def seconds(text: str) -> float:
 
 def milliseconds(text: str) -> int:
     """Return a valid duration for the API, where 0 would stand for a default."""
-    return max(round(min(seconds(text) * 1000, _MOST_MILLISECONDS)), 1)
+    return max(round(min(seconds(text) * 1000, _MAX_MILLISECONDS)), 1)
 
 
 def valid_duration(value: Value, path: Path, diagnostics: Diagnostics) -> None:

@@ -240,7 +240,7 @@ class Step:
         """Return the result of work that needs the old cluster, or None if it fails after a user has failed over.
 
         Raises:
-            KafkaError: It has failed, and no task has given the old cluster up.
+            KafkaError: It has failed, and no user has given the old cluster up.
         """
         task = asyncio.create_task(work)
         try:
