@@ -20,7 +20,7 @@ def add_commands(parser: Parser) -> None:
         help="run a gateway",
         description="Passes the requests of Kafka clients to the active cluster of a route, until SIGTERM or SIGINT.",
     )
-    serve.add_argument("--route", metavar="NAME", help="name of the route")
+    serve.add_argument("--route", metavar="ROUTE", help="name of the route")
     serve.add_argument("--listen", metavar="HOST:PORT", help="bootstrap port; the ports of the brokers follow it")
     serve.add_argument("--name", help="name among the gateways of the route; default: host name and --listen")
     serve.add_argument("--config", type=Path, metavar="FILE", help="settings in TOML")

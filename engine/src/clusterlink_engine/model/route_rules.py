@@ -178,6 +178,7 @@ def check_not_turned_away(mirror: MirrorTopic, routes: Iterable[Route]) -> None:
         if route.gateways and route.covers(mirror) and source_side(mirror.direction) is route.active:
             raise FailedPreconditionError(
                 f'The gateways of the route "{route.name}" would keep writing to the topic "{mirror.name}" after it has '
-                f"become the mirror; reverse it together with its clients by `clusterlink switchover {route.name}`.",
+                f"become the mirror; reverse it together with its clients by `clusterlink switchover {route.name} "
+                f"--to {other_side(route.active)}`.",
                 reason="ROUTE_HAS_CLIENTS",
             )
