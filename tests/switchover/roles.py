@@ -43,8 +43,7 @@ _CONSUMER_PROTOCOL = {"group.protocol": "consumer"}
 
 IDEMPOTENT = Role("idempotent", Work.PRODUCE, librdkafka={"enable.idempotence": "true"})
 TRANSACTIONAL = Role("transactional", Work.TRANSACT)
-# If librdkafka bootstraps again, it waits for ever for the group coordinator that it had before (its issue 5511).
-COPY = Role("copy", Work.COPY, librdkafka={"metadata.recovery.strategy": "none"})
+COPY = Role("copy", Work.COPY)
 EAGER = Role("eager", Work.SUBSCRIBE, 2)
 COOPERATIVE = Role(
     "cooperative",

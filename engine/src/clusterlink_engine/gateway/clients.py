@@ -19,6 +19,7 @@ class Client:
     Attributes:
         broker_id: Id of the broker that the client believes to have reached. None at the bootstrap port.
         members: Latest member id by group. It is empty for a client that only commits.
+        may_be_stuck: Whether the connection is closed unless a transaction ends soon. See `transactions.add_offsets`.
     """
 
     def __init__(self, host: str, broker_id: int | None = None) -> None:
@@ -29,7 +30,7 @@ class Client:
         self.read_topics: set[str] = set()
         self.members: dict[str, str] = {}
         self.transactional_ids: set[str] = set()
-        self.uses_acks_zero = self.lacks_idempotence = False
+        self.uses_acks_zero = self.lacks_idempotence = self.may_be_stuck = False
 
     @property
     def names(self) -> int:

@@ -40,6 +40,9 @@ _PLACE_SECONDS = 1.0
 # Time in which a closed client can still read its last response.
 _FLUSH_SECONDS = 2.0
 
+# Time after which a client that may be stuck loses its connection.
+_STUCK_SECONDS = 1.2
+
 
 class Owner(Protocol):
     """What a connection needs of its gateway."""
@@ -296,6 +299,12 @@ class Connection(asyncio.Protocol):
         self._request_bytes = 0
         if self._transport is not None and response is not None:
             self._transport.write(response)
+        if self.client.may_be_stuck:
+            asyncio.get_running_loop().call_later(_STUCK_SECONDS, self._close_if_stuck)
+
+    def _close_if_stuck(self) -> None:
+        if self.client.may_be_stuck:
+            self.close()
         if self.client.has_too_many_names:
             self.close("it has used too many topics, groups and transactional ids")
 

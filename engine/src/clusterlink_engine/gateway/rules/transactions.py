@@ -83,12 +83,20 @@ def add_partitions(request: Request, route: RouteView, client: Client) -> Exchan
 
 
 def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
-    """Translate AddOffsetsToTxn."""
+    """Translate AddOffsetsToTxn.
+
+    After a switchover, librdkafka may wait for a group coordinator that it has given up (its issue 5511). It looks for
+    the new one only when one of its connections changes, at least a second later.
+    """
     message = request.decode(AddOffsetsToTxnRequest)
     _translate(route, message)
     frame = yield from _add(route, message.transactional_id, request.with_body(message))
     if not request.decode_response(AddOffsetsToTxnResponse, frame).error_code:
-        _has_begun(route, client, message.transactional_id)
+        name = message.transactional_id
+        _has_begun(route, client, name)
+        if name in route.moved_ids and name not in route.added_offsets:
+            route.added_offsets.add(name)
+            client.may_be_stuck = True
     return frame
 
 
@@ -107,8 +115,9 @@ def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchan
     return frame
 
 
-def end_transaction(request: Request, route: RouteView, _: Client) -> Exchange:
+def end_transaction(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate EndTxn."""
+    client.may_be_stuck = False
     message = request.decode(EndTxnRequest)
     _translate(route, message)
     yield from route.holds.wait(Held.WRITES)
