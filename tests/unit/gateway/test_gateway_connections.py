@@ -158,6 +158,17 @@ async def test_writes_without_acknowledgement_arrive_although_their_client_has_g
 
 
 @_runs
+async def test_a_client_that_uses_too_many_names_is_closed():
+    topic = fetch.FetchRequest.FetchTopic
+    reading = fetch.FetchRequest(topics=[topic(topic=str(number)) for number in range(10_001)])
+    async with _scene() as scene:
+        reader, _ = await scene.client(frame_of(reading, 12))
+        assert await _read(reader) is not None
+        assert await _read(reader) is None
+        assert not scene.gateway.report("a").clients
+
+
+@_runs
 async def test_clients_without_a_login_are_closed_first():
     async with _scene(max_buffered_bytes=1 << 20) as scene:
         reader, writer = await scene.client(WRITE)

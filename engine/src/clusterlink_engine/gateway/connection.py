@@ -299,14 +299,14 @@ class Connection(asyncio.Protocol):
         self._request_bytes = 0
         if self._transport is not None and response is not None:
             self._transport.write(response)
+        if self.client.has_too_many_names:
+            self.close("it has used too many topics, groups and transactional ids")
         if self.client.may_be_stuck:
             asyncio.get_running_loop().call_later(_STUCK_SECONDS, self._close_if_stuck)
 
     def _close_if_stuck(self) -> None:
         if self.client.may_be_stuck:
             self.close()
-        if self.client.has_too_many_names:
-            self.close("it has used too many topics, groups and transactional ids")
 
     def _fail(self, error: Exception) -> None:
         # Other errors could quote a request, which may have a password.
