@@ -31,6 +31,7 @@ GROUP, TRANSACTION = 0, 1
 _FIND_COORDINATOR = (3, 3)  # API key 10
 _FIND_COORDINATORS = (4, 4)  # API key 10; many keys in one request (KIP-699)
 _JOIN_GROUP = (7, 7)  # API key 11
+_JOIN_AT_ONCE = (3, 3)  # API key 11; the last version with which a new member needs one request (KIP-394)
 _SYNC_GROUP = (5, 5)  # API key 14
 _HEARTBEAT = (4, 4)  # API key 12
 LEAVE_GROUP = (4, 4)  # API key 13; since version 3, any client may remove a member (KIP-345)
@@ -127,7 +128,13 @@ class GroupConnection:
         self._connection.close()
 
     async def join(
-        self, member_id: str, protocols: Mapping[str, bytes], *, session_seconds: float, rebalance_seconds: float
+        self,
+        member_id: str,
+        protocols: Mapping[str, bytes],
+        *,
+        session_seconds: float,
+        rebalance_seconds: float,
+        at_once: bool = False,
     ) -> Joined:
         """Join the group, or join it again. The response arrives after all other members have joined.
 
@@ -138,6 +145,8 @@ class GroupConnection:
             session_seconds: Session timeout. A member that sends no heartbeat for this time is
                 removed. The minimum of a broker is 6 s by default.
             rebalance_seconds: Time that the coordinator waits for the other members.
+            at_once: Whether a new member joins with one request. Otherwise, if the process ends between the two, the
+                group waits for a member that nobody can see or remove, until its session ends.
 
         Raises:
             BrokerRefusedError: For example with UNKNOWN_MEMBER_ID.
@@ -159,7 +168,7 @@ class GroupConnection:
                 self._connection,
                 request,
                 JoinGroupResponse,
-                choose_version(self._connection, request.API_KEY, *_JOIN_GROUP),
+                choose_version(self._connection, request.API_KEY, *(_JOIN_AT_ONCE if at_once else _JOIN_GROUP)),
                 timeout=rebalance_seconds + session_seconds + _RESPONSE_SECONDS,
             )
             if response.error_code != Code.MEMBER_ID_REQUIRED:

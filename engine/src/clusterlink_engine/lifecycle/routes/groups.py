@@ -170,6 +170,7 @@ async def _join(target: Cluster, groups: Mapping[str, Group]) -> dict[str, Seat]
                     {group.protocol: group.members[0].metadata},
                     session_seconds=_SEAT_SESSION_SECONDS,
                     rebalance_seconds=_SEAT_REBALANCE_SECONDS,
+                    at_once=True,
                 )
                 await connection.sync(joined, {})
             finally:
