@@ -51,9 +51,9 @@ class Applications:
         """Return all events so far."""
         with (self._directory / "out").open("rb") as out:
             out.seek(self._read_bytes)
-            lines = [line for line in out if line.endswith(b"\n")]
-        self._read_bytes += sum(map(len, lines))
-        self._events += [Event.parse(line.decode().rstrip()) for line in lines]
+            *lines, _unfinished = out.read().split(b"\n")
+        self._read_bytes += sum(len(line) + 1 for line in lines)
+        self._events += [Event.parse(line.decode()) for line in lines]
         return self._events
 
     def _settings(self, role):
