@@ -240,7 +240,7 @@ def test_plan_and_apply_tell_the_identity(wire: Wire) -> None:
     assert not applied.diagnostics
     assert applied.new_identity == expected
     schemas = wire.call("GetResourceIdentitySchemas").identity_schemas
-    assert sorted(schemas) == sorted(FULL)
+    assert sorted(schemas) == sorted([*FULL, "clusterlink_route"])
 
 
 @pytest.mark.slow
