@@ -54,7 +54,7 @@ _LISTS: Mapping[str, int] = {
     "ListMirrorTopicsRequest.names": 10_000,
     "VerifyMirrorTopicsRequest.names": 10_000,
     "Route.topics": MAX_TOPICS,
-    "GatewayReport.clients": 10_000,
+    "GatewayReport.clients": 2_000,
     **dict.fromkeys(_CLIENT_LISTS, 10_000),
 }
 

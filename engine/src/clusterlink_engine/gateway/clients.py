@@ -7,9 +7,10 @@ from collections.abc import Iterable
 
 from clusterlink_proto import v1
 
-# Maximum number of names of one connection, and the size of the clients in a report, which the API limits.
+# Maximum number of names of one connection, and the size and number of the clients in a report, which the API limits.
 _MAX_NAMES = 10_000
 _MAX_REPORT_BYTES = 256 * 1024
+_MAX_REPORTED_CLIENTS = 2_000
 MAX_NAME_LENGTH = 300
 
 
@@ -68,7 +69,7 @@ def described(clients: Iterable[Client], gateway: str) -> tuple[list[v1.RouteCli
             uses_acks_zero=any(one.uses_acks_zero for one in same),
             lacks_idempotence=any(one.lacks_idempotence for one in same),
         )
-        if size + merged.ByteSize() <= _MAX_REPORT_BYTES:
+        if size + merged.ByteSize() <= _MAX_REPORT_BYTES and len(found) < _MAX_REPORTED_CLIENTS:
             size += merged.ByteSize()
             found.append(merged)
     return found, len(found) < len(alike)
