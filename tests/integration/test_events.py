@@ -74,7 +74,8 @@ def test_the_story_of_a_failover(
     wait_until(lambda: events(other)[-1].state == "FOREIGN_WRITE", 60, "the failure to be an event")
 
     def story(engine: EngineProcess) -> list[tuple[str, str, str, str]]:
-        found = lines(engine, "--mirror-topic", orders)
+        # The watch on the former source adds its event some seconds after the failover.
+        found = [one for one in lines(engine, "--mirror-topic", orders) if one["state"] != "FORMER_SOURCE_HAS_RECORDS"]
         return [(event["kind"], event["caller"], event["method"], event["state"]) for event in found]
 
     expected = [
@@ -87,7 +88,7 @@ def test_the_story_of_a_failover(
     ]
     assert story(other) == expected
     assert 'There is no link "rd". The links are: dr.' in other.run("events", "--link", "rd", code=1).stderr
-    last = lines(other, "--mirror-topic", orders, "--limit", "1")[0]
+    (last,) = [one for one in lines(other, "--mirror-topic", orders, "--limit", "2") if one["state"] == "STOPPED"]
     assert last["records_lost"] == 25
     assert "25 records of 1 partition are missing" in last["message"]
 

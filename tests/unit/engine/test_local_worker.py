@@ -12,6 +12,7 @@ from clusterlink_engine.coordination.shared_records import encoded
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.model.resources import Failure, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorError
+from clusterlink_engine.replication.lease import Lease
 from tests.support.stored import LINK, mirror_topic
 
 _ALL = dict.fromkeys(range(SHARDS), ShardGrant(1, True))
@@ -28,7 +29,7 @@ class _Runtime:
         self.started_with = {}
         self.flow = self.start = Mock()
         self._cursors = {}
-        self.worker = LocalWorker(lambda _: self, Mock(), Mock(), self._limit_engine, Mock())
+        self.worker = LocalWorker(lambda _: self, Lease(), Mock(), self._limit_engine, Mock())
 
     def _limit_engine(self, share):
         self.engine_share = share
