@@ -146,7 +146,7 @@ class GroupConnection:
                 removed. The minimum of a broker is 6 s by default.
             rebalance_seconds: Time that the coordinator waits for the other members.
             at_once: Whether a new member joins with one request. Otherwise, if the process ends between the two, the
-                group waits for a member that nobody can see or remove, until its session ends.
+                group waits for a member that no client can see or remove, until its session ends.
 
         Raises:
             BrokerRefusedError: For example with UNKNOWN_MEMBER_ID.
