@@ -54,7 +54,8 @@ def described(clients: Iterable[Client], gateway: str) -> tuple[list[v1.RouteCli
     for client in clients:
         if client.names:
             alike.setdefault((client.client_id, client.host), []).append(client)
-    found, size = [], 0
+    found: list[v1.RouteClient] = []
+    size = 0
     for (client_id, host), same in sorted(alike.items()):
         merged = v1.RouteClient(
             client_id=client_id,
