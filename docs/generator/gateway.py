@@ -45,7 +45,11 @@ def page() -> tuple[str, list[str]]:
             ("topics in a request, and partitions of each", f"{MAX_PARTITIONS:,}", closed),
             ("memory of a decoded request", f"{exchange._MAX_REQUEST_MEMORY // _KIB**2} MiB", closed),
             ("topics, groups and transactional ids of one connection", f"{clients._MAX_NAMES:,}", closed),
-            ("list of the clients of one gateway", f"{clients._MAX_REPORT_BYTES // _KIB} KiB", refused),
+            (
+                "list of the clients of one gateway",
+                f"{clients._MAX_REPORTED_CLIENTS:,} clients and {clients._MAX_REPORT_BYTES // _KIB} KiB",
+                refused,
+            ),
             (
                 "producers of a route: one entry for each partition of each producer, and for each transactional id",
                 f"{MAX_TABLE_ENTRIES:,} entries, or {MAX_TABLE_BYTES // 1000} KB",

@@ -111,14 +111,14 @@ class Member:
         self.say("ready")
         switch = Path(self.task["switch"])
         while not switch.exists():
-            time.sleep(0.05)
+            time.sleep(0.05)  # Polls for the test's signal, a file, because the Java clients use the same one.
         return itertools.takewhile(lambda _: switch.exists(), itertools.count())
 
     def _send(self, producer, report):
         number = next(self.numbers)
         topic, partition = self.places[number % len(self.places)]
         producer.produce(topic, f"{self.role}:{number}", partition=partition, on_delivery=report)
-        time.sleep(int(self.task["pause.ms"]) / 1000)
+        time.sleep(int(self.task["pause.ms"]) / 1000)  # Sets the rate of the load. No result depends on it.
 
     def _transactional(self):
         producer = Producer({**self.settings, "transactional.id": self.task["transactional.id"]})
