@@ -26,7 +26,7 @@ spec:
           type: transactionalId
           name: "*"
         operations: [Write, Describe]
-      # To fill gaps with transaction markers, and to synchronize ACLs.
+      # To fill gaps with transaction markers, to synchronize ACLs, and to compare the clusters before a switchover.
       - resource:
           type: cluster
-        operations: [Alter]
+        operations: [Alter, Describe, DescribeConfigs]

@@ -21,6 +21,7 @@ from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.preflight.link_check import EngineSettings, LinkCheck
 from clusterlink_engine.preflight.permissions import RIGHTS, Feature, Permission, Scope, needed
 from clusterlink_engine.preflight.report import Check, Status, row_of
+from clusterlink_engine.preflight.resources import Routed
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from tests.support import groups, rights, topics
@@ -43,7 +44,7 @@ _SECONDS = 30.0
 # Two kinds of links, with what only they need: one right of the one may hold another of the other. Users are called alike.
 _ONE_WAY, _BOTH_WAYS = "one-way", "both-ways"
 _KINDS = {_ONE_WAY: (Feature.OFFSETS, Feature.ACLS), _BOTH_WAYS: (Feature.FAILBACK,)}
-_ALL = set(Feature)
+_ALL = set(Feature) - {Feature.SWITCHOVER}
 
 _IN_COMMANDS = {
     acls.AclOperation.READ: "Read",
@@ -105,12 +106,18 @@ def _link(clusters: Clusters, kind: str, **values: Any) -> Link:
 
 
 def _check(
-    local: str, link: Link, *sources: str, security: Security | None = None, seconds: float = 10.0, **more: Any
+    local: str,
+    link: Link,
+    *sources: str,
+    security: Security | None = None,
+    seconds: float = 10.0,
+    routed: Routed | None = None,
+    **more: Any,
 ) -> list[Check]:
     engine = EngineSettings([local], security or Security(), _STATE, f"{_STATE}-events", **more)
 
     async def check() -> list[Check]:
-        found = await LinkCheck(engine).check(link, dict.fromkeys(sources, ""), seconds=seconds)
+        found = await LinkCheck(engine).check(link, dict.fromkeys(sources, ""), seconds=seconds, routed=routed)
         await asyncio.sleep(0.1)  # connections close a moment later
         return found
 
@@ -188,6 +195,45 @@ def test_each_right_that_is_taken_away_is_named_and_no_other(clusters: Clusters,
     wait_until(
         lambda: all(statuses == {Status.PRESENT} for statuses in found().values()), 30, "everything to be there again"
     )
+
+
+@pytest.mark.slow
+def test_a_link_with_a_route_needs_the_rights_of_a_switchover(clusters: Clusters) -> None:
+    routed = Routed(frozenset({_SOURCE}), frozenset({"app-group"}), frozenset({"app-id"}))
+    local, link = clusters[Side.LOCAL].sasl_bootstrap_servers, _link(clusters, _BOTH_WAYS)
+
+    def lacking() -> dict[tuple[Side, str], Check]:
+        rows = _check(local, link, _SOURCE, security=_security(_BOTH_WAYS), routed=routed)
+        found = [row for row in rows if row.needed_by == Feature.SWITCHOVER]
+        assert len(found) == sum(right.feature is Feature.SWITCHOVER for right in RIGHTS)
+        return {(row.side, row.name): row for row in found if row.status is not Status.PRESENT}
+
+    before = lacking()
+    assert {key: row.status for key, row in before.items()} == {
+        (side, name): status
+        for side in Side
+        for name, status in (
+            (f"READ on {Scope.CLIENT_GROUPS}", Status.MISSING),
+            (f"WRITE on {Scope.CLIENT_TRANSACTIONS}", Status.MISSING),
+            ("DESCRIBE_CONFIGS on the cluster", Status.WARNING),
+        )
+    }
+    # The second group is not known to a gateway, but has offsets on the route's topic.
+    assert before[Side.LOCAL, f"READ on {Scope.CLIENT_GROUPS}"].command.endswith(f"--group app-group --group {_GROUP}")
+    assert before[Side.REMOTE, f"WRITE on {Scope.CLIENT_TRANSACTIONS}"].command.endswith("--transactional-id app-id")
+
+    more = {
+        side: {*rights.switchover(side, "app-", "app-"), rights.group("checked-", AclOperation.READ)} for side in Side
+    }
+    for side, cluster in clusters.items():
+        more[side] -= {rights.of(right, _NAMES) for right in needed(link) if right.side is side}
+        rights.grant(cluster.bootstrap_servers, _BOTH_WAYS, more[side])
+    try:
+        wait_until(lambda: not lacking(), 30, "the rights of a switchover")
+    finally:
+        for side, cluster in clusters.items():
+            for right in more[side]:
+                rights.take_away(cluster.bootstrap_servers, _BOTH_WAYS, right)
 
 
 def test_what_cannot_be_told_is_unknown(clusters: Clusters) -> None:

@@ -45,6 +45,12 @@ def failback(sources: str, groups: str) -> list[Right]:
     return [of(right, names) for right in RIGHTS if right.side is Side.REMOTE and right.feature is Feature.FAILBACK]
 
 
+def switchover(side: Side, groups: str, transactional_ids: str) -> list[Right]:
+    """On a cluster, besides those of a reverse: for clients whose groups and transactional ids have these beginnings."""
+    names = {Scope.CLIENT_GROUPS: groups, Scope.CLIENT_TRANSACTIONS: transactional_ids}
+    return [of(right, names) for right in RIGHTS if right.side is side and right.feature is Feature.SWITCHOVER]
+
+
 def of(right: permissions.Permission, names: Mapping[Scope, str]) -> Right:
     """Return a right of the engine's table. `names` are prefixes of topics and groups."""
     name, pattern = names.get(right.scope, ENGINE_PREFIX), _PREFIXED

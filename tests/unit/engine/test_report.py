@@ -21,7 +21,7 @@ from clusterlink_engine.wire.error_codes import Code
 from tests.support.waiting import until
 
 _REMOTE = RemoteCluster(bootstrap_servers=("a:1",), cluster_id="")
-_ALWAYS = set(Feature) - {Feature.OFFSETS, Feature.ACLS, Feature.FAILBACK}
+_ALWAYS = set(Feature) - {Feature.OFFSETS, Feature.ACLS, Feature.FAILBACK, Feature.SWITCHOVER}
 
 
 @pytest.mark.parametrize(
@@ -40,6 +40,7 @@ _ALWAYS = set(Feature) - {Feature.OFFSETS, Feature.ACLS, Feature.FAILBACK}
 def test_a_link_needs_what_its_features_need(values: dict[str, object], features: set[Feature]) -> None:
     link = Link.model_validate({"name": "l", "link_id": "", "remote": _REMOTE, "producer_id": -1, **values})
     assert {right.feature for right in needed(link)} == _ALWAYS | features
+    assert {right.feature for right in needed(link, has_route=True)} == _ALWAYS | features | {Feature.SWITCHOVER}
 
 
 def test_every_right_can_be_tried() -> None:
@@ -122,5 +123,6 @@ def test_advice_for_iam_names_its_actions():
             "DescribeTransactionalId",
             "AlterCluster",
             "DescribeCluster",
+            "DescribeClusterDynamicConfiguration",
         ),
     }

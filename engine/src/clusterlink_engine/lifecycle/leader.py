@@ -160,7 +160,16 @@ class Leader:
         creation = Creation(state, local_worker, self.coordinator, self._tasks)
         steps = all_steps(state, local_worker, self.coordinator, guard, creation)
         self.reconciler = MirrorTopicReconciler(state, steps, self._tasks)
-        self.links = Links(state, local_worker, self.coordinator, cluster, settings.limits, LinkCheck(engine_settings))
+        self.gateways = Gateways(state)
+        self.links = Links(
+            state,
+            local_worker,
+            self.coordinator,
+            cluster,
+            settings.limits,
+            LinkCheck(engine_settings),
+            self.gateways.clients,
+        )
         self.mirror_topics = MirrorTopics(state, local_worker, self.coordinator, topics, self.reconciler, creation)
         self.lags = Lags(state, local_worker)
         self.former_sources = FormerSources(state, local_worker, journal.add)
@@ -186,7 +195,6 @@ class Leader:
         state.listeners.append(RouteHistory(state, self.journal.add))
         self._route_clusters = RouteClusters(state, worker)
         self.routes = Routes(state, self._route_clusters)
-        self.gateways = Gateways(state)
         self.enrollment = Enrollment(state, self.gateways)
         self.route_checks = Checks(
             state,

@@ -216,6 +216,9 @@ class ClusterCheck:
             # CLUSTER_ACTION is sufficient too, so the attempt itself is more reliable than the list
             # of permitted operations.
             return await may_write_markers(self._connected, "clusterlink-check"), ""
+        if right.operation is AclOperation.DESCRIBE_CONFIGS and self.metadata is not None and self.metadata.brokers:
+            # Without DESCRIBE, the cluster lists no operation at all.
+            return await broker_settings(self._connected, min(self.metadata.brokers), ["broker.id"]) is not None, ""
         operations = await cluster_operations(self._connected)
         return operations is not None and right.operation in operations, ""
 

@@ -17,7 +17,7 @@ from clusterlink_engine.preflight.cluster_check import STEP, ClusterCheck
 from clusterlink_engine.preflight.cluster_identity import HOW_TO_TELL, is_local_cluster
 from clusterlink_engine.preflight.permissions import Feature, Permission, Scope, needed
 from clusterlink_engine.preflight.report import Check, Status
-from clusterlink_engine.preflight.resources import ResourceNames, Subjects, subjects_of
+from clusterlink_engine.preflight.resources import ResourceNames, Routed, Subjects, subjects_of
 from clusterlink_engine.preflight.topic_limits_check import check_topic_limits
 from clusterlink_engine.security.connection import Security
 
@@ -67,7 +67,13 @@ class LinkCheck:
         return self._engine.state_topic
 
     async def check(
-        self, link: Link, topics: Mapping[str, str], *, seconds: float = DEFAULT_SECONDS, is_new: bool = False
+        self,
+        link: Link,
+        topics: Mapping[str, str],
+        *,
+        seconds: float = DEFAULT_SECONDS,
+        is_new: bool = False,
+        routed: Routed | None = None,
     ) -> list[Check]:
         """Check everything that a link needs. The link need not exist.
 
@@ -78,11 +84,12 @@ class LinkCheck:
                 means the default.
             seconds: Time limit. Whatever is still unknown then is reported as UNKNOWN.
             is_new: Whether the link does not exist yet.
+            routed: What the routes of the link move, or None if it has no route.
         """
         async with self._room[is_new]:
-            return await self._check(link, topics, seconds)
+            return await self._check(link, topics, routed, seconds)
 
-    async def _check(self, link: Link, topics: Mapping[str, str], seconds: float) -> list[Check]:
+    async def _check(self, link: Link, topics: Mapping[str, str], routed: Routed | None, seconds: float) -> list[Check]:
         engine = self._engine
         remote = ClusterCheck(Side.REMOTE, link.remote.bootstrap_servers, link.remote.security, seconds)
         local = ClusterCheck(Side.LOCAL, engine.bootstrap_servers, engine.security, seconds)
@@ -90,11 +97,12 @@ class LinkCheck:
             await asyncio.gather(remote.connect(), local.connect())
             for side in (remote, local):
                 side.connection += await side.unsupported(lambda feature: feature.is_used_by(link))
-            subjects = await self._subjects(link, topics, remote, seconds)
+            subjects = await self._subjects(link, topics, routed, remote, seconds)
+            rights = needed(link, has_route=routed is not None)
             sources = subjects[Side.REMOTE, Scope.SOURCE_TOPICS].names
             sides = (
-                [remote.clock(), *self._rights(remote, link, subjects)],
-                [local.clock(), *self._rights(local, link, subjects), *_settings(local, remote, sources)],
+                [remote.clock(), *self._rights(remote, link, rights, subjects)],
+                [local.clock(), *self._rights(local, link, rights, subjects), *_settings(local, remote, sources)],
             )
             found = [await rows for rows in [asyncio.gather(*looks) for looks in sides]]
             identity = await _identity(link, local, remote, engine.state_topic)
@@ -107,19 +115,22 @@ class LinkCheck:
         guard = [_write_guard(engine.write_guard(), uses_iam=engine.security.uses_iam)]
         return [*remote.connection, identity, *found[0], *local.connection, *found[1], *guard]
 
-    async def _subjects(self, link: Link, topics: Mapping[str, str], remote: ClusterCheck, seconds: float) -> Subjects:
+    async def _subjects(
+        self, link: Link, topics: Mapping[str, str], routed: Routed | None, remote: ClusterCheck, seconds: float
+    ) -> Subjects:
+        own = self._engine.state_topic, self._engine.events_topic
         try:
             async with asyncio.timeout(seconds * STEP):
-                return await subjects_of(
-                    link, topics, self._engine.state_topic, self._engine.events_topic, remote.cluster
-                )
+                return await subjects_of(link, topics, *own, remote.cluster, routed)
         except TimeoutError:
-            return await subjects_of(link, topics, self._engine.state_topic, self._engine.events_topic, None)
+            return await subjects_of(link, topics, *own, None, routed)
 
-    def _rights(self, inspection: ClusterCheck, link: Link, subjects: Subjects) -> list[Awaitable[Check]]:
+    def _rights(
+        self, inspection: ClusterCheck, link: Link, rights: Sequence[Permission], subjects: Subjects
+    ) -> list[Awaitable[Check]]:
         looks: list[Awaitable[Check]] = [
             inspection.right(self._as_set(right), subjects.get((right.side, right.scope), _NOTHING))
-            for right in needed(link)
+            for right in rights
             if right.side is inspection.side and not self._is_moot(right)
         ]
         if link.acl_sync.enable:

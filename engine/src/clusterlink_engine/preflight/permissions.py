@@ -25,9 +25,12 @@ class Feature(StrEnum):
     OFFSETS = "consumer offset sync"
     ACLS = "ACL sync"
     FAILBACK = "reverse and restore"
+    SWITCHOVER = "a switchover"
 
-    def is_used_by(self, link: Link) -> bool:
+    def is_used_by(self, link: Link, *, has_route: bool = False) -> bool:
         """Return whether a link with this configuration uses the feature."""
+        if self is Feature.SWITCHOVER:
+            return has_route
         if self is Feature.OFFSETS:
             return link.consumer_offset_sync.enable
         if self is Feature.ACLS:
@@ -49,14 +52,16 @@ class Scope(StrEnum):
     ALL_TRANSACTIONS = "all transactional ids"
     SYNCED_GROUPS = "synced groups"
     KEPT_GROUPS = "groups of the source topics"
+    CLIENT_GROUPS = "groups of a route's clients"
+    CLIENT_TRANSACTIONS = "transactional ids of a route's clients"
     CLUSTER = "the cluster"
 
     @property
     def resource_type(self) -> AclResourceType:
         """Resource type in ACLs."""
-        if self in (Scope.ENGINE_GROUP, Scope.SYNCED_GROUPS, Scope.KEPT_GROUPS):
+        if self in (Scope.ENGINE_GROUP, Scope.SYNCED_GROUPS, Scope.KEPT_GROUPS, Scope.CLIENT_GROUPS):
             return AclResourceType.GROUP
-        if self in (Scope.ENGINE_TRANSACTIONS, Scope.ALL_TRANSACTIONS):
+        if self in (Scope.ENGINE_TRANSACTIONS, Scope.ALL_TRANSACTIONS, Scope.CLIENT_TRANSACTIONS):
             return AclResourceType.TRANSACTIONAL_ID
         return AclResourceType.CLUSTER if self is Scope.CLUSTER else AclResourceType.TOPIC
 
@@ -106,6 +111,25 @@ _WRITING = (
 
 # When a topic becomes a mirror, the end of an open transaction would still be written to it.
 _OPEN_TRANSACTIONS = (AclOperation.DESCRIBE, "without it a reverse or restore needs --ignore-transactions")
+
+
+def _for_switchover(side: Side) -> tuple[Permission, ...]:
+    """Return what a switchover needs beyond a reverse. It is the same on both clusters, because of the failback."""
+    feature = Feature.SWITCHOVER
+    return (
+        *_on(side, Scope.CLIENT_GROUPS, feature, (AclOperation.READ, "to move their offsets and members")),
+        *_on(side, Scope.CLIENT_TRANSACTIONS, feature, (AclOperation.WRITE, "to move their producers")),
+        *_on(side, Scope.ALL_TRANSACTIONS, feature, (AclOperation.DESCRIBE, "to find open transactions")),
+        *_on(
+            side,
+            Scope.CLUSTER,
+            feature,
+            (AclOperation.DESCRIBE, "without it, SCRAM users and ACLs are not compared"),
+            (AclOperation.DESCRIBE_CONFIGS, "without it, quotas are not compared"),
+            has_substitute=True,
+        ),
+    )
+
 
 RIGHTS: tuple[Permission, ...] = (
     *_on(
@@ -159,9 +183,11 @@ RIGHTS: tuple[Permission, ...] = (
     *_on(Side.REMOTE, Scope.KEPT_GROUPS, Feature.FAILBACK, (AclOperation.READ, "to preserve their offsets")),
     *_on(Side.REMOTE, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, _OPEN_TRANSACTIONS, has_substitute=True),
     *_on(Side.LOCAL, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, _OPEN_TRANSACTIONS, has_substitute=True),
+    *_for_switchover(Side.REMOTE),
+    *_for_switchover(Side.LOCAL),
 )
 
 
-def needed(link: Link) -> tuple[Permission, ...]:
+def needed(link: Link, *, has_route: bool = False) -> tuple[Permission, ...]:
     """Return the permissions that a link with this configuration needs."""
-    return tuple(right for right in RIGHTS if right.feature.is_used_by(link))
+    return tuple(right for right in RIGHTS if right.feature.is_used_by(link, has_route=has_route))

@@ -26,6 +26,7 @@ _IAM_ACTIONS = {
     ("TOPIC", "DESCRIBE_CONFIGS"): "DescribeTopicDynamicConfiguration",
     ("GROUP", "READ"): "AlterGroup",
     ("TRANSACTIONAL_ID", "WRITE"): "AlterTransactionalId",
+    ("CLUSTER", "DESCRIBE_CONFIGS"): "DescribeClusterDynamicConfiguration",
     ("CLUSTER", "CLUSTER_ACTION"): "AlterCluster",
 }
 

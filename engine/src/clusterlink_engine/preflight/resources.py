@@ -1,7 +1,7 @@
 """Names of the topics and groups on which a link needs permissions, as far as they are known in advance."""
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from clusterlink_engine.admin.consumer_groups import list_groups
@@ -35,16 +35,34 @@ class ResourceNames:
 Subjects = Mapping[tuple[Side, Scope], ResourceNames]
 
 
+@dataclass(frozen=True, slots=True)
+class Routed:
+    """What the routes of a link move, as far as the engine knows it without asking a cluster."""
+
+    topics: frozenset[str] = frozenset()
+    groups: frozenset[str] = frozenset()
+    transactional_ids: frozenset[str] = frozenset()
+
+
 @dataclass
 class _Found:
     topics: set[str] = field(default_factory=set)
     groups: set[str] = field(default_factory=set)
-    kept: set[str] = field(default_factory=set)
+    # Groups with offsets on each source topic.
+    readers: dict[str, set[str]] = field(default_factory=dict)
     trouble: str = ""
+
+    def readers_of(self, topics: Iterable[str]) -> set[str]:
+        return {group for topic in topics for group in self.readers.get(topic, ())}
 
 
 async def subjects_of(
-    link: Link, topics: Mapping[str, str], state_topic: str, events_topic: str, remote: Cluster | None
+    link: Link,
+    topics: Mapping[str, str],
+    state_topic: str,
+    events_topic: str,
+    remote: Cluster | None,
+    routed: Routed | None = None,
 ) -> Subjects:
     """Return the names of all resources on which a link needs permissions.
 
@@ -54,8 +72,9 @@ async def subjects_of(
         state_topic: Name of the engine's state topic.
         events_topic: Name of the engine's events topic.
         remote: Source cluster for looking up what the filters select, or None if it is unreachable.
+        routed: See `LinkCheck.check`.
     """
-    found = await _look(link, topics, remote)
+    found = await _look(link, remote)
     sync, auto = link.consumer_offset_sync, link.auto_create_mirror_topics
     no_topics = "no source topic is mirrored or selected by a filter yet; add the topics to check with --topic"
     no_groups = f"no consumer group matches the filters{found.trouble and ': '}{found.trouble}"
@@ -78,9 +97,19 @@ async def subjects_of(
         (Side.LOCAL, Scope.ALL_TRANSACTIONS): ResourceNames((ANY,)),
         (Side.REMOTE, Scope.ALL_TRANSACTIONS): ResourceNames((ANY,)),
         (Side.REMOTE, Scope.KEPT_GROUPS): ResourceNames.of(
-            found.kept, "no visible consumer group has offsets for these topics"
+            found.readers_of({*topics, *found.topics}), "no visible consumer group has offsets for these topics"
         ),
+        **(_of_clients(routed, found) if routed else {}),
     }
+
+
+def _of_clients(routed: Routed, found: _Found) -> Subjects:
+    groups = routed.groups | found.readers_of(routed.topics)
+    names = {
+        Scope.CLIENT_GROUPS: ResourceNames.of(groups, "no consumer group of a route is known yet"),
+        Scope.CLIENT_TRANSACTIONS: ResourceNames.of(routed.transactional_ids, "no gateway has seen a transactional id"),
+    }
+    return {(side, scope): some for side in Side for scope, some in names.items()}
 
 
 def _by_name(filters: Collection[Filter]) -> set[str]:
@@ -88,7 +117,7 @@ def _by_name(filters: Collection[Filter]) -> set[str]:
     return named(filters).union(select(filters, (entry.name for entry in filters if entry.pattern_type == "PREFIXED")))
 
 
-async def _look(link: Link, topics: Collection[str], remote: Cluster | None) -> _Found:
+async def _look(link: Link, remote: Cluster | None) -> _Found:
     found = _Found()
     if remote is None:
         found.trouble = "the source cluster is unreachable"
@@ -105,8 +134,9 @@ async def _look(link: Link, topics: Collection[str], remote: Cluster | None) -> 
                 filters = link.consumer_offset_sync.group_filters
                 found.groups.update(await asyncio.to_thread(select, filters, groups))
             offsets, _ = await fetch_offsets(remote, node, sorted(groups)[:MAX_RESOURCES])
-            wanted = {*topics, *found.topics}
-            found.kept |= {group for group, at in offsets.items() if any(topic in wanted for topic, _ in at)}
+            for group, at in offsets.items():
+                for topic, _ in at:
+                    found.readers.setdefault(topic, set()).add(group)
     except KafkaError as error:
         found.trouble = str(error)
     return found

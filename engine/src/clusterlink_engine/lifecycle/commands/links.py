@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any
 from uuid import uuid4
 
@@ -23,10 +23,12 @@ from clusterlink_engine.errors import (
     UnsupportedClusterError,
     WrongClusterError,
 )
+from clusterlink_engine.lifecycle.routes.gateways import RouteClient
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.recipients import new_recipient
 from clusterlink_engine.model.renaming import check_acl_sync
 from clusterlink_engine.model.resources import Link, LinkMode, LinkSpec, Phase, RemoteCluster
+from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
 from clusterlink_engine.model.topic_settings import synced_names
@@ -35,6 +37,7 @@ from clusterlink_engine.preflight.connectivity import require_a_broker
 from clusterlink_engine.preflight.link_check import LinkCheck
 from clusterlink_engine.preflight.permissions import Feature
 from clusterlink_engine.preflight.report import Check, Status
+from clusterlink_engine.preflight.resources import Routed
 from clusterlink_engine.printable import command_line, some_of
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.settings import Limits
@@ -85,7 +88,9 @@ class Links:
         local: Cluster,
         limits: Limits,
         preflight: LinkCheck,
+        clients_of: Callable[[Route], Iterable[RouteClient]] = lambda _: (),
     ) -> None:
+        self._clients_of = clients_of
         self._preflight = preflight
         self._state = state
         self._local_worker = local_worker
@@ -156,7 +161,20 @@ class Links:
         mirrored = {
             one.source_topic: one.name for one in self._state.mirrors_of(name) if one.phase is not Phase.STOPPED
         }
-        return await self._preflight.check(link, dict.fromkeys(topics, "") | mirrored, seconds=seconds)
+        sources = dict.fromkeys(topics, "") | mirrored
+        return await self._preflight.check(link, sources, seconds=seconds, routed=self._routed(name))
+
+    def _routed(self, link: str) -> Routed | None:
+        routes = [route for route in self._state.routes.values() if route.link == link]
+        if not routes:
+            return None
+        mirrors = [mirror for route in routes for mirror in route.mirrors_among(self._state.mirrors_of(link))]
+        clients = [client for route in routes for client in self._clients_of(route)]
+        return Routed(
+            frozenset(mirror.source_topic for mirror in mirrors),
+            frozenset(group for client in clients for group in client.groups if group),
+            frozenset(name for client in clients for name in client.transactional_ids if name),
+        )
 
     async def check_new(self, spec: LinkSpec, topics: Collection[str], seconds: float) -> Sequence[Check]:
         """Check the requirements of a link that does not exist yet.
