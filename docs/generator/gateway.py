@@ -52,7 +52,7 @@ def page() -> tuple[str, list[str]]:
             ),
             (
                 "producers of a route: one entry for each partition of each producer, and for each transactional id",
-                f"{MAX_TABLE_ENTRIES:,} entries, or {MAX_TABLE_BYTES // 1000} KB",
+                f"{MAX_TABLE_ENTRIES:,} entries, or {MAX_TABLE_BYTES // 1000} KB after compression",
                 refused,
             ),
         )

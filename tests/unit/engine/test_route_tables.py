@@ -1,5 +1,6 @@
 """The tables of a switchover stay true for each producer, also over many switchovers."""
 
+import secrets
 from collections.abc import Mapping, Sequence
 
 import pytest
@@ -154,7 +155,8 @@ def _many(count: int, topic: str = "orders") -> ProducerTables:
 def test_tables_are_limited_by_entries_and_by_bytes() -> None:
     assert not is_too_large(_many(MAX_TABLE_ENTRIES))
     assert is_too_large(_many(MAX_TABLE_ENTRIES + 1))
-    assert is_too_large(_many(MAX_TABLE_ENTRIES // 2, "x" * 249))
+    names = (secrets.token_hex(100) for _ in range(MAX_TABLE_ENTRIES // 2))
+    assert is_too_large(ProducerTables(sequences=tuple(ProducerSequence(name, 0, _CLIENT, 0, 1) for name in names)))
     assert "need 12 entries" in size_problem(_many(12))
 
 

@@ -3,6 +3,7 @@
 All values in the tables are those that the clients know. Times are milliseconds since 1970.
 """
 
+import zlib
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -15,7 +16,7 @@ from clusterlink_engine.model.routes import (
     ProducerTables,
 )
 
-# The record of a route has two sets of tables during a switchover, and long names make the entries large.
+# The record of a route has two sets of tables during a switchover, and brokers limit its compressed size to 1 MiB.
 MAX_TABLE_BYTES = 350_000
 
 _SEQUENCES = 2**31
@@ -172,14 +173,16 @@ def entry_count(tables: ProducerTables) -> int:
 
 def is_too_large(tables: ProducerTables) -> bool:
     """Return whether the tables do not fit into the record of a route."""
-    return entry_count(tables) > MAX_TABLE_ENTRIES or len(tables.model_dump_json().encode()) > MAX_TABLE_BYTES
+    if entry_count(tables) > MAX_TABLE_ENTRIES:
+        return True
+    return len(zlib.compress(tables.model_dump_json().encode(), level=1)) > MAX_TABLE_BYTES
 
 
 def size_problem(tables: ProducerTables) -> str:
     """Return the sentences for a user about tables that are too large."""
     return (
         f"The producers of the route need {entry_count(tables):,} entries, one for each transactional id and one for each "
-        f"producer and partition. The limit is {MAX_TABLE_ENTRIES:,} entries and {MAX_TABLE_BYTES // 1000} KB. Divide "
-        "the topics among several routes. If many of the producers have stopped, lower producer.id.expiration.ms on the "
-        "brokers, so that they forget them."
+        f"producer and partition. The limit is {MAX_TABLE_ENTRIES:,} entries and {MAX_TABLE_BYTES // 1000} KB after "
+        "compression. Divide the topics among several routes. If many of the producers have stopped, lower "
+        "producer.id.expiration.ms on the brokers, so that they forget them."
     )

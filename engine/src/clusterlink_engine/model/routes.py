@@ -14,8 +14,8 @@ from clusterlink_engine.model.resources import Direction, MirrorTopic, Named, St
 
 DEFAULT_MAX_PAUSE_MS = 5000
 
-# During a switchover the record of a route has two sets of tables, and it must stay below 900 KB.
-MAX_TABLE_ENTRIES = 2500
+# The record of a route is stored several times while writes are held, so each entry lengthens the pause.
+MAX_TABLE_ENTRIES = 10_000
 
 
 class RoutePhase(StrEnum):
