@@ -11,6 +11,9 @@ import grpc
 from google.protobuf.descriptor import FileDescriptor, MethodDescriptor, ServiceDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
+DETAILS_KEY = "grpc-status-details-bin"
+"""Trailing metadata with a google.rpc.Status. The engine adds it to its errors, but gRPC not to those of a connection."""
+
 
 def _codec(method: MethodDescriptor) -> tuple[Any, Any]:
     return GetMessageClass(method.input_type), GetMessageClass(method.output_type)

@@ -574,7 +574,7 @@ def _detail(message: str, description: str) -> str:
 
 def _details(metadata: Any) -> tuple[str, str, list[tuple[Path, str]]]:
     """Return the reason, the command that helps, and the fields at fault, as far as the trailing metadata is readable."""
-    data = next((value for key, value in metadata or () if key == "grpc-status-details-bin"), None)
+    data = next((value for key, value in metadata or () if key == rpc.DETAILS_KEY), None)
     if data is None:
         return "", "", []
     # Import only after an error, because these classes slow down each start by several

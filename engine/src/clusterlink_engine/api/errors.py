@@ -23,9 +23,9 @@ from clusterlink_engine.errors import (
     is_retriable,
 )
 from clusterlink_engine.printable import printable
+from clusterlink_proto.rpc import DETAILS_KEY
 
 DOMAIN = "clusterlink.v1"
-DETAILS_KEY = "grpc-status-details-bin"
 
 
 class Refusal(NamedTuple):

@@ -22,14 +22,12 @@ from clusterlink_engine.cli.parser import (
 from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_proto.channel import CredentialsError, Tls, open_channel, why_refused, why_unreachable
+from clusterlink_proto.rpc import DETAILS_KEY
 
 EXIT_FAILURE = 1
 
 # The default of 4 MiB is too small for a list of some ten thousand mirror topics.
 _OPTIONS = (("grpc.max_receive_message_length", -1),)
-
-# The engine adds this to each of its errors, but gRPC does not add it to failures of the connection.
-_OF_THE_ENGINE = "grpc-status-details-bin"
 
 _HOST = re.compile(r"[\w.-]+|\[[0-9A-Fa-f:.%]+\]")
 
@@ -95,7 +93,7 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
     failure: Any = error  # Every error of a call is also a Call, although the type does not say so.
     code, details = failure.code(), failure.details() or ""
     address = endpoint(options)
-    if any(key == _OF_THE_ENGINE for key, _ in failure.trailing_metadata() or ()):
+    if any(key == DETAILS_KEY for key, _ in failure.trailing_metadata() or ()):
         return str(details)
     if code is grpc.StatusCode.UNAVAILABLE:
         refused = why_refused(details, _tls(options))

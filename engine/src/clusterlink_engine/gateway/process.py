@@ -11,8 +11,9 @@ from typing import Any
 from uuid import uuid4
 
 import grpc
+from google.rpc import error_details_pb2, status_pb2
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.errors import InvalidArgumentError, LimitExceededError
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.retries import Delays
@@ -70,7 +71,7 @@ class _Process:
                 orders = await self._call(self._report(wait_ms=_WAIT_MS))
             except grpc.RpcError as error:
                 failure: Any = error
-                if _is_replaced(failure) or not (is_serving or failure.code() in _PASSING):
+                if is_final(failure, is_serving=is_serving):
                     raise
                 if problem != failure.code().name:
                     problem = failure.code().name
@@ -129,7 +130,12 @@ class _Process:
                 await asyncio.to_thread(self._sync, self._report(is_leaving=True), timeout=_CALL_SECONDS)
 
 
-def _is_replaced(failure: Any) -> bool:
-    return any(
-        b"GATEWAY_REPLACED" in value for _, value in failure.trailing_metadata() or () if isinstance(value, bytes)
-    )
+def is_final(failure: Any, *, is_serving: bool) -> bool:
+    """Return whether the process ends after an error of the engine. Only its replacement may end a gateway with clients."""
+    details = dict(failure.trailing_metadata() or ()).get(rpc.DETAILS_KEY, b"")
+    info = error_details_pb2.ErrorInfo()
+    for packed in status_pb2.Status.FromString(details).details:
+        packed.Unpack(info)
+    if is_serving:
+        return bool(info.reason == "GATEWAY_REPLACED")
+    return failure.code() not in _PASSING or info.reason == LimitExceededError.reason
