@@ -8,14 +8,18 @@ import pytest
 
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.access import hash_of, is_command
+from clusterlink_engine.api.errors import code_of, details_of
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.errors import (
     ClusterUnavailableError,
+    FailedPreconditionError,
+    LimitExceededError,
     PermissionDeniedError,
     RequestError,
     Side,
     TooManyCallsError,
 )
+from clusterlink_engine.gateway.process import is_final
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
 from clusterlink_engine.lifecycle.routes.clusters import RouteClusters
@@ -389,3 +393,31 @@ async def test_a_write_after_the_tables_were_read_stops_the_reverse(engine):
     assert not late_write(routes, engine.state.mirrors["a"], {0: 4, 1: 5})
     assert "during the hold" in late_write(routes, engine.state.mirrors["a"], {0: 4, 1: 6})
     assert not late_write(routes, engine.state.mirrors["b"], {0: 1})
+
+
+async def test_members_get_time_for_a_heartbeat_when_the_gateways_have_changed(engine):
+    engine.now += 60
+    assert not engine.gateways.is_learning(engine.route)
+    for incarnation in ("first", "restarted"):
+        await engine.sync(incarnation)
+        engine.now += 5
+        assert engine.gateways.is_learning(engine.route)
+        engine.now += 5
+        await engine.state.write(engine.route.changed(max_pause_ms=7000))
+        assert not engine.gateways.is_learning(engine.route)
+
+
+@pytest.mark.parametrize(
+    ("error", "ends_a_start", "ends_the_service"),
+    [
+        (TooManyCallsError("text"), False, False),
+        (ClusterUnavailableError("text", side=Side.LOCAL), False, False),
+        (LimitExceededError("text"), True, False),
+        (PermissionDeniedError("text"), True, False),
+        (FailedPreconditionError("text", reason="GATEWAY_REPLACED"), True, True),
+    ],
+)
+def test_which_errors_of_the_engine_end_a_gateway(error, ends_a_start, ends_the_service):
+    failure = SimpleNamespace(code=lambda: code_of(error), trailing_metadata=lambda: details_of(error))
+    assert is_final(failure, is_serving=False) is ends_a_start
+    assert is_final(failure, is_serving=True) is ends_the_service

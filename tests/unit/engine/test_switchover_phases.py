@@ -41,6 +41,7 @@ class _Scene:
         for changes in ({"route/r": _ROUTE}, *transactions):
             self.state.put(changes)
         self.unconfirmed, self.stuck = set(), set()
+        self.held_ms = 0
         self.abandoned, self.arrived, self.log_end = 0, {"member"}, 9
         handover = GroupHandover(group="app", guests=("member",), seat=_SEAT)
         self.kafka = Mock()
@@ -49,7 +50,7 @@ class _Scene:
             (groups, "take_seats", {"app": _SEAT}),
             (groups, "copy_offsets", []),
             (groups, "read_guests", groups.Guests((handover,), frozenset())),
-            (groups, "leave_seats", None),
+            (groups, "leave_seats", []),
             (groups, "remove_guests", []),
             (producers, "find_transactional_ids", {"tx"}),
             (producers, "prepare_ids", {"tx": PreparedId(1, 0)}),
@@ -119,6 +120,7 @@ class _Scene:
                     abandoned_attempt=self.abandoned,
                     clients=clients,
                     arrived_guests=frozenset(self.arrived),
+                    pause_ms=self.held_ms,
                 )
             )
             await asyncio.sleep(0.002)
@@ -194,6 +196,20 @@ async def test_a_switchover_takes_each_phase_once_and_gives_the_groups_to_the_ot
     assert (names, [mirror.name for mirror in mirrors]) == (("app",), ["a", "b"])
 
 
+async def test_the_pause_is_that_of_a_gateway_that_has_heard_of_the_switch_late(scene) -> None:
+    scene.held_ms = 90_000
+    await scene.start()
+    assert (await scene.end()).pause_ms == 90_000
+
+
+@pytest.mark.parametrize("max_pause_ms", [60_000, 300], ids=["completed", "rolled back"])
+async def test_a_seat_that_cannot_be_left_is_a_warning(scene, max_pause_ms) -> None:
+    scene.kafka.leave_seats.return_value = ["refused"]
+    scene.unconfirmed = {RoutePhase.HOLDING} if max_pause_ms == 300 else set()
+    await scene.start(max_pause_ms)
+    assert (await scene.end()).warnings == ("refused",)
+
+
 async def test_a_new_leader_completes_it_after_any_write(monkeypatch) -> None:
     async with _leading(monkeypatch) as first:
         await first.start()
@@ -225,7 +241,7 @@ async def test_a_gateway_that_does_not_confirm_is_named_and_no_topic_is_touched(
     await scene.start(300)
     ended = await scene.end()
     assert f"limit of 0.3 s: these gateways have not confirmed the phase {phase}: g." in ended.message
-    assert ended.pause_ms >= 300
+    assert ended.pause_ms >= 300 if phase is RoutePhase.COMMITTING else ended.pause_ms == 300
     assert not any("mirror/a" in changes for changes in scene.topic.transactions)
     _assert_rolled_back(scene)
 

@@ -203,6 +203,15 @@ def test_a_hold_is_confirmed_only_without_writes_in_flight():
     assert route.confirms
 
 
+def test_a_gateway_measures_the_pause_of_each_switchover():
+    holds = route_with("PREPARING").holds
+    for phase, now, seconds in (("DRAINING", 1, 0), ("REVERSING", 2, 0), ("SETTLING", 4, 3), ("READY", 9, 3)):
+        holds.follow(orders(phase), now)
+        assert holds.pause_seconds == seconds
+    holds.follow(orders("PREPARING", attempt=2), 10)
+    assert holds.pause_seconds == 0
+
+
 def test_a_gateway_that_has_released_never_promises_and_one_that_has_promised_never_releases():
     route = route_with("HOLDING")
     assert route.holds.release_at == 105

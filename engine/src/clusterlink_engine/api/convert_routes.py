@@ -93,6 +93,7 @@ def report(message: v1.GatewayReport) -> GatewayReport:
         clients=tuple(_reported_client(one, message.name) for one in message.clients),
         has_more_clients=message.has_more_clients,
         arrived_guests=frozenset(message.arrived_guests),
+        pause_ms=message.pause_ms,
     )
 
 

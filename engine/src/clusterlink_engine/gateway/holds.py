@@ -29,21 +29,30 @@ class Holds:
         in_flight: Number of requests without a response from the broker, also of clients that have gone.
         release_at: Time at which `release` is due, or infinity.
         abandoned_attempt: Last switchover in which the gateway has released the requests by itself.
+        pause_seconds: Length of the hold in the latest switchover, once orders have ended it.
     """
 
     def __init__(self) -> None:
         self.in_flight: Counter[Held] = Counter()
         self.release_at = inf
         self.abandoned_attempt = 0
+        self.pause_seconds = 0.0
+        self._held_since = inf
         self._attempt = 0
         self._is_abandoned = False
         self._held: frozenset[Held] = frozenset()
 
     def follow(self, orders: v1.GatewayOrders, now: float) -> None:
         """Hold what the orders say, unless their switchover was abandoned."""
-        self._attempt = orders.attempt
+        if orders.attempt != self._attempt:
+            self._attempt, self.pause_seconds, self._held_since = orders.attempt, 0.0, inf
+        was_holding = bool(self._held)
         self._is_abandoned = orders.attempt == self.abandoned_attempt and orders.phase in _WITHOUT_PROMISE
         self._held = frozenset() if self._is_abandoned else _HELD.get(orders.phase, frozenset())
+        if self._held:
+            self._held_since = min(self._held_since, now)
+        elif was_holding:
+            self.pause_seconds = max(now - self._held_since, 0.0)
         may_release = orders.phase in _MAY_RELEASE and not self._is_abandoned
         self.release_at = now + orders.release_after_ms / 1000 if may_release else inf
 

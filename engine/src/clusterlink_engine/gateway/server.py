@@ -88,6 +88,7 @@ class Gateway:
             clients=clients,
             has_more_clients=has_more,
             arrived_guests=sorted(self.route.arrived_guests),
+            pause_ms=round(self.route.holds.pause_seconds * 1000),
         )
 
     def close(self) -> None:

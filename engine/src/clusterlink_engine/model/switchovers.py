@@ -12,6 +12,7 @@ from clusterlink_engine.model import route_rules, transitions
 from clusterlink_engine.model.resources import Cohort, MirrorTopic, Phase, Stop, Terms
 from clusterlink_engine.model.routes import (
     IRREVERSIBLE,
+    SELF_RELEASING,
     GroupHandover,
     PreparedId,
     ProducerTables,
@@ -245,7 +246,8 @@ def rolled_back(route: Route, now: int) -> Route:
 
 def _pause_ms(route: Route, now: int) -> int:
     switchover = of(route)
-    return max(now - switchover.deadline + switchover.max_pause_ms, 0) if switchover.deadline else 0
+    end = min(now, switchover.deadline) if route.phase in SELF_RELEASING else now
+    return max(end - switchover.deadline + switchover.max_pause_ms, 0) if switchover.deadline else 0
 
 
 # After the point of no return.
@@ -283,6 +285,17 @@ def handed_over(route: Route, groups: Collection[str], warnings: Sequence[str]) 
     return noted(route, warnings).changed(handovers=handovers)
 
 
-def completed(route: Route, warnings: Sequence[str]) -> Route:
-    """End a switchover, and give its groups back to the offset sync."""
-    return advanced(route, RoutePhase.READY, warnings, result=SwitchoverResult.COMPLETED, groups=(), seats={})
+def completed(route: Route, warnings: Sequence[str], held_ms: int) -> Route:
+    """End a switchover, and give its groups back to the offset sync.
+
+    `held_ms` is the pause that the gateways have measured. It is longer if they heard of the switch late.
+    """
+    return advanced(
+        route,
+        RoutePhase.READY,
+        warnings,
+        result=SwitchoverResult.COMPLETED,
+        pause_ms=max(of(route).pause_ms, held_ms),
+        groups=(),
+        seats={},
+    )

@@ -85,7 +85,7 @@ async def settle(step: Step) -> None:
 
     # Consumers wait for the first part, so the errors of the second one must not delay it.
     await run_all([step.persist(_Handovers(step).complete), step.persist(leave_old)])
-    await step.store(lambda route: switchovers.completed(route, warnings))
+    await step.store(lambda route: switchovers.completed(route, warnings, step.parts.gateways.pause_ms(route)))
 
 
 async def _await_most_gateways(step: Step) -> list[str]:
@@ -160,7 +160,8 @@ class _Handovers:
     async def _leave_seats(self) -> None:
         names = {one.group for one in self._step.route.handovers if one.is_complete and one.seat} - self._left
         if names:
-            await groups.leave_seats(self._step.target, names)
+            if warnings := await groups.leave_seats(self._step.target, names):
+                await self._step.store(partial(switchovers.noted, warnings=warnings))
             self._left |= names
 
     def _is_due(self, handover: GroupHandover) -> bool:

@@ -151,8 +151,12 @@ class Checks:
         # A producer that has begun since is left out, because its gateway may not have reported it yet.
         known = {one.producer_id for one in found}
         changed = {one.producer_id for one in set(await writers()) - set(found)} & known
-        reported = [*usage.clients, *self._gateways.clients(route)]
-        return replace(usage, now=_now(), clients=reported, changed=frozenset(changed))
+        usage = replace(usage, now=_now(), changed=frozenset(changed))
+        while True:
+            latest = replace(usage, clients=[*usage.clients, *self._gateways.clients(route)])
+            if not (self._gateways.is_learning(route) and findings.past_gateways(latest)):
+                return latest
+            await self._gateways.news(_SECOND_LOOK_SECONDS)
 
     async def _facts(self, route: Route, old: Cluster, target: Cluster, max_pause_ms: int) -> Facts:
         listed = await groups.list_all(old)

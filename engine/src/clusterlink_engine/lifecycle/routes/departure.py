@@ -129,9 +129,9 @@ async def tidy_up(step: Step) -> None:
     if step.route.switchover is None:
         return
     if names := step.switchover.groups:
-        await groups.leave_seats(step.target, names)
+        warnings = await groups.leave_seats(step.target, names)
         await return_groups(step)
-        await step.store(lambda route: switchovers.noted(route, groups=(), seats={}))
+        await step.store(lambda route: switchovers.noted(route, warnings, groups=(), seats={}))
     step.parts.flow_from(step.route, step.route.active).offset_sync.run_now()
 
 

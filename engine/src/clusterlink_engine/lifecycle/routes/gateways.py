@@ -12,6 +12,9 @@ from clusterlink_engine.state.view import View
 
 SILENT_SECONDS = 5.0
 
+# A gateway learns of a member by its heartbeat. By default, a client reconnects and sends one within this time.
+_LEARNING_SECONDS = 8.0
+
 
 @dataclass(frozen=True, slots=True)
 class RouteClient:
@@ -47,6 +50,7 @@ class GatewayReport:
     clients: tuple[RouteClient, ...] = ()
     has_more_clients: bool = False
     arrived_guests: frozenset[str] = frozenset()
+    pause_ms: int = 0
 
 
 class Gateways:
@@ -57,6 +61,8 @@ class Gateways:
         self._clock = clock
         # Report and its time, by route and gateway.
         self._latest: dict[tuple[str, str], tuple[GatewayReport, float]] = {}
+        # Processes of each route, and the time at which they last changed.
+        self._processes: dict[str, tuple[dict[str, str], float]] = {}
         self._news = asyncio.Event()
         self._change = asyncio.Event()
         state.listeners.append(self._on_change)
@@ -99,6 +105,14 @@ class Gateways:
         """Return the clients of all gateways."""
         return [client for report in self.reports(route).values() for client in report.clients]
 
+    def is_learning(self, route: Route) -> bool:
+        """Return whether clients may be on their way to another gateway, because one has just started or left."""
+        return route.name in self._processes and self._clock() < self._processes[route.name][1] + _LEARNING_SECONDS
+
+    def pause_ms(self, route: Route) -> int:
+        """Return the longest time for which a gateway has held requests, from the reports about the current phase."""
+        return max((report.pause_ms for report in self._in_phase(route)), default=0)
+
     def arrived_guests(self, route: Route) -> set[str]:
         """Return the member ids of the guests that have arrived, from the reports about the current phase."""
         return {guest for report in self._in_phase(route) for guest in report.arrived_guests}
@@ -117,9 +131,14 @@ class Gateways:
         if any(key.startswith("route/") for key in changes):
             stored = {(route.name, name) for route in self._state.routes.values() for name in route.gateways}
             self._latest = {key: latest for key, latest in self._latest.items() if key in stored}
+            self._processes = {name: self._since(route) for name, route in self._state.routes.items()}
             self._change.set()
             self._change = asyncio.Event()
             self._announce()
+
+    def _since(self, route: Route) -> tuple[dict[str, str], float]:
+        known = self._processes.get(route.name)
+        return known if known is not None and known[0] == route.gateways else (route.gateways, self._clock())
 
     def _announce(self) -> None:
         self._news.set()

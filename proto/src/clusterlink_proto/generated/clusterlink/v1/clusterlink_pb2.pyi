@@ -4276,6 +4276,7 @@ class GatewayReport(google.protobuf.message.Message):
     CLIENTS_FIELD_NUMBER: builtins.int
     HAS_MORE_CLIENTS_FIELD_NUMBER: builtins.int
     ARRIVED_GUESTS_FIELD_NUMBER: builtins.int
+    PAUSE_MS_FIELD_NUMBER: builtins.int
     route: builtins.str
     name: builtins.str
     """It stays the same after a restart, so that the new process replaces the old one."""
@@ -4295,6 +4296,8 @@ class GatewayReport(google.protobuf.message.Message):
     connections: builtins.int
     has_more_clients: builtins.bool
     """Whether there are more clients than a report can list."""
+    pause_ms: builtins.int
+    """Time for which the process has held requests in the attempt of its orders. 0 until it has released them."""
     @property
     def clients(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RouteClient]: ...
     @property
@@ -4317,8 +4320,9 @@ class GatewayReport(google.protobuf.message.Message):
         clients: collections.abc.Iterable[global___RouteClient] | None = ...,
         has_more_clients: builtins.bool = ...,
         arrived_guests: collections.abc.Iterable[builtins.str] | None = ...,
+        pause_ms: builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "route", b"route", "wait_ms", b"wait_ms"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "wait_ms", b"wait_ms"]) -> None: ...
 
 global___GatewayReport = GatewayReport
 
