@@ -403,8 +403,8 @@ def test_a_large_first_batch_passes():
     assert Talk(route_with(sequences=LAST), produce(batch(OLD, 3, 10) + bytes(9 << 20)), 9).sent is not None
 
 
-def test_only_the_first_offsets_of_a_moved_producer_may_leave_it_stuck():
-    route, client = route_with(transactional_ids=MOVED), Client("10.0.0.1")
+def test_only_the_first_offsets_of_a_connection_may_leave_its_producer_stuck():
+    route, client = route_with(), Client("10.0.0.1")
     adding, stuck = txn.AddOffsetsToTxnRequest(transactional_id="x", group_id="g"), []
     for _ in range(2):
         Talk(route, adding, 3, client).respond(txn.AddOffsetsToTxnResponse())

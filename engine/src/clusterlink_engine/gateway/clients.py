@@ -31,7 +31,7 @@ class Client:
         self.read_topics: set[str] = set()
         self.members: dict[str, str] = {}
         self.transactional_ids: set[str] = set()
-        self.uses_acks_zero = self.lacks_idempotence = self.may_be_stuck = False
+        self.uses_acks_zero = self.lacks_idempotence = self.has_added_offsets = self.may_be_stuck = False
 
     @property
     def names(self) -> int:

@@ -37,7 +37,6 @@ class RouteView:
         last_sequences: Last sequence numbers from before the switchover.
         continued: Those of them whose next batch the active cluster has.
         open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
-        added_offsets: Moved transactional ids that have added offsets to a transaction since the switchover.
         arrived_guests: See `v1.GatewayReport`.
         slow_heartbeats_until: Time by which all members of KIP-848 groups with a long interval have sent a heartbeat.
     """
@@ -57,7 +56,6 @@ class RouteView:
         self.continued: set[SequenceKey] = set()
         self.moved_ids: dict[str, v1.MovedTransactionalId] = {}
         self.open_transactions: set[str] = set()
-        self.added_offsets: set[str] = set()
         self.handovers: dict[str, Handover] = {}
         self.arrived_guests: set[str] = set()
         self.slow_heartbeats_until = 0.0
@@ -66,7 +64,7 @@ class RouteView:
     def follow(self, orders: v1.GatewayOrders) -> None:
         """Apply new orders. If the generation is new, all connections must be closed before any rule continues."""
         if orders.generation != self.generation:
-            for seen in (self.continued, self.open_transactions, self.added_offsets, self.arrived_guests):
+            for seen in (self.continued, self.open_transactions, self.arrived_guests):
                 seen.clear()
         if self.orders.phase == v1.ROUTE_PHASE_SETTLING or orders.generation != self.generation > 0:
             self._hurries_until = self.clock() + _HURRY_SECONDS

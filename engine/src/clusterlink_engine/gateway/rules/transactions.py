@@ -85,18 +85,16 @@ def add_partitions(request: Request, route: RouteView, client: Client) -> Exchan
 def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate AddOffsetsToTxn.
 
-    After a switchover, librdkafka may wait for a group coordinator that it has given up (its issue 5511). It looks for
-    the new one only when one of its connections changes, at least a second later.
+    When librdkafka has lost all its connections, in a switchover or with a gateway, it may wait for a group coordinator
+    that it has given up (its issue 5511). It looks for the new one only when a connection changes, at least a second later.
     """
     message = request.decode(AddOffsetsToTxnRequest)
     _translate(route, message)
     frame = yield from _add(route, message.transactional_id, request.with_body(message))
     if not request.decode_response(AddOffsetsToTxnResponse, frame).error_code:
-        name = message.transactional_id
-        _has_begun(route, client, name)
-        if name in route.moved_ids and name not in route.added_offsets:
-            route.added_offsets.add(name)
-            client.may_be_stuck = True
+        _has_begun(route, client, message.transactional_id)
+        if not client.has_added_offsets:
+            client.has_added_offsets = client.may_be_stuck = True
     return frame
 
 
