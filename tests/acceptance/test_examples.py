@@ -174,6 +174,7 @@ def test_aggregation_of_three_sources(
     _destroy(terraform, given)
 
 
+@pytest.mark.slow
 def test_drift_is_found_by_the_commands_of_ci(terraform: Terraform, engine: RealEngine) -> None:
     engine.create_source_topic("orders")
     _use(terraform, "drift-detection")

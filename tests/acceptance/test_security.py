@@ -80,6 +80,7 @@ def secured_link(secured: KafkaCluster, version: int) -> str:
     return link(secured.sasl_bootstrap_servers, 'security_protocol = "SASL_PLAINTEXT"', SASL % version)
 
 
+@pytest.mark.slow
 def test_a_wrong_password_is_refused_and_changes_nothing(
     terraform: Terraform, secured: KafkaCluster, client: EngineClient
 ) -> None:

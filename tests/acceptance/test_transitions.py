@@ -76,6 +76,7 @@ def test_a_failed_mirror_topic_is_rebuilt_in_place(
     assert dict(found.config) == {"min.insync.replicas": "1"}
 
 
+@pytest.mark.slow
 def test_rebuild_mirrors_the_current_source(
     applied: Terraform, engine: RealEngine, client: EngineClient, has_everything: Callable[[str], None]
 ) -> None:

@@ -79,6 +79,7 @@ def test_least_rights(
     assert engine.stop() == 0
 
 
+@pytest.mark.slow
 def test_least_rights_at_the_source(
     secured: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -182,6 +183,7 @@ def test_the_right_to_write_markers_is_given_later(
     assert engine.links.GetLink(v1.GetLinkRequest(name="link")).gap_filling == v1.GAP_FILLING_MARKERS
 
 
+@pytest.mark.slow
 def test_a_topic_that_may_not_be_written_holds_up_no_other(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -208,6 +210,7 @@ def test_a_topic_that_may_not_be_written_holds_up_no_other(
     assert_exact(source_cluster, secured, engine, names["not"], 0)
 
 
+@pytest.mark.slow
 def test_least_rights_of_failback(
     secured: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

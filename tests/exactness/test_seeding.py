@@ -128,6 +128,7 @@ def test_three_replicas_are_cleaned_before_the_mirror_is_active(
     assert_exact(source_cluster, destination, engine, topic_name, visible, strict=False)
 
 
+@pytest.mark.slow
 def test_retention_overtakes_a_paused_mirror(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

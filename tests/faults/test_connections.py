@@ -162,6 +162,7 @@ def test_a_marker_that_is_delayed_on_an_open_connection_is_written_once(
     assert found.equal, str(found)
 
 
+@pytest.mark.slow
 def test_an_interrupted_transaction_fills_its_gap_once(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

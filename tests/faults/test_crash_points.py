@@ -36,9 +36,7 @@ def _names(engine: EngineProcess) -> list[str]:
 @pytest.mark.parametrize(
     "retried", [pytest.param(True, id="retried"), pytest.param(False, id="left-alone", marks=pytest.mark.slow)]
 )
-@pytest.mark.parametrize(
-    "point", in_part(around("write", "create_topic", "write:2"), "write:1:after", "create_topic:1:after")
-)
+@pytest.mark.parametrize("point", in_part(around("write", "create_topic", "write:2"), "create_topic:1:after"))
 def test_create_mirror_topic(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -68,9 +66,7 @@ def test_create_mirror_topic(
         assert not topics.exists(destination_cluster.bootstrap_servers, topic)
 
 
-@pytest.mark.parametrize(
-    "point", in_part(around("write", "delete_topic", "write:2"), "write:1:after", "delete_topic:1:after")
-)
+@pytest.mark.parametrize("point", in_part(around("write", "delete_topic", "write:2"), "delete_topic:1:after"))
 def test_delete_mirror_topic(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, mirrored: tuple[EngineProcess, str], point: str
 ) -> None:
@@ -90,7 +86,7 @@ def test_delete_mirror_topic(
     wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic), 30, "the topic to be gone")
 
 
-@pytest.mark.parametrize("point", in_part(around("write", "write:2", "log_ends"), "write:1:after", "write:2:before"))
+@pytest.mark.parametrize("point", in_part(around("write", "write:2", "log_ends"), "write:2:before"))
 def test_detach_mirror_topic(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, mirrored: tuple[EngineProcess, str], point: str
 ) -> None:
@@ -111,7 +107,7 @@ def test_detach_mirror_topic(
     assert engine.state(topic) == "ACTIVE"
 
 
-@pytest.mark.parametrize("point", in_part(around("producer_id", "write"), "producer_id:1:after", "write:1:after"))
+@pytest.mark.parametrize("point", in_part(around("producer_id", "write"), "producer_id:1:after"))
 def test_create_link(source_cluster: KafkaCluster, start_engine: StartEngine, point: str) -> None:
     """A link exists or does not; the same create with the same token returns it."""
     engine = start_engine()

@@ -161,6 +161,7 @@ def test_an_engine_that_may_not_make_it_waits_for_an_operator_who_does(
     _goes_on(source_cluster, creative, engine, topic_name)
 
 
+@pytest.mark.slow
 def test_an_engine_waits_at_its_start_for_permissions_of_the_local_cluster(
     creative: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -88,7 +88,7 @@ def test_workers_are_one_engine_to_every_client_and_stop_together(
     assert "Traceback" not in engine.log()
 
 
-@pytest.mark.slow_except("leads")
+@pytest.mark.slow
 @pytest.mark.parametrize("leads", [False, True], ids=["one that follows", "the one that leads"])
 def test_a_worker_that_is_killed_is_replaced(
     engine: EngineProcess,
@@ -134,6 +134,7 @@ def test_no_worker_outlives_its_supervisor(
     _assert_exact(source_cluster, destination_cluster, topic_name)
 
 
+@pytest.mark.slow
 def test_what_keeps_one_process_from_starting_keeps_the_workers_from_it(start_engine: StartEngine) -> None:
     """The exit code is that of one process, and no worker is restarted again and again."""
     engine = start_engine(state_keys=["this is no key"], workers=2, wait=False)

@@ -74,6 +74,7 @@ def _check_long_responses(seed: int, cases: int) -> None:
     assert {int(what.split()[0]) for what in outcome.outcomes} == recorded, "not every response was long"
 
 
+@pytest.mark.slow
 def test_long_responses() -> None:
     _check_long_responses(0, 1000)
 

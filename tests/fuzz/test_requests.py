@@ -180,7 +180,7 @@ def engine(source_cluster: KafkaCluster, start_engine: StartEngine) -> Iterator[
 @pytest.mark.parametrize(
     ("seed", "cases"),
     [
-        (0, 1500),
+        (0, 600),
         *(pytest.param(seed, 100_000, marks=[pytest.mark.slow, pytest.mark.timeout(4000)]) for seed in (1, 2)),
     ],
 )

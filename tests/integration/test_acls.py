@@ -68,6 +68,7 @@ def test_acls_follow_the_source_and_foreign_ones_are_never_touched(
     assert engine.stop() == 0
 
 
+@pytest.mark.slow
 def test_rights_that_are_taken_away_at_the_old_primary_after_a_failover_stay(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -96,7 +97,7 @@ def test_rights_that_are_taken_away_at_the_old_primary_after_a_failover_stay(
     assert of_topic in rights.present(destination.bootstrap_servers, topic_name)
 
 
-@pytest.mark.slow_except("create_acls")
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "point", in_part(around("create_acls", "delete_acls"), "create_acls:1:after", "delete_acls:1:after")
 )

@@ -151,6 +151,7 @@ def test_wrong_credentials_of_the_local_cluster(
     assert "Traceback" not in engine.log()
 
 
+@pytest.mark.slow
 def test_an_engine_waits_for_the_endpoint_of_its_tokens(
     secured: KafkaCluster, server: TokenServer, start_engine: StartEngine
 ) -> None:
@@ -228,6 +229,7 @@ def test_wrong_tokens_are_named_with_their_side(
     assert [secret for secret in ("wrong-one", *ways.secrets()) if secret in log] == []
 
 
+@pytest.mark.slow
 def test_a_link_whose_tokens_end(
     secured: KafkaCluster, server: TokenServer, start_engine: StartEngine, topic_name: str
 ) -> None:

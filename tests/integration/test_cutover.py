@@ -60,6 +60,7 @@ def test_no_topic_is_sealed_while_a_group_works_off_records(
     assert not cutover.logged_errors(engine)
 
 
+@pytest.mark.slow
 def test_a_group_without_progress_is_named_after_a_while_unless_groups_are_ignored(
     source_cluster, start_engine, topic_name
 ):
@@ -82,6 +83,7 @@ def test_a_group_without_progress_is_named_after_a_while_unless_groups_are_ignor
     assert not engine.mirror(ignored).warnings
 
 
+@pytest.mark.slow
 def test_a_producer_that_writes_now_and_then_loses_nothing(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

@@ -98,6 +98,7 @@ def test_they_get_the_prefix(
     engine.wait_until_caught_up(f"far.{topic_name}", source_cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("here", "there"), [("a.", "b."), ("", "")], ids=["with prefixes", "with the same names"])
 def test_two_clusters_that_mirror_everything_from_each_other_do_not_mirror_mirrors(
     source_cluster: KafkaCluster,

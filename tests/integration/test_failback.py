@@ -121,6 +121,7 @@ def test_a_reverse_waits_while_records_come_and_a_cancel_lets_producers_go(
     assert engine.state(topic_name) == "ACTIVE"
 
 
+@pytest.mark.slow
 def test_reverse_and_pause(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

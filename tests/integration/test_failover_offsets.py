@@ -75,6 +75,7 @@ def test_the_last_committed_offset_is_copied_while_the_next_transaction_is_open(
         producer.abort_transaction(60)
 
 
+@pytest.mark.slow
 def test_a_failover_asks_the_source_how_much_is_missing(source_cluster, secured_clusters, start_engine, topic_name):
     """The engine has stopped fetching, because it has lost its permissions on the mirror."""
     local, state_topic = secured_clusters[1], f"_state-{topic_name}"

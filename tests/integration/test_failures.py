@@ -110,6 +110,7 @@ def test_the_source_topic_is_re_created(
     assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 20}
 
 
+@pytest.mark.slow
 def test_the_source_topic_is_deleted(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

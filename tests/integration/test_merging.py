@@ -87,6 +87,7 @@ def test_tiny_batches_are_merged_and_consumers_see_no_difference(
     assert engine.stop() == 0
 
 
+@pytest.mark.slow
 def test_batches_keep_their_bytes_where_merging_is_off(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

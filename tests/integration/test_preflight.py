@@ -154,7 +154,7 @@ def test_with_the_least_rights_nothing_is_missing_and_nothing_is_changed(
     assert {side: _everything(cluster.bootstrap_servers) for side, cluster in clusters.items()} == before
 
 
-@pytest.mark.slow_except("one-way-remote")
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "right"),
     [

@@ -205,6 +205,7 @@ def test_a_state_without_a_key_and_what_an_older_version_left_in_it(
     assert_becomes_equal(secured, secured, topic_name, f"link.{topic_name}")
 
 
+@pytest.mark.slow
 def test_a_wrong_key_and_secrets_that_were_changed(secured: KafkaCluster, start_engine: StartEngine) -> None:
     """The engine ends with one line that says which key or which record; other engines are not affected."""
     engine = start_engine(secured.bootstrap_servers)

@@ -348,6 +348,7 @@ def test_credentials_change_under_load(secured: KafkaCluster, start_engine: Star
     assert "another-secret" not in engine.log()
 
 
+@pytest.mark.slow
 def test_a_ca_file_as_large_as_the_bundle_of_a_system(secured, start_engine, topic_name, tmp_path):
     bundle = tmp_path / "bundle.pem"
     bundle.write_text(Path(certifi.where()).read_text() + AUTHORITY.pem)

@@ -140,6 +140,7 @@ def test_a_good_mirror(by_hand: ByHand) -> None:
     assert partition["source"] == partition["mirror"] == {"start": 0, "end": len(_GOOD)}
 
 
+@pytest.mark.slow
 def test_promoted_topics_are_skipped_unless_they_are_named(by_hand: ByHand) -> None:
     by_hand.write(_GOOD, _GOOD)
     by_hand.add_mirror("promoted", Phase.STOPPED)
@@ -184,6 +185,7 @@ COMPACTED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", COMPACTED)
 def test_a_compacted_mirror(by_hand: ByHand, name: str) -> None:
     mirror, code = COMPACTED[name]

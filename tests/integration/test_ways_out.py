@@ -172,6 +172,7 @@ def test_a_refused_deletion_changes_nothing_and_refused_settings_do_not_hold_up_
     write(destination, topic_name, 3)
 
 
+@pytest.mark.slow
 def test_a_refused_rebuild_leaves_the_mirror_as_it_was(
     secured: tuple[EngineProcess, KafkaCluster, KafkaCluster], topic_name: str
 ) -> None:
@@ -212,6 +213,7 @@ def _waited_for(engine: EngineProcess, cluster: KafkaCluster, topic: str) -> Ite
     asyncio.run(_end(cluster.bootstrap_servers, producer))
 
 
+@pytest.mark.slow
 def test_a_reverse_and_a_restore_wait_for_transactions_that_have_not_ended(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

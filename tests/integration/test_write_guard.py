@@ -167,7 +167,7 @@ def test_no_other_client_writes_to_a_mirror_topic_until_it_is_a_normal_topic(
     assert rights.present(secured.bootstrap_servers, topic_name) == {_may_write(topic_name)}
 
 
-@pytest.mark.slow_except("detach")
+@pytest.mark.slow
 @pytest.mark.parametrize("keep", [True, False], ids=["detach", "delete"])
 def test_what_the_guard_made_goes_with_the_mirror_topics_and_links(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str, keep: bool
@@ -438,6 +438,7 @@ def test_a_topic_that_became_the_source_can_be_written_to(
     _assert_refused(secured, topic_name)
 
 
+@pytest.mark.slow
 def test_acl_sync_neither_copies_nor_deletes_a_guard(
     secured: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -59,6 +59,7 @@ def test_state_survives_wrong_responses(shell_terraform: Terraform, fake_engine:
     shell_terraform.expect_no_changes()
 
 
+@pytest.mark.slow
 def test_create_with_an_unexpected_response_is_not_lost(shell_terraform: Terraform, fake_engine: FakeEngine) -> None:
     fake_engine.always = dict.fromkeys(("CreateLink", "GetLink"), _FAULTS["of a newer version"])
     shell_terraform.write(CONFIG % "1m")

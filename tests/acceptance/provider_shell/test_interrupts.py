@@ -96,6 +96,7 @@ def test_an_interrupt_keeps_a_slow_mirror_topic(shell_terraform: Terraform, fake
     shell_terraform.expect_no_changes()
 
 
+@pytest.mark.slow
 def test_an_interrupt_ends_the_wait_for_a_source_topic(shell_terraform: Terraform, fake_engine: FakeEngine) -> None:
     shell_terraform.write(CONFIG + MIRROR % "ACTIVE")
     process = shell_terraform.start(*APPLY)
@@ -109,6 +110,7 @@ def test_an_interrupt_ends_the_wait_for_a_source_topic(shell_terraform: Terrafor
     shell_terraform.expect_no_changes()
 
 
+@pytest.mark.slow
 def test_an_engine_may_restart_while_apply_waits_for_a_source_topic(
     shell_terraform: Terraform, fake_engine: FakeEngine
 ) -> None:
@@ -143,6 +145,7 @@ def test_an_interrupt_ends_the_waiting_for_a_promote(shell_terraform: Terraform,
     assert fake_engine.calls.count("PromoteMirrorTopic") == 1
 
 
+@pytest.mark.slow
 def test_an_interrupt_while_a_link_is_failed_over_keeps_the_link(
     shell_terraform: Terraform, fake_engine: FakeEngine
 ) -> None:
