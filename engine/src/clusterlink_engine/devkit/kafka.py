@@ -46,7 +46,7 @@ class KafkaCluster:
         name: Name for log files and messages.
         version: Kafka version.
         cluster_id: Id of the cluster.
-        nodes: Brokers, sorted by id, starting at 1.
+        nodes: Brokers, sorted by id.
         directory: Settings and data, with one directory for each node.
     """
 
@@ -63,6 +63,7 @@ class KafkaCluster:
         directory: Path | None = None,
         log_directory: Path | None = None,
         java_options: Sequence[str] = SMALL,
+        first_id: int = 1,
     ) -> None:
         """Configure a cluster. Nothing is created before `launch`.
 
@@ -79,12 +80,13 @@ class KafkaCluster:
             directory: Directory for settings and data, which is kept. Default: a scratch directory.
             log_directory: Directory for the log files, which is kept. Default: the same as the data.
             java_options: Options for the Java runtime of each broker.
+            first_id: Id of the first broker. The others follow it.
         """
         self.name = name
         self.version = version
         self.cluster_id = prepared.random_id()
         self.nodes: list[KafkaNode] = []
-        self._count = nodes
+        self._ids = range(first_id, first_id + nodes)
         self._settings = dict(settings or {})
         self._users = dict(users or {})
         self._listeners = {**({SASL: Listener("SASL_PLAINTEXT")} if users else {}), **(listeners or {})}
@@ -131,8 +133,8 @@ class KafkaCluster:
         logs = self._log_directory or directory
         logs.mkdir(parents=True, exist_ok=True)
         quorum = [
-            Address(i + 1, ports.free_port(), ports.free_port(), {name: ports.free_port() for name in self._listeners})
-            for i in range(self._count)
+            Address(i, ports.free_port(), ports.free_port(), {name: ports.free_port() for name in self._listeners})
+            for i in self._ids
         ]
         for address in quorum:
             home = directory / f"node-{address.node_id}"
@@ -152,7 +154,7 @@ class KafkaCluster:
     def wait_ready(self) -> None:
         """Wait until all nodes respond and know each other."""
         for node in self.nodes:
-            node.wait_ready(brokers=self._count)
+            node.wait_ready(brokers=len(self._ids))
         for user, password in self._users.items():
             self.set_password(user, password)
 
