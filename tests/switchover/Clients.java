@@ -26,17 +26,42 @@ import org.apache.kafka.common.serialization.StringSerializer;
 /** Applications with Kafka's own client. Arguments: one properties file for each member. See roles.py. */
 public final class Clients implements ConsumerRebalanceListener {
     private static final int ABORTS_EVERY = 5;
-    private static final int RECORDS_IN_TRANSACTION = 3;
+    private static final int BURSTS_IN_TRANSACTION = 3;
     private static final Duration POLL = Duration.ofMillis(300);
+    private static final long PRINT_MILLISECONDS = 50;
+    private static final List<Event> PENDING = new ArrayList<>();
+
+    /** A record of the writer that its value names. */
+    private record Numbered(String topic, int partition, long offset, String writer, long number) {
+        Numbered(String topic, int partition, long offset, String value) {
+            this(topic, partition, offset, value.split(":")[0], Long.parseLong(value.split(":")[1]));
+        }
+
+        Numbered after(int count) {
+            return new Numbered(topic, partition, offset + count, writer, number + count);
+        }
+    }
+
+    /** Event that is not printed yet. One with a first record is a run. */
+    private static final class Event {
+        String text;
+        Numbered first;
+        int count = 1;
+    }
 
     private final Map<String, String> task = new HashMap<>();
     private final Map<String, Object> settings = new HashMap<>();
     private final List<TopicPartition> places = new ArrayList<>();
-    private int number;
+    private int sentCount;
+    private Event last = new Event();
 
     public static void main(String[] files) throws Exception {
         for (String file : files) {
             new Thread(new Clients(file)::run).start();
+        }
+        while (true) {
+            Thread.sleep(PRINT_MILLISECONDS);
+            printPending();
         }
     }
 
@@ -52,8 +77,8 @@ public final class Clients implements ConsumerRebalanceListener {
                 settings.put(key, values.getProperty(key));
             }
         }
-        for (String topic : task.get("topics").split(",")) {
-            for (int index = 0; index < Integer.parseInt(task.get("partitions")); index++) {
+        for (int index = 0; index < number("partitions"); index++) {
+            for (String topic : task.get("topics").split(",")) {
                 places.add(new TopicPartition(topic, index));
             }
         }
@@ -78,8 +103,9 @@ public final class Clients implements ConsumerRebalanceListener {
     private void produce() throws Exception {
         KafkaProducer<String, String> producer = producer(settings);
         waitForSwitch();
-        while (isSwitchedOn()) {
-            send(producer, record -> say("acknowledged " + record), "fatal ");
+        for (long due = System.currentTimeMillis(); isSwitchedOn(); due += number("pause.ms")) {
+            Thread.sleep(Math.max(0, due - System.currentTimeMillis()));
+            send(producer, record -> say("acknowledged", record), "fatal ");
         }
         producer.flush();
         say("done");
@@ -89,18 +115,19 @@ public final class Clients implements ConsumerRebalanceListener {
         KafkaProducer<String, String> producer = transactional();
         waitForSwitch();
         for (int turn = 1; isSwitchedOn(); turn++) {
-            Collection<String> sent = new ConcurrentLinkedQueue<>();
+            Collection<Numbered> sent = new ConcurrentLinkedQueue<>();
             try {
                 producer.beginTransaction();
-                for (int count = 0; count < RECORDS_IN_TRANSACTION; count++) {
+                for (int count = 0; count < BURSTS_IN_TRANSACTION; count++) {
                     send(producer, sent::add, "error ");
+                    Thread.sleep(number("pause.ms"));
                 }
                 if (turn % ABORTS_EVERY == 0) {
                     producer.flush();
                     producer.abortTransaction();
                 } else {
                     producer.commitTransaction();
-                    sent.forEach(record -> say("acknowledged " + record));
+                    sent.forEach(record -> say("acknowledged", record));
                 }
             } catch (KafkaException error) {
                 abort(producer, error);
@@ -109,7 +136,7 @@ public final class Clients implements ConsumerRebalanceListener {
         say("done");
     }
 
-    private void copy() {
+    private void copy() throws InterruptedException {
         KafkaProducer<String, String> producer = transactional();
         KafkaConsumer<String, String> consumer = subscribed(false);
         while (true) {
@@ -135,6 +162,7 @@ public final class Clients implements ConsumerRebalanceListener {
                     consumer.seek(place, committed.get(place) == null ? 0 : committed.get(place).offset());
                 }
             }
+            Thread.sleep(number("pause.ms"));
         }
     }
 
@@ -161,17 +189,22 @@ public final class Clients implements ConsumerRebalanceListener {
         return Files.exists(Path.of(task.get("switch")));
     }
 
-    private void send(KafkaProducer<String, String> producer, Consumer<String> written, String failure) throws Exception {
-        TopicPartition place = places.get(number % places.size());
-        String value = task.get("role") + ":" + number++;
-        producer.send(new ProducerRecord<>(place.topic(), place.partition(), null, value), (result, error) -> {
-            if (error == null) {
-                written.accept(place.topic() + " " + place.partition() + " " + result.offset() + " " + value);
-            } else {
-                say(failure + value + " " + error);
-            }
-        });
-        Thread.sleep(Long.parseLong(task.get("pause.ms")));
+    private int number(String key) {
+        return Integer.parseInt(task.get(key));
+    }
+
+    private void send(KafkaProducer<String, String> producer, Consumer<Numbered> written, String failure) {
+        TopicPartition place = places.get(sentCount / number("burst") % places.size());
+        for (int left = number("burst"); left > 0; left--) {
+            String value = task.get("role") + ":" + sentCount++;
+            producer.send(new ProducerRecord<>(place.topic(), place.partition(), null, value), (result, error) -> {
+                if (error == null) {
+                    written.accept(new Numbered(place.topic(), place.partition(), result.offset(), value));
+                } else {
+                    say(failure + value + " " + error);
+                }
+            });
+        }
     }
 
     /** After a fatal error the abort throws too, which ends the member. */
@@ -222,10 +255,41 @@ public final class Clients implements ConsumerRebalanceListener {
     }
 
     private void sayRead(ConsumerRecord<String, String> record) {
-        say("read " + record.topic() + " " + record.partition() + " " + record.offset() + " " + record.value());
+        say("read", new Numbered(record.topic(), record.partition(), record.offset(), record.value()));
     }
 
-    private void say(String event) {
-        System.out.println(System.currentTimeMillis() + " " + task.get("role") + " " + task.get("member") + " " + event.replace('\n', ' '));
+    private void say(String text) {
+        say(text.replace('\n', ' '), null);
+    }
+
+    private void say(String text, Numbered record) {
+        synchronized (PENDING) {
+            if (last.first != null && last.first.after(last.count).equals(record)) {
+                last.count++;
+                return;
+            }
+            last = new Event();
+            last.text = System.currentTimeMillis() + " " + task.get("role") + " " + task.get("member") + " " + text;
+            last.first = record;
+            PENDING.add(last);
+        }
+    }
+
+    private static void printPending() {
+        StringBuilder lines = new StringBuilder();
+        synchronized (PENDING) {
+            for (Event event : PENDING) {
+                lines.append(event.text);
+                Numbered first = event.first;
+                if (first != null) {
+                    lines.append(" " + first.topic + " " + first.partition + " " + first.offset);
+                    lines.append(" " + first.writer + ":" + first.number + " " + event.count);
+                }
+                lines.append('\n');
+                event.first = null; // It cannot grow any more.
+            }
+            PENDING.clear();
+        }
+        System.out.print(lines);
     }
 }

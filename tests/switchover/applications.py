@@ -1,42 +1,62 @@
 """Start the programs that play the roles, and collect their events."""
 
+import shutil
 import subprocess
 import sys
+from hashlib import sha256
 from pathlib import Path
 
-from clusterlink_engine.devkit import jars, settings
+import pytest
+
+from clusterlink_engine.devkit import cache, jars, settings
 from tests.applications import programs
-from tests.switchover.judge import Event
+from tests.switchover.history import Event, History
 
 PARTITIONS = 2
 
 _HERE = Path(__file__).parent
+_FRANZ_GO = "github.com/twmb/franz-go/pkg/kgo@v1.22.4"
 
 
 class Applications:
     """Process in which one library plays some roles.
 
     Attributes:
+        library: Name of the library, with the version if there are several.
         roles: Roles by a name that includes the library.
     """
 
     def __init__(self, library, roles, directory):
+        self.library = library
         self.roles = {f"{library}-{role.name}": role for role in roles}
         self._directory = directory / library
         self._directory.mkdir()
         self._process = None
-        self._events, self._read_bytes = [], 0
+        self._histories = {name: History() for name in self.roles}
+        self._read_bytes = 0
 
-    def start(self, bootstrap, prefix, task):
-        """Start all members. Their groups and transactional ids begin with the prefix."""
+    def start(self, bootstrap, prefix, task, topics):
+        """Start all members. Their groups and transactional ids begin with the prefix. `topics` has those of each role."""
         files = []
         for name, role in self.roles.items():
             for member in range(role.members):
                 identity = f"{name}-{member}"
-                own = {"role": name, "member": member, "work": role.work, "partitions": PARTITIONS}
+                own = {
+                    "role": name,
+                    "member": member,
+                    "work": role.work,
+                    "burst": role.burst,
+                    "pause.ms": role.pause_ms,
+                }
+                own |= {"topics": ",".join(topics[name]), "partitions": PARTITIONS}
                 own |= {"group": f"{prefix}-{name}", "transactional.id": f"{prefix}-{identity}"}
                 values = {f"test.{key}": value for key, value in (task | own).items()}
-                values |= {"bootstrap.servers": bootstrap, "client.id": identity, **self._settings(role)}
+                values |= {
+                    "bootstrap.servers": bootstrap,
+                    "client.id": identity,
+                    **role.settings,
+                    **self._settings(role),
+                }
                 if role.is_static:
                     values["group.instance.id"] = identity
                 files.append(self._directory / f"{identity}.properties")
@@ -46,39 +66,45 @@ class Applications:
     def kill(self):
         if self._process is not None:
             self._process.kill()
+            if isinstance(self._process, subprocess.Popen):
+                self._process.wait()
 
-    def events(self):
-        """Return all events so far."""
+    def histories(self):
+        """Read the new events, and return the history of each role."""
         with (self._directory / "out").open("rb") as out:
             out.seek(self._read_bytes)
             *lines, _unfinished = out.read().split(b"\n")
-        self._read_bytes += sum(len(line) + 1 for line in lines)
-        self._events += [Event.parse(line.decode()) for line in lines]
-        return self._events
+        for line in lines:
+            self._read_bytes += len(line) + 1
+            event = Event.parse(line.decode())
+            self._histories[event.role].add(event)
+        return self._histories
+
+    def events(self):
+        """Return all events so far, with one for each record. This is for small loads."""
+        *lines, _unfinished = (self._directory / "out").read_text().split("\n")
+        return [single for line in lines for single in Event.parse(line).singles()]
 
     def _settings(self, role):
         raise NotImplementedError
 
     def _launch(self, files):
         raise NotImplementedError
+
+    def _run(self, *command):
+        with (self._directory / "out").open("ab") as out, (self._directory / "log").open("ab") as log:
+            return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=log)
 
 
 class Librdkafka(Applications):
     def __init__(self, roles, directory):
         super().__init__("librdkafka", roles, directory)
 
-    def kill(self):
-        super().kill()
-        if self._process is not None:
-            self._process.wait()
-
     def _settings(self, role):
         return role.librdkafka
 
     def _launch(self, files):
-        with (self._directory / "out").open("ab") as out, (self._directory / "log").open("ab") as log:
-            command = [sys.executable, "-P", _HERE / "clients.py", *files]
-            return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=log)
+        return self._run(sys.executable, "-P", _HERE / "clients.py", *files)
 
 
 class Java(Applications):
@@ -93,3 +119,31 @@ class Java(Applications):
         libraries = jars.class_path(self._version)
         classes = programs.compiled(_HERE / "Clients.java", libraries)
         return programs.Program(self._directory, f"{classes}:{libraries}", "Clients", *files)
+
+
+class FranzGo(Applications):
+    def __init__(self, roles, directory):
+        super().__init__("franz-go", roles, directory)
+        self._program = _built(_HERE / "franz" / "main.go", _FRANZ_GO)
+
+    def _settings(self, role):
+        return role.franz_go
+
+    def _launch(self, files):
+        return self._run(self._program, *files)
+
+
+def _built(source, package):
+    """Return the program of a Go file. It is built once on each machine."""
+    go = shutil.which("go")
+    if go is None:
+        pytest.skip("needs Go (Debian's package golang-go)")
+    name = source.parent.name
+    directory = cache.directory() / f"{name}-{sha256(source.read_bytes() + package.encode()).hexdigest()[:12]}"
+    with cache.locked(name):
+        if not (directory / name).exists():
+            shutil.rmtree(directory, ignore_errors=True)
+            shutil.copytree(source.parent, directory)
+            for step in (["mod", "init", name], ["get", package], ["build", "-o", name, "."]):
+                subprocess.run([go, *step], cwd=directory, check=True, timeout=600)
+    return directory / name

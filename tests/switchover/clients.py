@@ -10,21 +10,58 @@ from pathlib import Path
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 _ABORTS_EVERY = 5
-_RECORDS_IN_TRANSACTION = 3
-_printing = threading.Lock()
+_BURSTS_IN_TRANSACTION = 3
+_PRINT_SECONDS = 0.05
+
+
+class Report:
+    """Events of all members that are not printed yet, in their order."""
+
+    def __init__(self):
+        self._lock = threading.Lock()
+        self._lines = []
+        self._runs = {}  # By member: its last line, and the record that would continue it.
+
+    def add(self, member, kind, *details):
+        with self._lock:
+            self._runs.pop(member, None)
+            self._begin(member, kind, *details)
+
+    def add_record(self, member, kind, message):
+        topic, partition, offset, value = message.topic(), message.partition(), message.offset(), message.value()
+        offset = -1 if offset is None else offset
+        writer, number = value.split(b":")
+        with self._lock:
+            line, following = self._runs.get(member, (None, None))
+            if following != (topic, partition, offset, value):
+                line = self._begin(member, kind, topic, partition, offset, value.decode(), 0)
+            line[-1] += 1
+            self._runs[member] = line, (topic, partition, offset + 1, b"%s:%d" % (writer, int(number) + 1))
+
+    def print(self):
+        with self._lock:
+            lines, self._lines, self._runs = self._lines, [], {}
+        print("".join(" ".join(map(str, line)) + "\n" for line in lines), end="", flush=True)
+
+    def _begin(self, member, *words):
+        self._lines.append([time.time_ns() // 1_000_000, member.role, member.task["member"], *words])
+        return self._lines[-1]
 
 
 class Member:
     """One client, or the consumer and the producer of a copy loop."""
 
-    def __init__(self, file):
+    def __init__(self, file, report):
+        self.report = report
         values = dict(line.split("=", 1) for line in Path(file).read_text().splitlines())
         self.task = {key.removeprefix("test."): value for key, value in values.items() if key.startswith("test.")}
         self.settings = {key: value for key, value in values.items() if not key.startswith("test.")}
         self.role = self.task["role"]
         self.topics = self.task["topics"].split(",")
-        self.places = list(itertools.product(self.topics, range(int(self.task["partitions"]))))
+        self.places = [(topic, index) for index in range(int(self.task["partitions"])) for topic in self.topics]
+        self.next_places = itertools.cycle(self.places)
         self.numbers = itertools.count()
+        self.pause = int(self.task["pause.ms"]) / 1000  # Sets the rate of the load. No result depends on it.
 
     def run(self):
         try:
@@ -33,12 +70,10 @@ class Member:
             self.say("fatal", repr(error))
 
     def say(self, kind, *details):
-        with _printing:
-            print(time.time_ns() // 1_000_000, self.role, self.task["member"], kind, *details, flush=True)
+        self.report.add(self, kind, *details)
 
     def say_record(self, kind, message):
-        offset = message.offset()
-        self.say(kind, message.topic(), message.partition(), -1 if offset is None else offset, message.value().decode())
+        self.report.add_record(self, kind, message)
 
     def produce(self):
         producer = Producer(self.settings)
@@ -49,7 +84,10 @@ class Member:
             else:
                 self.say_record("acknowledged", message)
 
-        for _ in self._turns():
+        turns = self._turns()
+        start = time.monotonic()
+        for turn in turns:
+            time.sleep(max(0, start + turn * self.pause - time.monotonic()))
             self._send(producer, report)
             producer.poll(0)
         producer.flush()
@@ -61,8 +99,9 @@ class Member:
             sent = []
             try:
                 producer.begin_transaction()
-                for _ in range(_RECORDS_IN_TRANSACTION):
+                for _ in range(_BURSTS_IN_TRANSACTION):
                     self._send(producer, lambda _, message, sent=sent: sent.append(message))
+                    time.sleep(self.pause)
                 if turn % _ABORTS_EVERY == _ABORTS_EVERY - 1:
                     producer.flush()
                     _retried(producer.abort_transaction)
@@ -98,6 +137,7 @@ class Member:
             else:
                 for message in messages:
                     self.say_record("read", message)
+            time.sleep(self.pause)
 
     def subscribe(self):
         self._read(self._subscribed({}))
@@ -115,10 +155,9 @@ class Member:
         return itertools.takewhile(lambda _: switch.exists(), itertools.count())
 
     def _send(self, producer, report):
-        number = next(self.numbers)
-        topic, partition = self.places[number % len(self.places)]
-        producer.produce(topic, f"{self.role}:{number}", partition=partition, on_delivery=report)
-        time.sleep(int(self.task["pause.ms"]) / 1000)  # Sets the rate of the load. No result depends on it.
+        topic, partition = next(self.next_places)
+        for _ in range(int(self.task["burst"])):
+            producer.produce(topic, f"{self.role}:{next(self.numbers)}", partition=partition, on_delivery=report)
 
     def _transactional(self):
         producer = Producer({**self.settings, "transactional.id": self.task["transactional.id"]})
@@ -165,5 +204,9 @@ def _retried(call, *arguments):
 
 
 if __name__ == "__main__":
+    events = Report()
     for path in sys.argv[1:]:
-        threading.Thread(target=Member(path).run).start()
+        threading.Thread(target=Member(path, events).run).start()
+    while True:
+        time.sleep(_PRINT_SECONDS)
+        events.print()

@@ -2,27 +2,31 @@
 # ruff: noqa: T201 - the figures are printed
 
 import json
+import random
 import subprocess
 import sys
 import time
-from collections import defaultdict
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+
+from confluent_kafka import KafkaException
+from confluent_kafka.cimpl import NewTopic
 
 from clusterlink_engine.devkit import ports
 from clusterlink_proto import v1
 from tests.support import cutover, reading, topics
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE, wait_until
 from tests.switchover import judge
 from tests.switchover.applications import PARTITIONS
 from tests.switchover.gateway import GatewayProcess
+from tests.switchover.history import longest_pause
 from tests.switchover.roles import Work
 
 ROUTE, LINK = "apps", "dr"
 
 # Records that each role must handle before the drill goes on. Several transactions are among them.
 _PROGRESS = 12
-_WRITER_PAUSE_MS = 40
+_SHOWN_PAUSES = 12
 
 
 class Drill:
@@ -33,6 +37,7 @@ class Drill:
         inputs: Topics that the writers write and the readers read.
         output: Topic of the copy loops.
         bootstrap: Address of the route.
+        periods: Start and end of each measured switchover, in milliseconds.
     """
 
     def __init__(self, name, remote, local, engine, directory, stack):
@@ -41,11 +46,12 @@ class Drill:
         self.inputs, self.output = [], f"{name}-copies"
         self.gateways = []
         self._stack = stack
-        self._ports = ports.free_ports(1 + max(len(remote.nodes), len(local.nodes)))
+        self._ports = ports.free_ports(1 + len({node.node_id for node in (*remote.nodes, *local.nodes)}))
         self.bootstrap = f"127.0.0.1:{self._ports.start}"
         self._applications = []
+        self._topics = {}
         self._switch = directory / "writing"
-        self._periods = []
+        self.periods = []
 
     def link(self, inputs=1):
         """Create and mirror the topics."""
@@ -57,14 +63,13 @@ class Drill:
             LINK, remote.bootstrap_servers, consumer_offset_sync=sync, mode=v1.LINK_MODE_BIDIRECTIONAL
         )
         self.inputs = [f"{self.name}-{index}" for index in range(inputs)]
-        for topic in (*self.inputs, self.output):
-            topics.create(remote.bootstrap_servers, topic, PARTITIONS, len(remote.nodes))
+        _create(remote, [*self.inputs, self.output])
         self.mirror(*self.inputs, self.output)
 
     def mirror(self, *names):
+        for cluster in self.clusters.values():
+            self._stack.callback(_delete, cluster, names)
         for topic in names:
-            for cluster in self.clusters.values():
-                self._stack.callback(topics.delete, cluster.bootstrap_servers, topic)
             self.engine.create_mirror(LINK, topic)
         cutover.wait_for_state(self.engine, names, "ACTIVE")
 
@@ -84,18 +89,24 @@ class Drill:
             command = [sys.executable, "-P", Path(__file__).with_name("balancer.py"), file]
             self._stack.callback(self._stack.enter_context(subprocess.Popen(command)).kill)
 
-    def start(self, *applications):
-        """Start applications. They write when all groups have formed, so that only switchovers cause rebalances."""
+    def start(self, *applications, shares=1):
+        """Start applications. They write when all groups have formed, so that only switchovers cause rebalances.
+
+        Args:
+            applications: Programs with their roles.
+            shares: Number of parts into which the inputs are divided. Each reader gets one, and each writer all.
+        """
         self._applications += applications
-        task = {"topics": ",".join(self.inputs), "output": self.output}
-        task |= {"switch": self._switch, "pause.ms": _WRITER_PAUSE_MS}
+        roles = {name: role for each in applications for name, role in each.roles.items()}
+        # Groups come first, so that each share has one. Writers differ in their order, so that the load is even.
+        for index, name in enumerate(sorted(roles, key=lambda name: not roles[name].has_group)):
+            own = self.inputs if roles[name].writes else self.inputs[index % shares :: shares]
+            self._topics[name] = random.Random(name).sample(own, len(own))
         for each in applications:
-            each.start(self.bootstrap, self.name, task)
-
-        def is_ready(role, events):
-            return role.work is Work.ASSIGN or len({e.member for e in events if e.kind == "ready"}) == role.members
-
-        self._wait_for_all(is_ready, "be ready")
+            each.start(self.bootstrap, self.name, {"output": self.output, "switch": self._switch}, self._topics)
+        self._wait_for_all(
+            lambda _, role, seen: role.work is Work.ASSIGN or len(seen.ready) == role.members, "be ready"
+        )
         self._switch.touch()
         self.wait_for_progress()
 
@@ -105,11 +116,7 @@ class Drill:
 
     def wait_for_progress(self):
         now = _now()
-
-        def has_worked(role, events):
-            return sum(e.milliseconds > now and e.kind in ("acknowledged", "read") for e in events) >= _PROGRESS
-
-        self._wait_for_all(has_worked, "make progress")
+        self._wait_for_all(lambda _, __, seen: seen.records_since(now) >= _PROGRESS, "make progress")
 
     def route(self):
         return cutover.as_json(self.engine, "route", "describe", ROUTE)
@@ -125,7 +132,7 @@ class Drill:
         start = _now()
         yield
         self.wait_for_progress()
-        self._periods.append((start, _now()))
+        self.periods.append((start, _now()))
 
     def switch(self, side):
         """Move the applications."""
@@ -139,13 +146,16 @@ class Drill:
 
     def log(self, side, topic):
         """Return the committed records of a topic."""
+        return list(map(judge.Record._make, self.records(side, [topic])))
+
+    def records(self, side, names):
+        """Yield the committed records of topics as tuples, one partition after the other."""
         bootstrap = self.clusters[side].bootstrap_servers
         with reading.consumer(bootstrap, "read_committed") as reader:
-            return [
-                judge.Record(topic, index, offset, value.decode())
-                for index, end in topics.log_ends(bootstrap, topic).items()
-                for offset, (_, value, *_) in reading.records(reader, topic, index, 0, end)
-            ]
+            for topic in names:
+                for index, end in topics.log_ends(bootstrap, topic).items():
+                    for offset, content in reading.records(reader, topic, index, 0, end):
+                        yield topic, index, offset, content[1].decode()
 
     def finish(self, side, *, allows_errors=False):
         """Stop the writers, print the pauses, and assert that each role has handled each record once.
@@ -154,49 +164,73 @@ class Drill:
             side: Side that is active.
             allows_errors: Whether applications may have seen errors from which they have recovered.
         """
-        self._switch.unlink(missing_ok=True)
-        self._wait_for_all(lambda role, events: not role.writes or events[-1].kind == "done", "stop writing")
-        log = [record for topic in self.inputs for record in self.log(side, topic)]
-        ends = set({(record.topic, record.partition): record for record in log}.values())
-        self._wait_for_all(lambda role, events: role.writes or ends <= set(_records(events)), "read everything")
-        output, faults = self.log(side, self.output), []
-        for name, role, events in self._roles():
+        self.stop_writers()
+        log = judge.runs_of(self.records(side, self.inputs))
+        ends = {(run.topic, run.partition): run.offset + run.length for run in log}
+
+        def has_read_all(name, role, seen):
+            return role.writes or all(seen.ends[at] >= end for at, end in ends.items() if at[0] in self._topics[name])
+
+        self._wait_for_all(has_read_all, "read everything")
+        copies, faults = judge.copies(self.records(side, [self.output])), []
+        for name, role, seen in self.histories():
             if role.writes:
-                found = judge.of_writer(name, _records(events), log)
+                found = judge.of_writer(name, *judge.suspects(seen.runs, [run for run in log if run.writer == name]))
             else:
-                found = judge.of_reader(judge.copies(name, output) if role.work is Work.COPY else _records(events), log)
-            errors = [event.details for event in events if event.kind == "error"]
-            faults += [f"{name}: {fault}" for fault in found + ([] if allows_errors else errors)]
-            pauses = " ".join(f"{judge.longest_pause(events, *period) / 1000:4.1f}" for period in self._periods)
-            print(f"{name:28} {len(_records(events)):6} records, {len(errors)} errors, pauses in seconds: {pauses}")
+                own = [run for run in log if run.topic in self._topics[name]]
+                found = judge.of_reader(*judge.suspects(copies[name] if role.work is Work.COPY else seen.runs, own))
+            faults += [f"{name}: {fault}" for fault in found + ([] if allows_errors else seen.errors)]
+            pauses = " ".join(f"{pause:4.1f}" for pause in self.pauses(seen.times)[:_SHOWN_PAUSES])
+            print(
+                f"{name:28} {seen.records_since(0):8} records, {len(seen.errors)} errors, pauses in seconds: {pauses}"
+            )
         faults += [f"engine: {line}" for line in cutover.logged_errors(self.engine)]
         faults += [f"{each.name} has failed" for each in self.gateways if not each.running or "Traceback" in each.log()]
         assert not faults, "\n".join(faults)
 
-    def _roles(self):
-        for applications in self._applications:
-            events = defaultdict(list)
-            for event in applications.events():
-                events[event.role].append(event)
-            yield from ((name, role, events[name]) for name, role in applications.roles.items())
+    def stop_writers(self):
+        self._switch.unlink(missing_ok=True)
+        self._wait_for_all(lambda _, role, seen: not role.writes or seen.is_done, "stop writing")
+
+    def pauses(self, times):
+        """Return the longest gap between some times in each measured period, in seconds."""
+        return [longest_pause(times, *period) / 1000 for period in self.periods]
+
+    def histories(self):
+        """Return the name, the role and the history of each role."""
+        return [
+            (name, each.roles[name], seen) for each in self._applications for name, seen in each.histories().items()
+        ]
 
     def _wait_for_all(self, condition, what):
-        """Wait until a condition is true for all roles. A fatal error of an application fails the test at once."""
-        fatal = []
+        """Wait until a condition is true for all roles. A fatal error or a doubled record fails the test at once."""
+        faults = []
 
         def is_over():
-            roles = list(self._roles())
-            fatal.extend(event for _, _, events in roles for event in events if event.kind == "fatal")
-            late = [name for name, role, events in roles if not condition(role, events)]
-            assert fatal or not late, late
+            histories = self.histories()
+            faults.extend(fault for _, _, seen in histories for fault in seen.faults[:3])
+            late = [name for name, role, seen in histories if not condition(name, role, seen)]
+            assert faults or not late, late
             return True
 
         wait_until(is_over, 60, f"the applications to {what}", 0.2)
-        assert not fatal, fatal[:10]
+        assert not faults, "\n".join(faults)
 
 
-def _records(events):
-    return [event.record for event in events if event.kind in ("acknowledged", "read")]
+def _create(cluster, names):
+    client = topics.admin(cluster.bootstrap_servers)
+    for created in client.create_topics([NewTopic(name, PARTITIONS, len(cluster.nodes)) for name in names]).values():
+        created.result(PATIENCE)
+    for node in cluster.nodes:
+        known = topics.admin(node.address).list_topics
+        wait_until(lambda known=known: known(timeout=10).topics.keys() >= {*names}, 60, "the topics")
+
+
+def _delete(cluster, names):
+    client = topics.admin(cluster.bootstrap_servers)
+    for deleted in client.delete_topics(list(names)).values():
+        with suppress(KafkaException):  # The test may have ended before the mirror was created.
+            deleted.result(PATIENCE)
 
 
 def _now():

@@ -1,7 +1,11 @@
-"""Compare what applications have seen with the final log. Nothing here does I/O."""
+"""Compare what applications have seen with the final log. Nothing here does I/O.
+
+The rules are on records. With millions of them, `suspects` first removes the partitions whose runs show that all is well.
+"""
 
 from collections import Counter, defaultdict
-from itertools import pairwise
+from itertools import groupby, pairwise
+from operator import itemgetter
 from typing import NamedTuple
 
 _EXAMPLES = 3
@@ -16,24 +20,41 @@ class Record(NamedTuple):
     value: str
 
 
-class Event(NamedTuple):
-    """Line that an application has printed."""
+class Run(NamedTuple):
+    """Records of one writer with consecutive offsets and numbers. Each has the value `writer:number`."""
 
-    milliseconds: int
-    role: str
-    member: str
-    kind: str
-    details: str
+    topic: str
+    partition: int
+    offset: int
+    writer: str
+    number: int
+    length: int
 
-    @classmethod
-    def parse(cls, line):
-        milliseconds, role, member, kind, details = f"{line} ".split(" ", 4)
-        return cls(int(milliseconds), role, member, kind, details.strip())
+    def records(self):
+        topic, partition, offset, writer, number, length = self
+        return [Record(topic, partition, offset + step, f"{writer}:{number + step}") for step in range(length)]
 
-    @property
-    def record(self):
-        topic, partition, offset, value = self.details.split()
-        return Record(topic, int(partition), int(offset), value)
+
+def runs_of(records):
+    """Return records as runs, in their order. A record may be a plain tuple."""
+    runs, following = [], None
+    for record in records:
+        topic, partition, offset, value = record
+        if record != following:
+            writer, _, digits = value.partition(":")
+            runs.append(run := [topic, partition, offset, writer, int(digits or 0), 0])
+        run[5] += 1
+        following = topic, partition, offset + 1, f"{writer}:{run[4] + run[5]}"
+    return [Run(*run) for run in runs]
+
+
+def suspects(seen, log):
+    """Return the records of two lists of runs, without the partitions in which both are the same and in order."""
+    seen, log = _by_partition(seen), _by_partition(log)
+    places = [place for place in {*seen, *log} if seen[place] != log[place] or not _is_in_order(log[place])]
+    return [
+        [record for place in sorted(places) for run in runs[place] for record in run.records()] for runs in (seen, log)
+    ]
 
 
 def of_writer(role, acknowledged, log):
@@ -57,16 +78,40 @@ def of_reader(read, log):
     return [*_compare(log, read), *_fault("reordered", _out_of_order(read, lambda record: record.offset))]
 
 
-def copies(role, output):
-    """Return the records that a copy loop has written, as they were in its input."""
-    fields = ((record.partition, *record.value.split()) for record in output)
-    return [Record(topic, index, int(offset), value) for index, name, topic, offset, value in fields if name == role]
+def copies(output):
+    """Return the runs that each copy loop has written, as they were in its input."""
+    found = defaultdict(list)
+    for role, records in groupby(map(_original, output), itemgetter(0)):
+        found[role] += runs_of(map(itemgetter(1), records))
+    return found
 
 
-def longest_pause(events, start, end):
-    """Return the longest time in milliseconds without a record that overlaps a period."""
-    times = sorted(event.milliseconds for event in events if event.kind in ("acknowledged", "read"))
-    return max((later - earlier for earlier, later in pairwise(times) if later > start and earlier < end), default=0)
+def _original(copy):
+    _, partition, _, text = copy
+    role, topic, offset, value = text.split()
+    return role, (topic, partition, int(offset), value)
+
+
+def _by_partition(runs):
+    """Return the runs of each partition, each as long as possible. So equal records make equal lists."""
+    partitions = defaultdict(list)
+    for run in runs:
+        earlier = partitions[run.topic, run.partition]
+        last = earlier[-1] if earlier else None
+        if last and (last.offset + last.length, last.writer, last.number + last.length) == run[2:5]:
+            earlier[-1] = last._replace(length=last.length + run.length)
+        else:
+            earlier.append(run)
+    return partitions
+
+
+def _is_in_order(runs):
+    offset, numbers = 0, Counter()
+    for run in runs:
+        if run.offset < offset or run.number < numbers[run.writer]:
+            return False
+        offset, numbers[run.writer] = run.offset + run.length, run.number + run.length
+    return True
 
 
 def _compare(expected, found):

@@ -7,7 +7,7 @@ import pytest
 
 from clusterlink_engine.devkit import kafka
 from tests.switchover import roles
-from tests.switchover.applications import Java, Librdkafka
+from tests.switchover.applications import FranzGo, Java, Librdkafka
 
 SWITCHOVERS = int(os.environ.get("CLUSTERLINK_TEST_SWITCHOVERS", "4"))
 
@@ -20,7 +20,10 @@ def _move_all_roles(drill):
     directory = drill.directory
     # The consumer protocol of KIP-848 is only a preview in 3.9.
     drill.start(
-        Librdkafka(roles.ALL, directory), Java("4.4.0", roles.ALL, directory), Java("3.9.2", roles.CLASSIC, directory)
+        Librdkafka(roles.ALL, directory),
+        FranzGo(roles.ALL, directory),
+        Java("4.4.0", roles.ALL, directory),
+        Java("3.9.2", roles.CLASSIC, directory),
     )
     sides = list(itertools.islice(itertools.cycle(("local", "remote")), SWITCHOVERS))
     for side in sides:
@@ -30,7 +33,7 @@ def _move_all_roles(drill):
 
 @pytest.mark.slow
 @pytest.mark.timeout(_SECONDS)
-def test_all_roles_of_both_libraries_move_several_times(drill):
+def test_all_roles_of_all_libraries_move_several_times(drill):
     _move_all_roles(drill)
 
 
