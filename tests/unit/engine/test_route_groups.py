@@ -13,7 +13,7 @@ from clusterlink_engine.admin.group_members import Group, Member
 from clusterlink_engine.admin.group_offsets import Committed, Offsets
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError, Side
 from clusterlink_engine.lifecycle.routes import groups
-from clusterlink_engine.model.routes import GroupHandover
+from clusterlink_engine.model.routes import GroupHandover, Seat
 from clusterlink_engine.wire.connection import CLIENT_ID
 from clusterlink_engine.wire.error_codes import Code, broker_error
 
@@ -102,6 +102,14 @@ async def test_a_refused_group_does_not_hold_up_the_guests_of_others(clusters: t
     old.faults = {("describe", "a"): Code.COORDINATOR_NOT_AVAILABLE}
     with pytest.raises(BrokerRefusedError):
         await groups.read_guests(old, ["a", "b"], {})
+
+
+async def test_a_classic_group_that_is_too_new_for_a_seat_is_a_warning(clusters: tuple[Any, Any]) -> None:
+    old, _ = clusters
+    two = Group((_MEMBER, _MEMBER._replace(member_id="n")))
+    old.members = {"alone": Group((_MEMBER,)), "new": two, "seated": two}
+    guests = await groups.read_guests(old, old.members, {"seated": Seat("seat", 1)})
+    assert ['"new" has started during the pause' in warning for warning in guests.warnings] == [True]
 
 
 @pytest.mark.parametrize("request_name", ["describe", "remove"])

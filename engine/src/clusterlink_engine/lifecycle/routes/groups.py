@@ -38,7 +38,7 @@ class Guests(NamedTuple):
 
     Attributes:
         idle: Member ids of the guests that have nothing to give up, so that they count as arrived.
-        warnings: Sentence for each group whose members the old cluster refuses to tell.
+        warnings: Sentence for each group that cannot be handed over exactly.
     """
 
     handovers: tuple[GroupHandover, ...]
@@ -291,6 +291,8 @@ async def read_guests(old: Cluster, groups: Collection[str], seats: Mapping[str,
     for name in sorted(described.keys() | seats.keys()):
         group = described.get(name, Group(()))
         guests = [member for member in group.members if not member.has_left and not is_seat(member)]
+        if len(guests) > 1 and not group.uses_consumer_protocol and name not in seats:
+            warnings.append(f'The group "{name}" has started during the pause, so its members may read records again.')
         handovers.append(
             GroupHandover(
                 group=name,
