@@ -3,6 +3,7 @@
 .venv/bin/python -m tests.fuzz.campaign responses --seed 1 --cases 1000
 .venv/bin/python -m tests.fuzz.campaign long_responses --seed 1 --cases 1000
 .venv/bin/python -m tests.fuzz.campaign batches --seed 1 --case 17
+.venv/bin/python -m tests.fuzz.campaign gateway --seed 1 --cases 1000
 """
 
 import argparse
@@ -88,6 +89,10 @@ def _case_of(kind: str) -> Case:
         from tests.fuzz import long_responses
 
         return long_responses.case()
+    if kind == "gateway":
+        from tests.fuzz import gateway
+
+        return gateway.case()
     from tests.fuzz import batches
 
     return batches.case()
@@ -96,7 +101,7 @@ def _case_of(kind: str) -> Case:
 def main() -> None:
     """Run a campaign, or one case of it, and print the result."""
     parser = argparse.ArgumentParser()
-    parser.add_argument("kind", choices=["responses", "long_responses", "batches"])
+    parser.add_argument("kind", choices=["responses", "long_responses", "batches", "gateway"])
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--cases", type=int, default=1000)
     parser.add_argument("--case", type=int)

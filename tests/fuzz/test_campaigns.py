@@ -7,6 +7,7 @@ import pytest
 
 from clusterlink_engine import admin, wire
 from clusterlink_engine.errors import AuthenticationFailedError
+from clusterlink_engine.gateway.rules.requests import APIS
 from tests.fuzz import campaign
 from tests.fuzz.replay import SCRAM, Recording, ReplayedCluster, load
 from tests.fuzz.scenarios import SCENARIOS, TOPIC
@@ -106,3 +107,12 @@ def test_many_damaged_responses(seed: int) -> None:
 @pytest.mark.parametrize("seed", [1, 2])
 def test_many_damaged_batches(seed: int) -> None:
     _check_batches(seed, 100_000)
+
+
+@pytest.mark.timeout(4000)
+@pytest.mark.parametrize(("seed", "cases"), [(0, 3000), pytest.param(1, 300_000, marks=pytest.mark.slow)])
+def test_damaged_messages_at_a_gateway(seed: int, cases: int) -> None:
+    outcome = campaign.run("gateway", seed, cases)
+    _check(outcome, cases)
+    for end in ("served", "closed"):
+        assert {int(what.split()[0]) for what in outcome.outcomes if what.endswith(end)} == APIS.keys(), end

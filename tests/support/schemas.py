@@ -17,7 +17,7 @@ _FORMATS = {
     "float64": "d",
     "uuid": "16s",
 }
-_OWN = "clusterlink_engine.wire.protocol.messages"
+_OWN = ("clusterlink_engine.wire.protocol.messages", "clusterlink_engine.gateway.messages")
 
 # Names under which a response repeats a value of its request.
 _ALIASES = ("PartitionIndex", "Index")
@@ -25,7 +25,7 @@ _ALIASES = ("PartitionIndex", "Index")
 
 @cache
 def _schema(name):
-    return load_json(name, _OWN if (files(_OWN) / f"{name}.json").is_file() else None)
+    return load_json(name, next((own for own in _OWN if (files(own) / f"{name}.json").is_file()), None))
 
 
 def _has(versions, version):
@@ -70,7 +70,10 @@ class Codec:
         return self._struct(values, self._fields(self._root))
 
     def _struct(self, values, fields):
-        return b"".join(self._value(values[one["name"]], one, one["type"]) for one in fields) + b"\0" * self.is_flexible
+        return (
+            b"".join(self._value(values[one["name"]], one, one["type"]) for one in fields or ())
+            + b"\0" * self.is_flexible
+        )
 
     def _value(self, value, field, kind):
         if kind in _FORMATS:
@@ -82,6 +85,24 @@ class Codec:
         if isinstance(value, list):
             return head + b"".join(self._value(one, field, kind[2:]) for one in value)
         return head + (value or b"")
+
+    def filled(self, choose):
+        """Return a message whose arrays have elements. `choose` gets the name and type of a field, and returns its value.
+
+        For the type "[]" it returns a number of elements.
+        """
+
+        def value(field, kind):
+            if kind.startswith("[]"):
+                return [value(field, kind[2:]) for _ in range(choose(field["name"], "[]"))]
+            inner = self._fields(field)
+            return (
+                choose(field["name"], kind)
+                if inner is None
+                else {one["name"]: value(one, one["type"]) for one in inner}
+            )
+
+        return value(self._root, "")
 
     def respond(self, request, code):
         """Return a response with one result for each part of a request, all with this error code."""

@@ -15,6 +15,7 @@ from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Frame, RefusalError, Request, Send
 from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.printable import printable
 from clusterlink_engine.wire.error_codes import Code
 
 NO_EPOCH = -1
@@ -42,8 +43,8 @@ def _learn(route: RouteView, cluster_id: str | None, brokers: Iterable[Any]) -> 
     expected = route.orders.active_cluster_id
     if expected and cluster_id != expected:
         raise RefusalError(
-            f'its broker belongs to the cluster "{cluster_id}", not to "{expected}"; correct the bootstrap servers in '
-            "the settings of the gateway"
+            f'its broker belongs to the cluster "{printable(str(cluster_id))}", not to "{expected}"; correct the '
+            "bootstrap servers in the settings of the gateway"
         )
     route.active_brokers.update({broker.node_id: (broker.host, broker.port) for broker in brokers})
 
