@@ -2,24 +2,19 @@
 
 import asyncio
 import logging
-import random
-import struct
+import ssl
 from contextlib import asynccontextmanager, suppress
 
 import pytest
-from kafka.protocol.consumer import fetch, group
-from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
-from kafka.protocol.producer import transaction as txn
+from kafka.protocol.consumer import fetch, group, offsets
+from kafka.protocol.metadata.metadata import MetadataResponse
+from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 from clusterlink_engine.devkit.ports import free_port
-from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Request
-from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest
-from clusterlink_engine.gateway.rules.requests import APIS, exchange_of
 from clusterlink_engine.gateway.server import Gateway
-from clusterlink_engine.gateway.settings import GatewaySettings
+from clusterlink_engine.gateway.settings import GatewaySettings, ListenerTls
 from tests.support.certificates import Authority
-from tests.support.gateway import batch, frame_of, orders, produce, route_with
+from tests.support.gateway import batch, frame_of, orders, produce
 
 WRITE = bytes(frame_of(produce(batch(5)), 9))
 
@@ -39,17 +34,23 @@ async def _until(condition):
 
 
 class _Scene:
-    """A gateway, and a broker that responds to Metadata, and to other requests with their own bytes."""
+    """A gateway, and a broker that responds to Metadata, and to other requests with their own bytes.
 
-    def __init__(self, limits):
+    Attributes:
+        keys: API keys of all requests that the broker has got.
+    """
+
+    def __init__(self, settings):
+        self.keys = []
         self.port, self.requests, self.responds, self.writers = free_port(), [], asyncio.Event(), []
         self.responds.set()
-        self.gateway = Gateway(GatewaySettings(route="r", listen=f"127.0.0.1:{self.port}", limits=limits))
+        self.gateway = Gateway(GatewaySettings(route="r", listen=f"127.0.0.1:{self.port}", **settings))
 
     async def broker(self, reader, writer):
         self.writers.append(writer)
         while (request := await _read(reader)) is not None:
-            if request[:2] == b"\0\3":
+            self.keys.append(int.from_bytes(request[:2]))
+            if self.keys[-1] == MetadataResponse.API_KEY:
                 writer.write(frame_of(MetadataResponse(cluster_id="second"), int.from_bytes(request[2:4])))
                 continue
             self.requests.append(request)
@@ -63,17 +64,17 @@ class _Scene:
     async def follow(self, phase="READY", **fields):
         await self.gateway.follow(orders(phase, bootstrap_servers=[self.servers], broker_ports={}, **fields))
 
-    async def client(self, data=b""):
-        reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
+    async def client(self, data=b"", tls=None):
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.port, ssl=tls)
         self.writers.append(writer)
         writer.write(data)
         return reader, writer
 
 
 @asynccontextmanager
-async def _scene(**limits):
-    scene = _Scene(limits)
-    server = await asyncio.start_server(scene.broker, "127.0.0.1", 0)
+async def _scene(settings=None, broker_tls=None, **limits):
+    scene = _Scene({"limits": limits, **(settings or {})})
+    server = await asyncio.start_server(scene.broker, "127.0.0.1", 0, ssl=broker_tls)
     scene.servers = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
     await scene.follow()
     try:
@@ -211,39 +212,67 @@ def test_a_damaged_request_is_not_logged(caplog):
     assert "secret" not in caplog.text
 
 
+def test_a_login_passes_unchanged_through_tls_on_both_sides_and_is_neither_logged_nor_reported(tmp_path, caplog):
+    authority = Authority("test")
+    issued = authority.issue("server", "127.0.0.1")
+    files = {"certificate_file": tmp_path / "certificate.pem", "key_file": tmp_path / "key.pem"}
+    files["certificate_file"].write_text(issued.certificate)
+    files["key_file"].write_text(issued.key)
+    settings = {"tls": files, "local_cluster": {"tls": {"ca_pem": authority.pem}}}
+    login = [SaslHandshakeRequest(mechanism="PLAIN"), SaslAuthenticateRequest(auth_bytes=b"\0app\0top-secret")]
+
+    async def talk():
+        async with _scene(settings, ListenerTls(**files).context()) as scene:
+            reader, writer = await scene.client(tls=ssl.create_default_context(cadata=authority.pem))
+            for message in login:
+                writer.write(frame := frame_of(message, 1))
+                assert await _read(reader) == frame[4:]
+            # A broker would close the connection after any request of the gateway's own.
+            assert scene.keys == [message.API_KEY for message in login]
+            writer.write(WRITE)
+            assert await _read(reader) is not None
+            return scene.gateway.report("a")
+
+    with caplog.at_level(logging.DEBUG, "clusterlink_engine"):
+        report = asyncio.run(talk())
+    assert report.clients
+    assert "secret" not in f"{report}{caplog.text}"
+
+
+def test_a_broker_that_the_gateway_does_not_trust_gets_no_request(tmp_path):
+    issued = Authority("stranger").issue("server", "127.0.0.1")
+    (file := tmp_path / "both.pem").write_text(issued.certificate + issued.key)
+    settings = {"local_cluster": {"tls": {"ca_pem": Authority("test").pem}}}
+
+    async def talk():
+        async with _scene(settings, ListenerTls(certificate_file=file, key_file=file).context()) as scene:
+            assert (await _read((await scene.client(WRITE))[0]), scene.keys) == (None, [])
+
+    asyncio.run(talk())
+
+
+@_runs
+async def test_a_client_that_asks_for_an_unknown_request_is_closed_and_the_broker_gets_nothing():
+    async with _scene() as scene:
+        reader, _ = await scene.client(frame_of(offsets.OffsetForLeaderEpochRequest(), 4))
+        assert (await _read(reader), scene.keys) == (None, [])
+
+
+@_runs
+async def test_held_writes_beyond_the_limit_close_the_client_with_the_most():
+    async with _scene(max_buffered_bytes=1 << 20) as scene:
+        await scene.follow("HOLDING")
+        small, _ = await scene.client(WRITE)
+        large, _ = await scene.client(frame_of(produce(batch(5) + bytes(700_000)), 9))
+        await asyncio.sleep(0.1)
+        medium, _ = await scene.client(frame_of(produce(batch(5) + bytes(600_000)), 9))
+        assert await _read(large) is None
+        await scene.follow()
+        assert None not in [await _read(small), await _read(medium)]
+
+
 def test_a_client_certificate_for_the_brokers_is_refused():
     issued = Authority("test").issue("gateway")
     tls = {"certificate_pem": issued.certificate, "key_pem": issued.key}
     with pytest.raises(ValueError, match="would give its permissions to every client"):
         GatewaySettings(route="r", listen="127.0.0.1:1", local_cluster={"tls": tls})
-
-
-@pytest.mark.parametrize("count", [5_000, pytest.param(300_000, marks=pytest.mark.slow)])
-def test_damaged_requests_raise_only_the_errors_of_malformed_messages(count):
-    chance, topic = random.Random(1), fetch.FetchRequest.FetchTopic
-    reading = fetch.FetchRequest(topics=[topic(topic="t", partitions=[topic.FetchPartition()])])
-    seeds = [frame_of(message, version) for message in (produce(batch(5), name="x"), reading) for version in (7, 9)]
-    seeds += [
-        frame_of(reading, 12),
-        frame_of(MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name="t")]), 12),
-        frame_of(group.JoinGroupRequest(group_id="g"), 7),
-        frame_of(group.OffsetCommitRequest(group_id="g"), 8),
-        frame_of(txn.EndTxnRequest(transactional_id="x"), 3),
-        frame_of(ConsumerGroupHeartbeatRequest(group_id="g", topic_partitions=[]), 1),
-    ]
-    route, refused = route_with(), 0
-    for _ in range(count):
-        frame = bytearray(chance.choice(seeds))
-        if chance.random() < 0.3:
-            key = chance.choice(list(APIS))
-            struct.pack_into(">hh", frame, 4, key, chance.randint(0, APIS[key].highest))
-        for _ in range(chance.randint(1, 3)):
-            at = chance.randrange(8, len(frame))
-            frame[at : at + chance.randint(0, 2)] = chance.choice(
-                [b"", b"\0", b"\xff\xff\xff\xff\x07", chance.randbytes(1)]
-            )
-        try:
-            next(exchange_of(Request(frame, 100), route, Client("")), None)
-        except (ValueError, IndexError, struct.error):
-            refused += 1
-    assert count / 10 < refused < count

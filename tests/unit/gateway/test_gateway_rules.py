@@ -1,6 +1,7 @@
 """Each protocol rule of the gateway, as a conversation between a client, the rules and a broker."""
 
 import pytest
+from kafka.protocol.admin import CreateTopicsRequest
 from kafka.protocol.admin.cluster import DescribeClusterRequest, DescribeClusterResponse
 from kafka.protocol.consumer import fetch, group, offsets
 from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
@@ -13,7 +14,7 @@ from clusterlink_engine.gateway.clients import Client, described
 from clusterlink_engine.gateway.exchange import Held, RefusalError, Request
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest as Beat
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatResponse as Beaten
-from clusterlink_engine.gateway.rules.requests import exchange_of
+from clusterlink_engine.gateway.rules.requests import APIS, exchange_of
 from clusterlink_engine.model.producer_ids import shown_id, writer_of
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
@@ -57,6 +58,12 @@ def _commit(member="guest"):
     return group.OffsetCommitRequest(
         group_id="g", member_id=member, generation_id_or_member_epoch=9, topics=[topic(name="t", partitions=partitions)]
     )
+
+
+def _commit_in_transaction(**fields):
+    topic = txn.TxnOffsetCommitRequest.TxnOffsetCommitRequestTopic
+    partitions = [topic.TxnOffsetCommitRequestPartition(committed_offset=5, committed_leader_epoch=4)]
+    return txn.TxnOffsetCommitRequest(topics=[topic(name="t", partitions=partitions)], **fields)
 
 
 def _handover(**fields):
@@ -118,6 +125,23 @@ def test_only_known_requests_of_both_clusters_are_offered_and_no_feature():
     assert talk.client.software == "a 1"
 
 
+def test_no_version_is_offered_that_the_other_cluster_has_dropped():
+    ranges = [v1.ApiRange(api_key=key, min_version=lowest, max_version=17) for key, lowest in ((0, 3), (1, 13))]
+    response = ApiVersionsResponse(api_keys=[ApiVersionsResponse.ApiVersion(api_key=n, max_version=17) for n in (0, 1)])
+    got = Talk(route_with(apis=ranges), ApiVersionsRequest(), 2).respond(response).got(ApiVersionsResponse)
+    assert [(api.api_key, api.min_version, api.max_version) for api in got.api_keys] == [(0, 3, 9)]
+
+
+def test_no_offered_version_has_real_addresses_or_ids_in_its_data_or_newer_transactions():
+    last_without = {0: 9, 1: 12, 3: 12, 8: 9, 9: 9, 18: 4, 22: 4, 24: 3, 25: 3, 26: 3, 28: 3}
+    assert {key: APIS[key].highest for key in last_without} == last_without
+
+
+def test_an_unknown_request_is_refused():
+    with pytest.raises(RefusalError, match="version 4 of the request 23"):
+        Talk(route_with(), offsets.OffsetForLeaderEpochRequest(), 4)
+
+
 def test_a_newer_version_of_api_versions_is_refused_by_the_gateway_itself():
     request = Request(bytearray(b"\0\0\0\x0a\0\x12\0\x05\0\0\0\7\xff\xff"), 0)
     with pytest.raises(StopIteration) as end:
@@ -148,7 +172,8 @@ def test_other_requests_lose_their_epochs():
     topic = offsets.ListOffsetsRequest.ListOffsetsTopic
     asked = offsets.ListOffsetsRequest(topics=[topic(partitions=[topic.ListOffsetsPartition(current_leader_epoch=0)])])
     assert Talk(route_with(), asked, 7).sent.topics[0].partitions[0].current_leader_epoch == -1
-    assert Talk(route_with(), _commit(), 8).sent.topics[0].partitions[0].committed_leader_epoch == -1
+    for commit, version in ((_commit(), 8), (_commit_in_transaction(), 3)):
+        assert Talk(route_with(), commit, version).sent.topics[0].partitions[0].committed_leader_epoch == -1
 
 
 # Holds.
@@ -158,11 +183,16 @@ _KINDS = {
     "open transaction": (_add_partitions("open"), 3),
     "end": (txn.EndTxnRequest(transactional_id="open"), 3),
     "produce": (produce(batch(OLD)), 9),
+    "first batch": (produce(batch(OLD, 3, 10)), 9),
+    "producer id": (txn.InitProducerIdRequest(), 4),
+    "offsets in a transaction": (_commit_in_transaction(), 3),
+    "new topic": (CreateTopicsRequest(), 6),
     "commit": (_commit(), 8),
+    "heartbeat of KIP-848": (Beat(group_id="g"), 1),
     "join": (group.JoinGroupRequest(group_id="g"), 5),
     "heartbeat": (group.HeartbeatRequest(group_id="g"), 4),
 }
-_WRITES = ["new transaction", "open transaction", "end", "produce"]
+_WRITES = list(_KINDS)[: list(_KINDS).index("commit")]
 
 
 @pytest.mark.parametrize(
@@ -171,7 +201,7 @@ _WRITES = ["new transaction", "open transaction", "end", "produce"]
         ("PREPARING", []),
         ("DRAINING", ["new transaction"]),
         *((phase, _WRITES) for phase in ("HOLDING", "COMMITTING", "ROLLING_BACK", "REVERSING")),
-        ("COPYING_GROUPS", [*_WRITES, "commit", "join"]),
+        ("COPYING_GROUPS", [*_WRITES, "commit", "heartbeat of KIP-848", "join"]),
         ("SETTLING", []),
     ],
 )
@@ -182,6 +212,24 @@ def test_what_each_phase_holds(phase, held):
     assert [name for name, talk in talks.items() if talk.is_held] == held
     route.follow(orders("READY"))
     assert all(talks[name].wake().sent is not None for name in held)
+
+
+@pytest.mark.parametrize("name", _WRITES)
+def test_each_write_counts_as_in_flight_for_a_hold(name):
+    route = route_with(sequences=LAST)
+    route.holds.in_flight[Talk(route, *_KINDS[name]).step.kind] += 1
+    route.follow(orders("HOLDING"))
+    assert not route.confirms
+
+
+def test_a_transaction_that_has_a_partition_may_add_more_while_new_ones_are_held():
+    route, kind = route_with(), txn.AddPartitionsToTxnResponse
+    topic = kind.AddPartitionsToTxnTopicResult(
+        results_by_partition=[kind.AddPartitionsToTxnTopicResult.AddPartitionsToTxnPartitionResult()]
+    )
+    Talk(route, _add_partitions(), 3).respond(kind(results_by_topic_v3_and_below=[topic]))
+    route.follow(orders("DRAINING"))
+    assert not Talk(route, _add_partitions(), 3).is_held
 
 
 def test_a_transaction_is_open_from_its_first_accepted_request_to_its_end():
@@ -257,11 +305,13 @@ def test_a_batch_that_the_old_cluster_has_is_acknowledged_and_not_written(versio
     assert _errors(talk.respond(produced({1: 0}))) == {0: Code.DUPLICATE_SEQUENCE_NUMBER, 1: 0}
 
 
-def test_no_batch_overtakes_the_first():
-    route, second = route_with(sequences=LAST), produce(batch(OLD, 3, 11))
-    Talk(route, produce(batch(OLD, 3, 10)), 9).respond(produced({0: Code.NOT_LEADER_OR_FOLLOWER}))
+@pytest.mark.parametrize("name", [None, "x"], ids=["idempotent", "transactional"])
+def test_no_batch_overtakes_the_first(name):
+    route = route_with(sequences=LAST)
+    first, second = (produce(batch(OLD, 3, sequence), name=name) for sequence in (10, 11))
+    Talk(route, first, 9).respond(produced({0: Code.NOT_LEADER_OR_FOLLOWER}))
     assert _errors(Talk(route, second, 9)) == {0: Code.NOT_LEADER_OR_FOLLOWER}
-    Talk(route, produce(batch(OLD, 3, 10)), 9).respond(produced({0: 0}))
+    Talk(route, first, 9).respond(produced({0: 0}))
     route.follow(orders(sequences=LAST))
     assert Talk(route, second, 9).sent is not None
 
@@ -281,6 +331,16 @@ def test_a_moved_transactional_producer_continues_with_the_new_pair_from_sequenc
     added = Talk(route, _add_partitions(), 3).sent
     assert (added.v3_and_below_producer_id, added.v3_and_below_producer_epoch) == (8, 1)
     assert _written(Talk(route, produce(batch(OLD, 3, 10), batch(OLD, 3, 0), name="x"), 9)) == [(8, 1, 0), (8, 1, 0)]
+
+
+@pytest.mark.parametrize(
+    "kind", [txn.InitProducerIdRequest, txn.AddOffsetsToTxnRequest, txn.TxnOffsetCommitRequest, txn.EndTxnRequest]
+)
+def test_each_request_of_a_moved_transactional_producer_has_the_new_pair(kind):
+    sent = Talk(
+        route_with(transactional_ids=MOVED), kind(transactional_id="x", producer_id=OLD, producer_epoch=3), 3
+    ).sent
+    assert (sent.producer_id, sent.producer_epoch) == (8, 1)
 
 
 def test_a_zombie_is_not_translated_and_a_new_producer_has_its_own_pair():
@@ -327,6 +387,25 @@ def test_a_classic_guest_commits_as_the_seat_and_joins_with_a_new_id():
     join.respond(group.JoinGroupResponse(error_code=Code.MEMBER_ID_REQUIRED, member_id="new"))
     assert (join.sent.member_id, route.arrived_guests) == ("new", {"guest"})
     assert not join.respond(group.JoinGroupResponse(member_id="new")).got(group.JoinGroupResponse).error_code
+
+
+@pytest.mark.parametrize("error", [Code.UNKNOWN_MEMBER_ID, Code.ILLEGAL_GENERATION])
+@pytest.mark.parametrize("member", ["guest", "other"])
+def test_a_classic_guest_keeps_its_partitions_if_it_commits_after_the_seat_has_left(member, error):
+    topic = group.OffsetCommitResponse.OffsetCommitResponseTopic
+    refused = group.OffsetCommitResponse(
+        topics=[topic(partitions=[topic.OffsetCommitResponsePartition(error_code=error)])]
+    )
+    route = route_with(handovers=_handover(is_complete=True))
+    got = Talk(route, _commit(member), 8).respond(refused).got(group.OffsetCommitResponse)
+    assert got.topics[0].partitions[0].error_code == (Code.REBALANCE_IN_PROGRESS if member == "guest" else error)
+
+
+@pytest.mark.parametrize(("member", "sent"), [("guest", (None, -1)), ("other", ("other", 4))])
+def test_a_guest_reads_its_offsets_without_its_member_id(member, sent):
+    asked = group.OffsetFetchRequest.OffsetFetchRequestGroup(group_id="g", member_id=member, member_epoch=4)
+    (got,) = Talk(route_with(handovers=_handover()), group.OffsetFetchRequest(groups=[asked]), 9).sent.groups
+    assert (got.member_id, got.member_epoch) == sent
 
 
 def test_a_static_guest_arrives_only_at_its_coordinator():
@@ -392,6 +471,11 @@ def test_the_preparation_lasts_until_all_heartbeats_are_frequent():
     assert (interval(), route.confirms) == (300, False)
     now[0] += 5
     assert route.confirms
+    route.follow(orders("SETTLING", generation=3))
+    route.follow(orders(generation=3))
+    assert interval() == 300
+    now[0] += 10
+    assert interval() == 5000
 
 
 def test_a_member_whose_session_ended_before_the_switchover_gets_no_fatal_error():
