@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE, wait_until
 
 _READY = "Serving the route"
 
@@ -31,6 +31,10 @@ class GatewayProcess:
     @property
     def running(self):
         return self._process is not None and self._process.poll() is None
+
+    def stop(self):
+        self._process.terminate()
+        assert self._process.wait(PATIENCE) == 0, self.log()
 
     def kill(self):
         if self._process is not None:
