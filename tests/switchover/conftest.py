@@ -17,12 +17,13 @@ def new_drill(log_directory):
     """Provide a function that starts an engine between two clusters. Call `link` next."""
     with ExitStack() as stack:
 
-        def create(remote, local, engine_class=EngineProcess):
+        def create(remote, local, engine_class=EngineProcess, *, local_bootstrap="", settings=None, **options):
             name = f"drill-{secrets.token_hex(4)}"
             directory = log_directory / name
             directory.mkdir()
             later = stack.enter_context(ExitStack())  # Topics are deleted when nothing uses them any more.
-            engine = engine_class(local.bootstrap_servers, directory, settings=_ENGINE_SETTINGS)
+            settings = _ENGINE_SETTINGS | (settings or {})
+            engine = engine_class(local_bootstrap or local.bootstrap_servers, directory, settings=settings, **options)
             stack.callback(engine.close)
             engine.start()
             drill = Drill(name, remote, local, engine, directory, later)

@@ -1,25 +1,33 @@
-"""The engine, which suspends itself once when it has stored a phase of a route: `python stopping_engine.py PHASE serve ...`.
+"""The engine, which suspends itself when it has stored a phase of a route: `python stopping_engine.py FILE serve ...`.
 
-Most phases last only milliseconds, so a test could not hit them from outside.
+Most phases last only milliseconds, so a test could not hit them from outside. The file names the phase, and is removed at
+the stop. While it names ROLLING_BACK, the point of no return cannot be stored, so that the test has time to cancel.
 """
 
 import asyncio
 import os
 import signal
 import sys
+from pathlib import Path
 
 from clusterlink_engine.cli.main import main
+from clusterlink_engine.errors import StateUnavailableError
+from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Route, RoutePhase
 from clusterlink_engine.state.topic import StateTopic
 
 
-def arm(phase):
+def arm(file):
     write = StateTopic.write
 
     async def stopping(self, changes):
+        phase = RoutePhase(file.read_text()) if file.exists() else None
+        is_sealing = any(isinstance(one, MirrorTopic) and one.phase is Phase.SEALING for one in changes.values())
+        if is_sealing and phase is RoutePhase.ROLLING_BACK:
+            raise StateUnavailableError("The test wants a rollback.")
         await write(self, changes)
-        if any(isinstance(record, Route) and record.phase is phase for record in changes.values()):
-            StateTopic.write = write
+        if any(isinstance(one, Route) and one.phase is phase for one in changes.values()):
+            file.unlink()
             if phase is RoutePhase.PREPARING:  # The call that has started it still needs its response.
                 asyncio.get_running_loop().call_later(0.1, os.kill, os.getpid(), signal.SIGSTOP)
             else:
@@ -29,5 +37,5 @@ def arm(phase):
 
 
 if __name__ == "__main__":
-    arm(RoutePhase(sys.argv[1]))
+    arm(Path(sys.argv[1]))
     sys.exit(main(sys.argv[2:]))

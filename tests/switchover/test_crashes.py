@@ -1,83 +1,209 @@
-"""The engine or a gateway is killed in each phase. The switchover completes or rolls back, and the applications go on."""
+"""The engine, a gateway or a broker is killed in each phase. The switchover completes or rolls back, and no record is lost.
 
+The same applications live through all crashes of a test, so each switchover also shows that the crash before it has left
+nothing in the way. `-s` shows the results and the pauses.
+"""
+# ruff: noqa: T201 - the figures are printed
+
+import os
 import signal
 import sys
+import time
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
 import psutil
 import pytest
+from kafka.protocol.metadata.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 
+from clusterlink_engine.admin.group_membership import GROUP, TRANSACTION
+from clusterlink_engine.devkit import kafka
 from clusterlink_engine.model.routes import IRREVERSIBLE, RoutePhase
+from clusterlink_engine.model.topic_settings import BLOCK
+from clusterlink_proto import rpc, v1
+from clusterlink_proto.channel import open_channel
+from tests.support import raw, topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
-from tests.switchover import roles
+from tests.switchover import judge, roles
 from tests.switchover.applications import Java, Librdkafka
+from tests.switchover.drill import ROUTE
 
 pytestmark = pytest.mark.slow
 
 _ROLES = (roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.COPY, roles.EAGER, roles.KIP_848)
-_PHASES = [phase for phase in RoutePhase if phase not in (RoutePhase.READY, RoutePhase.ROLLING_BACK)]
+_ALL_PHASES = [phase for phase in RoutePhase if phase is not RoutePhase.READY]
+_PHASES = [RoutePhase(name) for name in os.environ.get("CLUSTERLINK_TEST_PHASES", "").split()] or _ALL_PHASES
+_OTHER = {"remote": "local", "local": "remote"}
 
 
 class StoppingEngine(EngineProcess):
-    """Engine whose first process suspends itself in a phase."""
+    """Engine that suspends itself in a phase."""
 
-    def __init__(self, phase, *arguments, **options):
-        super().__init__(*arguments, **options)
-        self._phase = phase
+    @property
+    def _phase_file(self):
+        return self.config_file.with_name("phase")
 
     @property
     def command(self):
         usual = super().command
-        if self._phase is None:
-            return usual
-        return [
-            sys.executable,
-            "-P",
-            Path(__file__).with_name("stopping_engine.py"),
-            self._phase,
-            *usual[usual.index("serve") :],
-        ]
+        program = Path(__file__).with_name("stopping_engine.py")
+        return [sys.executable, "-P", program, self._phase_file, *usual[usual.index("serve") :]]
 
-    def start(self):
-        super().start()
-        self._phase = None
+    def stop_in(self, phase):
+        self._phase_file.with_suffix(".new").write_text(phase)
+        self._phase_file.with_suffix(".new").rename(self._phase_file)
 
+    def wait_until_stopped(self):
+        process = psutil.Process(self.pid)
+        wait_until(lambda: process.status() == psutil.STATUS_STOPPED, 60, "the engine to reach the phase", 0.01)
 
-def _kill_engine(drill):
-    drill.engine.kill()
-    drill.engine.start()
+    def go_on(self):
+        os.kill(self.pid, signal.SIGCONT)
 
 
-def _kill_gateway(drill):
-    drill.gateways[0].kill()
-    psutil.Process(drill.engine.pid).send_signal(signal.SIGCONT)
-    drill.gateways[0].start()
+# Victims. Each is chosen before the switchover. It yields the function that kills it, and is left when the route is READY.
 
 
-@pytest.mark.parametrize("phase", _PHASES)
-@pytest.mark.parametrize("kill", [_kill_engine, _kill_gateway], ids=["engine", "gateway"])
-def test_no_record_is_lost_if_a_process_is_killed(new_drill, source_cluster, destination_cluster, kill, phase):
-    drill = new_drill(source_cluster, destination_cluster, partial(StoppingEngine, phase))
+@contextmanager
+def _engine(drill, _phase, _old):
+    def kill():
+        drill.engine.kill()
+        drill.engine.start()
+
+    yield kill
+
+
+@contextmanager
+def _gateway(drill, _phase, _old):
+    def kill():
+        drill.gateways[0].kill()
+        drill.engine.go_on()
+        drill.gateways[0].start()
+
+    yield kill
+
+
+@contextmanager
+def _broker(drill, phase, old, *, is_old):
+    """Leave the broker dead until the switchover has ended."""
+    cluster = drill.clusters[old if is_old else _OTHER[old]]
+    node = cluster.nodes[_needed_broker(drill, cluster, phase) - 1]
+
+    def kill():
+        node.kill()
+        drill.engine.go_on()
+
+    yield kill
+    node.start()
+    wait_until(partial(_is_in_sync, cluster), 120, "all replicas to be in sync", 0.5)
+
+
+def _needed_broker(drill, cluster, phase):
+    """Return the id of a broker that the step of a phase needs: a coordinator of the copy loop, or a leader."""
+    if phase in (RoutePhase.PREPARING, RoutePhase.COPYING_GROUPS, RoutePhase.SETTLING):
+        request = FindCoordinatorRequest(key=f"{drill.name}-librdkafka-copy", key_type=GROUP)
+    elif phase is RoutePhase.DRAINING:
+        request = FindCoordinatorRequest(key=f"{drill.name}-librdkafka-copy-0", key_type=TRANSACTION)
+    else:
+        return topics.leaders(cluster.bootstrap_servers, drill.inputs[0])[0]
+    with raw.Connection("127.0.0.1", cluster.nodes[0].port) as broker:
+        return wait_until(lambda: max(broker.call(request, FindCoordinatorResponse, 2).node_id, 0), 60, "a coordinator")
+
+
+def _is_in_sync(cluster):
+    found = topics.admin(cluster.bootstrap_servers).list_topics(timeout=10).topics.values()
+    return all(len(one.isrs) == len(cluster.nodes) for topic in found for one in topic.partitions.values())
+
+
+# The drill.
+
+
+def _switch_until(drill, phase, old):
+    """Start a switchover, and wait until the engine has suspended itself in a phase."""
+    drill.engine.stop_in(phase)
+    # A new gateway knows a member of a group only after its next heartbeat, and the checks refuse until then.
+    wait_until(lambda: drill.command(_OTHER[old], "--no-wait"), 60, "the checks to pass", 0.5)
+    if phase is not RoutePhase.ROLLING_BACK:
+        drill.engine.wait_until_stopped()
+        return
+    # The hardest rollback has to end the block of the producers.
+    settings = partial(topics.settings, drill.clusters[old].bootstrap_servers, drill.inputs[0])
+    wait_until(lambda: BLOCK.items() <= settings().items(), 60, "the block of the producers", 0.2)
+    with open_channel(drill.engine.endpoint) as channel:
+        cancel = rpc.Stub(channel, v1.DESCRIPTOR, "RouteService").CancelSwitchover
+        call = cancel.future(v1.CancelSwitchoverRequest(name=ROUTE))
+        drill.engine.wait_until_stopped()
+        call.cancel()
+
+
+def _expected(phase, old):
+    completed, rolled_back = ("COMPLETED", _OTHER[old]), ("ROLLED_BACK", old)
+    if phase is RoutePhase.ROLLING_BACK:
+        return [rolled_back]
+    return [completed] if phase in IRREVERSIBLE else [completed, rolled_back]
+
+
+def _faults_so_far(drill, applications, side):
+    """Judge the records that the applications have handled by now. They go on working."""
+    events = [event for each in applications for event in each.events() if event.kind in ("acknowledged", "read")]
+    drill.wait_for_progress()  # Until then, an open transaction can hide records.
+    log = [record for topic in drill.inputs for record in drill.log(side, topic)]
+    faults = []
+    for name, role in (item for each in applications for item in each.roles.items()):
+        records = [event.record for event in events if event.role == name]
+        if role.writes:
+            values = {record.value for record in records}
+            found = judge.of_writer(name, records, [record for record in log if record.value in values])
+        else:
+            ends = {record[:2]: record.offset for record in sorted(records)}
+            found = judge.of_reader(records, [record for record in log if record.offset <= ends.get(record[:2], -1)])
+        faults += [f"{name}: {fault}" for fault in found]
+    return faults
+
+
+def _crash_in_each_phase(drill, victim, java_roles=_ROLES):
     drill.link()
     drill.serve()
-    drill.start(Librdkafka(_ROLES, drill.directory), Java("4.4.0", _ROLES, drill.directory))
-    with drill.measuring():
-        drill.command("local", "--no-wait")
-        engine = psutil.Process(drill.engine.pid)
-        wait_until(lambda: engine.status() == psutil.STATUS_STOPPED, 60, f"the phase {phase}", 0.01)
-        kill(drill)
-        wait_until(lambda: drill.route()["phase"] == "READY", 120, "the switchover to end", 0.3)
-    route = drill.route()
-    outcome = route["switchover"]["result"], route["active"]
-    print(phase, *outcome, route["switchover"])  # noqa: T201 - with the figures
-    completed, rolled_back = ("COMPLETED", "LOCAL"), ("ROLLED_BACK", "REMOTE")
-    assert outcome in ([completed] if phase in IRREVERSIBLE else [completed, rolled_back])
+    applications = Librdkafka(_ROLES, drill.directory), Java("4.4.0", java_roles, drill.directory)
+    drill.start(*applications)
+    side = "remote"
+    for phase in _PHASES:
+        began, old = time.monotonic(), side
+        with victim(drill, phase, old) as kill, drill.measuring():
+            _switch_until(drill, phase, old)
+            kill()
+            wait_until(lambda: drill.route()["phase"] == "READY", 120, "the switchover to end", 0.5)
+        route = drill.route()
+        switchover, side = route["switchover"], route["active"].lower()
+        facts = [switchover[key] for key in ("result", "pause_ms", "message", "warnings")]
+        print(f"{phase} on the way from {old}, {time.monotonic() - began:.0f} s:", *facts, flush=True)
+        assert (switchover["result"], side) in _expected(phase, old), phase
+        assert not _faults_so_far(drill, applications, side), phase
+    drill.switch(_OTHER[side])
+    drill.finish(_OTHER[side], allows_errors=True)
 
-    # The crash has left nothing behind that is in the way of the next switchover.
-    side = "remote" if outcome == completed else "local"
-    # A new gateway knows a member of a group only after its next heartbeat, and the checks refuse until then.
-    wait_until(lambda: drill.command(side, "--dry-run"), 60, "the checks to pass", 0.5)
-    drill.switch(side)
-    drill.finish(side, allows_errors=True)
+
+@pytest.mark.parametrize("victim", [_engine, _gateway], ids=["engine", "gateway"])
+def test_no_record_is_lost_if_a_process_is_killed(new_drill, source_cluster, destination_cluster, victim):
+    _crash_in_each_phase(new_drill(source_cluster, destination_cluster, StoppingEngine), victim)
+
+
+@pytest.fixture(scope="module")
+def replicated_clusters(log_directory):
+    settings = {"broker.session.timeout.ms": 4000, "min.insync.replicas": 2}
+    clusters = [
+        kafka.KafkaCluster(nodes=3, settings=settings, name=f"crashing-{side}", log_directory=log_directory)
+        for side in _OTHER
+    ]
+    with kafka.running(*clusters):
+        yield clusters
+
+
+@pytest.mark.kafka
+@pytest.mark.parametrize("is_old", [True, False], ids=["old", "new"])
+def test_no_record_is_lost_if_a_broker_is_killed(replicated_clusters, new_drill, is_old):
+    # The engine has to outlast the change of its own group coordinator.
+    drill = new_drill(*replicated_clusters, StoppingEngine, settings={"replication": {"session_ms": 30_000}})
+    _crash_in_each_phase(drill, partial(_broker, is_old=is_old), java_roles=(roles.IDEMPOTENT, roles.COPY))
