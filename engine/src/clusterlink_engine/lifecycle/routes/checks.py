@@ -126,10 +126,11 @@ class Checks:
         found = {}
         for mirror in route.mirrors_among(self._state.mirrors.values()):
             if (entered := self._state_tracker.mirror(mirror)) is not None:
-                lags = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
-                found[mirror.name] = TopicFacts(
-                    entered.state, total(map(lags.get, range(mirror.partition_count)), _now())
-                )
+                statuses = self._coordinator.statuses(mirror.name)
+                # Records behind an open transaction are no backlog, and the transaction has a finding of its own.
+                held = {index for index, status in statuses.items() if status.is_held}
+                lags = [lag for index, lag in self._lags.of(mirror, statuses).items() if index not in held]
+                found[mirror.name] = TopicFacts(entered.state, total(lags, _now()))
         return found
 
     async def _usage(self, route: Route, active: Cluster, listed: Sequence[ListedGroup]) -> Usage:
