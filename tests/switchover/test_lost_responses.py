@@ -1,0 +1,125 @@
+"""Rules 7a and 7b on real brokers: acknowledgements are lost before a switchover, and the first batch after it is refused.
+
+A killed gateway loses an acknowledgement only by chance, so a proxy in front of the gateway does it on purpose.
+"""
+
+import asyncio
+import struct
+from contextlib import ExitStack, suppress
+
+import pytest
+from confluent_kafka import Producer
+
+from clusterlink_engine.devkit import ports
+from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.framing import SIZE
+from tests.support import topics
+from tests.support.proxy import PRODUCE, Proxy, read_frame
+from tests.support.schemas import Codec
+from tests.support.waiting import wait_until
+from tests.switchover.drill import LINK, ROUTE
+from tests.switchover.gateway import GatewayProcess
+
+pytestmark = pytest.mark.slow
+
+
+class _Saboteur(Proxy):
+    """Proxy that finds the requests for its faults by the value of a record. Each fault happens once.
+
+    Attributes:
+        loses_from: Value from which on the responses of a connection are dropped. It stays open.
+        refuses: Value whose request is refused as by a former leader, when the next request has been sent.
+    """
+
+    loses_from = refuses = b"no such value"
+
+    async def _connect(self, reader, writer):
+        gateway_reader, gateway = await asyncio.open_connection("127.0.0.1", self._target)
+        is_losing = False
+
+        async def pass_requests():
+            nonlocal is_losing
+            while True:
+                frame = await read_frame(reader)
+                if self.loses_from in frame:
+                    is_losing, self.loses_from = True, _Saboteur.loses_from
+                elif self.refuses in frame:
+                    self.refuses, self.faults = _Saboteur.refuses, self.faults + 1
+                    refusal, frame = _refusal(frame), await read_frame(reader)
+                    writer.write(refusal)
+                gateway.write(frame)
+
+        async def pass_responses():
+            while True:
+                frame = await read_frame(gateway_reader)
+                self.faults += is_losing
+                if not is_losing:
+                    writer.write(frame)
+
+        both = [asyncio.create_task(pass_requests()), asyncio.create_task(pass_responses())]
+        try:
+            with suppress(OSError, asyncio.IncompleteReadError):
+                await asyncio.gather(*both)
+        finally:
+            gateway.close()
+            for task in both:
+                task.cancel()
+
+
+def _refusal(frame):
+    key, version, _, id_size = struct.unpack_from(">hhih", frame, SIZE.size)
+    assert key == PRODUCE
+    codec = Codec("ProduceResponse", version)
+    request = Codec("ProduceRequest", version).decode(frame[14 + id_size + codec.is_flexible :])
+    response = (
+        frame[8:12] + b"\0" * codec.is_flexible + codec.encode(codec.respond(request, Code.NOT_LEADER_OR_FOLLOWER))
+    )
+    return SIZE.pack(len(response)) + response
+
+
+def test_batches_in_doubt_and_a_refused_first_batch_are_written_once_and_in_order(
+    new_drill, source_cluster, destination_cluster
+):
+    drill = new_drill(source_cluster, destination_cluster)
+    drill.link()
+    advertised, listening = ports.free_ports(2), ports.free_ports(2)
+    drill.engine.run("route", "create", ROUTE, "--link", LINK, "--advertise", f"127.0.0.1:{advertised.start}")
+    drill.gateways.append(
+        GatewayProcess(ROUTE, "gateway", f"127.0.0.1:{listening.start}", drill.engine, drill.directory)
+    )
+    drill.gateways[0].start()
+    topic, sent, errors = drill.inputs[0], [], []
+
+    def send(count):
+        for _ in range(count):
+            sent.append(f"<record {len(sent)}>")
+            producer.produce(topic, sent[-1], partition=0, on_delivery=lambda error, _: errors.append(error))
+
+    with ExitStack() as stack:
+        bootstrap, saboteur = (
+            stack.enter_context(_Saboteur(port, 0, own_port=own))
+            for port, own in zip(listening, advertised, strict=True)
+        )
+        settings = {"enable.idempotence": True, "batch.num.messages": 1, "log_level": 0}
+        producer = Producer({"bootstrap.servers": bootstrap.bootstrap_servers, **settings})
+        send(1)
+        assert producer.flush(60) == 0
+        for old, new in (("remote", "local"), ("local", "remote")):
+            saboteur.faults, saboteur.loses_from = 0, f"<record {len(sent)}>".encode()
+            send(3)
+            ends = {0: len(sent), 1: 0}
+            servers = drill.clusters[old].bootstrap_servers
+            wait_until(
+                lambda at=servers, ends=ends: topics.log_ends(at, topic) == ends, 60, "the unacknowledged writes"
+            )
+            drill.command(new)
+            assert producer.flush(60) == 0
+            assert saboteur.faults >= 3
+            assert [record.value for record in drill.log(new, topic)] == sent, "rule 7a"
+
+            saboteur.faults, saboteur.refuses = 0, f"<record {len(sent)}>".encode()
+            send(4)
+            assert producer.flush(60) == 0
+            assert saboteur.faults == 1
+            assert [record.value for record in drill.log(new, topic)] == sent, "rule 7b"
+    assert errors == [None] * len(sent)
