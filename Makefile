@@ -70,7 +70,7 @@ test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without th
 test-all: setup $(ENGINE) ## Runs all tests, the slow ones too.
 	$(PYTEST) $(SIDE_BY_SIDE) $(ARGS)
 
-demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirror in about a minute.
+demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirror in about a minute; ARGS=--switchover moves running clients.
 	$(BIN)/clusterlink demo $(ARGS)
 
 bench: setup compile ## Measures the engine beside MirrorMaker 2 and the machine's limits; CASE=w1 for one case (docs/explanation/benchmarks.md).

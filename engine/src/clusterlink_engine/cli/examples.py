@@ -108,7 +108,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink convert source-connector.json checkpoint-connector.json > main.tf",
         "clusterlink convert terraform.tfstate > links.tf",
     ),
-    "demo": ("clusterlink demo", "clusterlink demo --keep"),
+    "demo": ("clusterlink demo", "clusterlink demo --keep", "clusterlink demo --switchover"),
     "completion": (
         "clusterlink completion bash > ~/.local/share/bash-completion/completions/clusterlink",
         'clusterlink completion zsh > "${fpath[1]}/_clusterlink"',

@@ -165,6 +165,12 @@ def _demo(parser: Parser) -> None:
     parser.add_argument(
         "--keep", action="store_true", help="keep everything running until Ctrl-C, and print the addresses"
     )
+    parser.add_argument(
+        "--switchover",
+        action="store_true",
+        help="instead, move running applications to the other cluster and back, and compare their records; "
+        "uses the command line",
+    )
     parser.set_defaults(run=_run_demo)
 
 
@@ -218,4 +224,4 @@ def _print_key(_: argparse.Namespace) -> int:
 def _run_demo(options: argparse.Namespace) -> int:
     from clusterlink_engine.devkit import demo
 
-    return demo.run(keep=options.keep)
+    return demo.run(keep=options.keep, switchover=options.switchover)

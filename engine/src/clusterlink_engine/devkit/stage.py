@@ -1,0 +1,182 @@
+"""What both demos run on: two Kafka clusters, the engine, its command line, and further processes."""
+
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from functools import cached_property
+from pathlib import Path
+
+from confluent_kafka.admin import AdminClient
+from confluent_kafka.cimpl import NewTopic
+
+from clusterlink_engine.devkit import guard, kafka, prepared
+from clusterlink_engine.devkit.console import Console
+from clusterlink_engine.devkit.engine import EngineProcess
+
+TOPIC = "orders"
+PARTITIONS = 4
+LINK = "from-primary"
+
+_PROGRAM = "clusterlink_engine"
+_TAIL_LINES = 20
+
+# Brokers and clients share the machine, and can keep the engine from running for seconds.
+_ENGINE_SETTINGS = {"replication": {"session_ms": 10_000}}
+
+
+class DemoError(RuntimeError):
+    """A step of the demo failed. The message is for the user."""
+
+
+class Background:
+    """Python module that runs in a process of its own until the demo ends."""
+
+    def __init__(self, name: str, arguments: Sequence[str], directory: Path) -> None:
+        """Start the process. `arguments` begins with the module."""
+        self.name = name
+        self._output, self._log = (directory / f"{name}.{suffix}".replace(" ", "-") for suffix in ("out", "log"))
+        with self._output.open("wb") as output, self._log.open("wb") as log:
+            self._process = subprocess.Popen(
+                # Python ignores this -X option. The guard finds the process by it.
+                [sys.executable, "-X", f"demo={directory}", "-P", "-m", *arguments],
+                env=_environment(),
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=log,
+                start_new_session=True,
+            )
+
+    @property
+    def pid(self) -> int:
+        """Process id."""
+        return self._process.pid
+
+    def lines(self) -> list[str]:
+        """Return the complete lines that the process has printed.
+
+        Raises:
+            DemoError: The process has ended.
+        """
+        if (code := self._process.poll()) is not None:
+            tail = "\n".join(self._log.read_text(errors="replace").splitlines()[-_TAIL_LINES:])
+            raise DemoError(f'the process "{self.name}" ended with {code}; its log ends:\n{tail}')
+        return self._output.read_text().split("\n")[:-1]
+
+    def kill(self) -> None:
+        """Kill the process and wait for its end."""
+        self._process.kill()
+        self._process.wait()
+
+
+class Stage:
+    """Clusters and engine of a demo. The exit stack stops everything that is started here.
+
+    Attributes:
+        directory: Place for all files, which is removed at the end.
+    """
+
+    def __init__(self, console: Console, stack: ExitStack) -> None:
+        """Configure the clusters. Nothing runs before `start`."""
+        self.console = console
+        self.stack = stack
+        self.directory = guard.scratch_directory("demo")
+        stack.callback(guard.discard, self.directory)
+        self.source = kafka.KafkaCluster(name="source", log_directory=self.directory)
+        self.destination = kafka.KafkaCluster(name="destination", log_directory=self.directory)
+
+    @cached_property
+    def engine(self) -> EngineProcess:
+        """Engine of the destination cluster, which has an address only after `start`."""
+        return EngineProcess(self.destination.bootstrap_servers, self.directory, settings=_ENGINE_SETTINGS)
+
+    def start(self) -> None:
+        """Run the first two steps of a demo."""
+        with self.console.step("Two Kafka clusters"):
+            self._start_clusters()
+        with self.console.step("The engine, next to the destination cluster"):
+            self.console.command("clusterlink serve --config clusterlink.toml")
+            self.stack.enter_context(self.engine)
+            self.console.say(f"API at {self.engine.endpoint}")
+
+    def run(self, *arguments: str) -> str:
+        """Show and run a command of `clusterlink`, and return what it has printed.
+
+        Raises:
+            DemoError: The command failed.
+        """
+        result = subprocess.run(
+            [sys.executable, "-P", "-m", *self._announced(arguments)],
+            env=_environment(),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
+        if result.returncode:
+            raise DemoError(f"the command ended with {result.returncode}: {result.stdout.strip()}")
+        return result.stdout
+
+    def mirror(self, *link_options: str) -> None:
+        """Create the link and the mirror topic with the command line."""
+        remote = ("--remote-bootstrap-server", self.source.bootstrap_servers)
+        self.run("link", "create", LINK, *remote, "--include-groups", "*", *link_options)
+        self.run("mirror", "create", TOPIC, "--link", LINK)
+
+    def serve(self, name: str, *arguments: str) -> Background:
+        """Show and start a command of `clusterlink` that keeps running."""
+        return self.launch(name, *self._announced(arguments))
+
+    def launch(self, name: str, *arguments: str) -> Background:
+        """Start a Python module. `arguments` begins with the module."""
+        process = Background(name, arguments, self.directory)
+        self.stack.callback(process.kill)
+        return process
+
+    def stay(self, places: Mapping[str, str], commands: Sequence[str]) -> None:
+        """Print the addresses with further places, and commands of `clusterlink` to try. Then wait for Ctrl-C."""
+        engine = self.engine
+        print("\nEverything keeps running until you press Ctrl-C:\n")
+        for name, value in (
+            ("source", self.source.bootstrap_servers),
+            ("destination", self.destination.bootstrap_servers),
+            ("engine", f"{engine.endpoint} (gRPC), log {engine.log_file}"),
+            ("console", f"{engine.http_address} (open it in a browser)"),
+            *places.items(),
+        ):
+            print(f"   {name:12} {value}")
+        program = "clusterlink" if shutil.which("clusterlink") else Path(sys.executable).with_name("clusterlink")
+        print("\nTry these commands in another terminal:\n")
+        print(f"   export CLUSTERLINK_ENDPOINT={engine.endpoint}")
+        for command in ("status", *commands):
+            print(f"   {program} {command}")
+        print(flush=True)
+        signal.pause()
+
+    def _announced(self, arguments: Sequence[str]) -> list[str]:
+        """Show a command, and return the module and the arguments that run it against this engine."""
+        self.console.command(shlex.join(["clusterlink", *arguments]))
+        return [_PROGRAM, "--engine", self.engine.endpoint, *arguments]
+
+    def _start_clusters(self) -> None:
+        if not prepared.is_prepared(kafka.DEFAULT_VERSION):
+            self.console.say(
+                f"Kafka {kafka.DEFAULT_VERSION} is being downloaded. This happens only once and takes about a "
+                "minute ..."
+            )
+        self.stack.enter_context(kafka.running(self.source, self.destination))
+        for cluster in (self.source, self.destination):
+            self.console.say(f"{cluster.name:12} Kafka {cluster.version} at {cluster.bootstrap_servers}")
+        admin = AdminClient({"bootstrap.servers": self.source.bootstrap_servers, "log_level": 0})
+        admin.create_topics([NewTopic(TOPIC, num_partitions=PARTITIONS)])[TOPIC].result(30)
+        self.console.say(f'topic "{TOPIC}" with {PARTITIONS} partitions at the source, none at the destination')
+
+
+def _environment() -> dict[str, str]:
+    # A token or an address for the user's own engine must not reach this one.
+    return {name: value for name, value in os.environ.items() if not name.startswith("CLUSTERLINK_")}

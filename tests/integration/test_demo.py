@@ -1,0 +1,43 @@
+"""`clusterlink demo --switchover`, as a new user runs it. tests/packaging runs the demo without this option."""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import psutil
+import pytest
+
+from tests.support.waiting import PATIENCE, wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+
+
+def test_applications_move_there_and_back_and_ctrl_c_leaves_nothing(tmp_path: Path) -> None:
+    output, scratch = tmp_path / "output", tmp_path / "scratch"
+    scratch.mkdir()
+    command = [sys.executable, "-P", "-m", "clusterlink_engine", "demo", "--switchover", "--keep"]
+    # The variable is for the user's own engine, and would make each command of the demo fail.
+    environment = {**os.environ, "TMPDIR": str(scratch), "CLUSTERLINK_TOKEN": "not a token"}
+    with output.open("wb") as file, subprocess.Popen(command, env=environment, stdout=file, stderr=file) as demo:
+        try:
+            wait_until(lambda: "route describe apps" in output.read_text() or demo.poll() is not None, 400, "the demo")
+            printed = output.read_text()
+            assert demo.poll() is None, printed
+            started = psutil.Process(demo.pid).children(recursive=True)
+            demo.send_signal(signal.SIGINT)
+            assert demo.wait(PATIENCE) == 0, output.read_text()
+        finally:
+            demo.kill()
+
+    assert re.findall(r"The route apps has moved to the (\w+) cluster", printed) == ["local", "remote"]
+    applications = re.findall(r"(?m)^ +\S+ +(\d+) +\d+\.\d s +\d+\.\d s +0$", printed)
+    assert len(applications) == 4, printed
+    assert set(map(int, applications)) <= {process.pid for process in started}
+    ((written, read),) = re.findall(r"(?m)^ +all +([\d,]+) +([\d,]+) +0 +0 +0$", printed)
+    assert written == read
+    assert int(written.replace(",", "")) >= 2 * 3 * 200
+    assert [process for process in started if process.is_running()] == []
+    assert list(scratch.glob("clusterlink-demo-*")) == []

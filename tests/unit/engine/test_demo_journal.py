@@ -1,0 +1,34 @@
+"""Figures of the switchover demo, and its verdict."""
+
+import pytest
+
+from clusterlink_engine.devkit.journal import Entry, Kind, Tally, longest_pause
+
+
+@pytest.mark.parametrize(
+    ("written", "read", "expected", "is_exact"),
+    [
+        ("abc", "cab", Tally(3, 3, lost=0, doubled=0, unexpected=0), True),
+        ("abc", "ab", Tally(3, 2, lost=1, doubled=0, unexpected=0), False),
+        ("abc", "abccc", Tally(3, 5, lost=0, doubled=2, unexpected=0), False),
+        ("abc", "abcx", Tally(3, 4, lost=0, doubled=0, unexpected=1), False),
+        ("abc", "abb", Tally(3, 3, lost=1, doubled=1, unexpected=0), False),
+        ("", "", Tally(0, 0, lost=0, doubled=0, unexpected=0), False),
+    ],
+)
+def test_only_each_record_once_is_exact(written: str, read: str, expected: Tally, is_exact: bool) -> None:
+    tally = Tally.of(written, read)
+    assert (tally, tally.is_exact) == (expected, is_exact)
+
+
+def test_a_pause_ends_only_with_a_record() -> None:
+    entries = [Entry(at, Kind.RECORD, "") for at in (0, 10, 11, 14, 15, 30)]
+    entries.insert(3, Entry(12.5, Kind.IDLE, ""))
+    assert longest_pause(entries, 9, 16) == 3
+    assert longest_pause(entries, 9, 20) == 5
+    assert longest_pause([], 9, 20) == 11
+
+
+@pytest.mark.parametrize(("text", "kept"), [("", ""), ("an error\nof two lines", "an error of two lines")])
+def test_an_entry_is_one_line(text: str, kept: str) -> None:
+    assert Entry.parse(Entry(1.5, Kind.ERROR, text).line()) == Entry(1.5, Kind.ERROR, kept)
