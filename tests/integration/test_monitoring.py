@@ -63,10 +63,11 @@ def test_every_panel_has_data_and_a_silent_source_is_an_alert(
     groups.commit(source, f"{topic_name}-group", good, {0: 7})
     engine = start_engine()
     sync = v1.ConsumerOffsetSync(enable=True, interval_ms=1000, group_filters=[v1.Filter(name=f"{topic_name}-group")])
-    engine.create_link("link", source, consumer_offset_sync=sync)
+    engine.create_link("link", source, consumer_offset_sync=sync, mode=v1.LINK_MODE_BIDIRECTIONAL)
     for name in (good, failed, late):
         engine.create_mirror("link", name)
         engine.wait_until_caught_up(name, source_cluster)
+    engine.run("route", "create", "apps", "--link", "link", "--advertise", "127.0.0.1:9192", "--topic", good)
 
     # The alerts of the installation, which need not last here.
     rules = tmp_path / "alerts.yaml"

@@ -210,6 +210,7 @@ def _overview() -> list[stat.Panel | table.Panel]:
                 ("alertstate", "State"),
                 ("link", "Link"),
                 ("topic", "Mirror topic"),
+                ("route", "Route"),
                 ("task", "Task"),
                 ("instance", "Process"),
             ],
@@ -364,6 +365,33 @@ def _sync_tasks() -> list[timeseries.Panel]:
     ]
 
 
+def _routes() -> list[timeseries.Panel | table.Panel]:
+    def latest(metric: str, *labels: str) -> str:
+        return f"max by ({', '.join(('link', 'route', *labels))}) ({metric}{{{_LINK}}})"
+
+    return [
+        _list(
+            "Routes",
+            "The cluster that the clients of each route use. The phase is READY unless a switchover runs.",
+            [("", "", latest("clusterlink_route_phase", "active", "phase"))],
+            [("route", "Route"), ("link", "Link"), ("active", "Active cluster"), ("phase", "Phase")],
+            nothing="There are no routes.",
+            width=8,
+        ),
+        _graph(
+            "Active cluster",
+            "1 for the cluster that the clients of a route use. It changes with each completed switchover.",
+            [(latest("clusterlink_route_phase", "active"), "{{route}}: {{active}}")],
+        ),
+        _graph(
+            "Silent gateways",
+            "Gateways that have ended or cannot reach the engine. They prevent a switchover. "
+            "`clusterlink route describe ROUTE` names them.",
+            [(latest("clusterlink_route_silent_gateways"), "{{route}}")],
+        ),
+    ]
+
+
 def _processes() -> list[timeseries.Panel | table.Panel]:
     name = "{{instance}} {{worker}}"
     is_engine = f" and on (job, {_PROCESS}) clusterlink_leads{{{_JOB}}}"
@@ -445,6 +473,7 @@ def render() -> str:
         ("Mirror topics", _mirror_topics()),
         ("Sync tasks", _sync_tasks()),
         ("Engine processes", _processes()),
+        ("Routes", _routes()),
     ):
         board = board.with_row(dashboards.Row(title))
         for panel in panels:
