@@ -2,7 +2,6 @@
 
 import json
 import re
-import subprocess
 import tomllib
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -20,7 +19,7 @@ from tests.support import produce, rights, topics
 from tests.support.certificates import Authority
 from tests.support.engine import STATE_KEY
 from tests.support.equality import assert_becomes_equal
-from tests.support.kubernetes import ApiServer, api_server, needs_api_server, needs_helm
+from tests.support.kubernetes import ApiServer, api_server, needs_api_server, needs_helm, rendered, run_helm
 from tests.support.networks import Network, needs_networks
 from tests.support.pods import Manifest, Pod, Secrets, secrets_of
 from tests.support.waiting import wait_until
@@ -31,10 +30,6 @@ _ROOT = Path(__file__).parents[2]
 _EXAMPLES = sorted((_ROOT / "examples/helm").glob("*.yaml"))
 
 
-def _helm(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(["helm", *arguments], check=False, capture_output=True, text=True)
-
-
 @pytest.fixture(scope="module")
 def kubernetes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     with api_server(tmp_path_factory.mktemp("kubernetes")) as server:
@@ -43,7 +38,7 @@ def kubernetes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
 
 @pytest.mark.parametrize("values", _EXAMPLES, ids=lambda path: path.stem)
 def test_helm_finds_nothing_to_complain_about(values: Path) -> None:
-    result = _helm("lint", "--strict", CHART, "--values", values)
+    result = run_helm("lint", "--strict", CHART, "--values", values)
     assert result.returncode == 0, result.stdout + result.stderr
     assert "[WARNING]" not in result.stdout
 
@@ -52,11 +47,27 @@ def test_helm_finds_nothing_to_complain_about(values: Path) -> None:
 @pytest.mark.parametrize("values", _EXAMPLES, ids=lambda path: path.stem)
 def test_kubernetes_accepts_every_resource(kubernetes: ApiServer, values: Path) -> None:
     """Unknown fields and duplicate keys are errors. The definitions of the operators are their own."""
-    rendered = _helm("template", "clusterlink", CHART, "--values", values, "--kube-version", kubernetes.version)
-    assert rendered.returncode == 0, rendered.stderr
+    printed = run_helm("template", "clusterlink", CHART, "--values", values, "--kube-version", kubernetes.version)
+    assert printed.returncode == 0, printed.stderr
     command = ["kubectl", "create", "--dry-run=server", "--validate=strict", "--filename=-"]
-    accepted = kubernetes.run(*command, input=rendered.stdout).splitlines()
-    assert len(accepted) == rendered.stdout.count("\nkind: ")
+    accepted = kubernetes.run(*command, input=printed.stdout).splitlines()
+    assert len(accepted) == printed.stdout.count("\nkind: ")
+
+
+@needs_api_server
+@pytest.mark.parametrize(
+    "service",
+    [
+        {"type": "LoadBalancer", "port": 443, "externalTrafficPolicy": "Local", "loadBalancerSourceRanges": ["10.0.0.0/8"]},
+        {"type": "NodePort", "port": 30192},
+    ],
+    ids=lambda service: service["type"],
+)  # fmt: skip
+def test_kubernetes_accepts_gateways_for_other_machines(kubernetes: ApiServer, service: Manifest) -> None:
+    values = ("--values", _ROOT / "examples/helm/gateways.yaml")
+    manifests = rendered(*values, "--set-json", f"gateways.apps.service={json.dumps(service)}")
+    command = ["kubectl", "create", "--dry-run=server", "--validate=strict", "--filename=-"]
+    assert len(kubernetes.run(*command, input=yaml.safe_dump_all(manifests)).splitlines()) == len(manifests)
 
 
 @needs_api_server
@@ -65,15 +76,16 @@ def test_pods_are_admitted_at_the_strictest_level(kubernetes: ApiServer) -> None
     level = "pod-security.kubernetes.io/enforce=restricted"
     kubernetes.run("kubectl", "create", "namespace", "strict")
     kubernetes.run("kubectl", "label", "namespace", "strict", level)
-    kubernetes.run("kubectl", "create", "serviceaccount", "clusterlink", "--namespace=strict")
+    for account in ("clusterlink", "clusterlink-gateway-apps"):
+        kubernetes.run("kubectl", "create", "serviceaccount", account, "--namespace=strict")
     for values in _EXAMPLES:
-        (template,) = [
-            manifest["spec"]["template"]
-            for manifest in _rendered("--values", values)
-            if manifest["kind"] == "StatefulSet"
-        ]
-        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": values.stem}, "spec": template["spec"]}
-        kubernetes.run("kubectl", "create", "--namespace=strict", "--filename=-", input=json.dumps(pod))
+        stateful_sets = [manifest for manifest in rendered("--values", values) if manifest["kind"] == "StatefulSet"]
+        assert stateful_sets
+        for stateful_set in stateful_sets:
+            metadata = {"name": f"{values.stem}-{stateful_set['metadata']['name']}"}
+            spec = stateful_set["spec"]["template"]["spec"]
+            pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+            kubernetes.run("kubectl", "create", "--namespace=strict", "--filename=-", input=json.dumps(pod))
 
 
 @needs_api_server
@@ -108,17 +120,11 @@ def test_an_installation_can_be_changed_and_removed(kubernetes: ApiServer, tried
     ],
 )  # fmt: skip
 def test_wrong_values_are_refused_with_what_to_do(values: str, said: tuple[str, ...]) -> None:
-    result = _helm("template", "clusterlink", CHART, "--set", values)
+    result = run_helm("template", "clusterlink", CHART, "--set", values)
     assert result.returncode != 0
     printed = result.stderr.replace("/", ".")  # Helm 4 writes the place of a value as a path.
     for words in said:
         assert words in printed
-
-
-def _rendered(*arguments: str | Path) -> list[Manifest]:
-    result = _helm("template", "clusterlink", CHART, *arguments)
-    assert result.returncode == 0, result.stderr
-    return [manifest for manifest in yaml.safe_load_all(result.stdout) if manifest]
 
 
 @pytest.mark.parametrize(
@@ -131,7 +137,7 @@ def _rendered(*arguments: str | Path) -> list[Manifest]:
     ],
 )
 def test_the_protocol_fits_the_credentials_in_the_settings(values: str, protocol: str) -> None:
-    secrets = secrets_of(_rendered("--set", f"localCluster.bootstrapServers=dr:9092,{values}"))
+    secrets = secrets_of(rendered("--set", f"localCluster.bootstrapServers=dr:9092,{values}"))
     settings = tomllib.loads(secrets["clusterlink-settings"]["clusterlink.toml"])
     assert settings["local_cluster"]["security_protocol"] == protocol
 
@@ -140,7 +146,7 @@ def test_fields_of_the_service_monitor_replace_those_of_the_chart() -> None:
     """Except for the relabelings: without those of the chart, the alerts could not tell engines apart."""
     fields = "interval=60s,monitoring.serviceMonitor.endpoint.relabelings[0].action=drop"
     values = f"localCluster.bootstrapServers=dr:9092,monitoring.serviceMonitor.endpoint.{fields}"
-    manifests = _rendered("--set", values, "--set", "monitoring.serviceMonitor.enabled=true")
+    manifests = rendered("--set", values, "--set", "monitoring.serviceMonitor.enabled=true")
     (monitor,) = [manifest for manifest in manifests if manifest["kind"] == "ServiceMonitor"]
     (endpoint,) = monitor["spec"]["endpoints"]
     assert endpoint["interval"] == "60s"
@@ -153,7 +159,7 @@ def test_fields_of_the_service_monitor_replace_those_of_the_chart() -> None:
 def test_common_labels_are_everywhere_but_in_selectors() -> None:
     """Selectors of a StatefulSet cannot be changed, so an upgrade with another label would fail."""
     labels = "commonLabels.team=data,commonLabels.tier=a,podLabels.tier=b"
-    manifests = _rendered("--values", _ROOT / "examples/helm/open-api.yaml", "--set", labels)
+    manifests = rendered("--values", _ROOT / "examples/helm/open-api.yaml", "--set", labels)
     for manifest in manifests:
         assert manifest["metadata"]["labels"].items() >= {"team": "data", "tier": "a"}.items()
         assert "team" not in str(manifest["spec"].get("selector") if "spec" in manifest else "")
@@ -164,7 +170,7 @@ def test_common_labels_are_everywhere_but_in_selectors() -> None:
 
 @pytest.mark.parametrize(("version", "policy"), [("1.25.0", None), ("1.27.3-eks-1", "AlwaysAllow")])
 def test_pods_that_are_not_ready_do_not_prevent_the_drain_of_a_node(version: str, policy: str | None) -> None:
-    manifests = _rendered("--values", _ROOT / "examples/helm/strimzi.yaml", "--kube-version", version)
+    manifests = rendered("--values", _ROOT / "examples/helm/strimzi.yaml", "--kube-version", version)
     (budget,) = [manifest for manifest in manifests if manifest["kind"] == "PodDisruptionBudget"]
     assert budget["spec"].get("unhealthyPodEvictionPolicy") == policy
 
@@ -198,7 +204,7 @@ def test_a_single_pod_gets_company(start_cluster: Callable[..., KafkaCluster], t
     """
     cluster = start_cluster(listeners={"PODS": Listener("PLAINTEXT", advertised="dr-kafka-bootstrap:9092")})
     values = ("--values", _ROOT / "examples/helm/one-process.yaml")
-    before, after = _rendered(*values), _rendered(*values, "--set", "replicaCount=2,peers.certManager.enabled=true")
+    before, after = rendered(*values), rendered(*values, "--set", "replicaCount=2,peers.certManager.enabled=true")
     content = secrets_of(after)
     with ExitStack() as stack:
         network = stack.enter_context(Network().running())
@@ -243,7 +249,7 @@ def test_two_pods_share_the_work_over_tls(
     _grant(cluster, "CN=clusterlink")
 
     user = authority.issue("clusterlink")
-    manifests = _rendered("--values", _ROOT / "examples/helm/strimzi.yaml")
+    manifests = rendered("--values", _ROOT / "examples/helm/strimzi.yaml")
     content = {
         **secrets_of(manifests),
         "dr-cluster-ca-cert": {"ca.crt": authority.pem, "ca.p12": "a store", "ca.password": "of the store"},

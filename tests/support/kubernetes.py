@@ -13,8 +13,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+import yaml
 
 from clusterlink_engine.devkit import ports
+from engine.deploy.kubernetes.generate import CHART
+from tests.support.pods import Manifest
 from tests.support.waiting import wait_until
 
 _PROGRAMS = ("helm", "kube-apiserver", "kubectl", "etcd", "go")
@@ -35,6 +38,18 @@ _DEFINITIONS = {
         "example/prometheus-operator-crd/monitoring.coreos.com_prometheusrules.yaml",
     ),
 }
+
+
+def run_helm(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    """Run Helm without a cluster."""
+    return subprocess.run(["helm", *arguments], check=False, capture_output=True, text=True)
+
+
+def rendered(*arguments: str | Path) -> list[Manifest]:
+    """Return the resources of the chart for a release with the name clusterlink."""
+    result = run_helm("template", "clusterlink", CHART, *arguments)
+    assert result.returncode == 0, result.stderr
+    return [manifest for manifest in yaml.safe_load_all(result.stdout) if manifest]
 
 
 class ApiServer:

@@ -118,6 +118,124 @@ monitoring:
 # are stored in a Secret.
 settings: {}
 
+# Gateways by route, for example `apps: {engine: {tokenSecret: clusterlink-gateway-token}}`. An
+# entry can have all values of `gatewayDefaults`. Gateways need an API with a certificate.
+gateways: {}
+
+# Values of each entry of `gateways`, unless the entry sets them.
+gatewayDefaults:
+  # Name of the route. Default: the key of the entry.
+  route: ""
+  # Number of pods. Each one uses at most one core, and can serve any client.
+  replicaCount: 2
+  # Connection of the gateways to the API of the engine.
+  engine:
+    # Secret whose key `token` is a token with the role `gateway`. Its hash must be in `api.tokens`.
+    # Required, unless `settings.api.certificates` gives that role to the client certificate.
+    tokenSecret: ""
+    # Address `host:port` of the API. Default: the Service, as `RELEASE.NAMESPACE.svc:7171`. The
+    # certificate of the API must be valid for the host.
+    address: ""
+    # Secret whose key `ca.crt` is the CA of the API. Default: the Secret of the API, of which the
+    # gateways get only this key.
+    caSecret: ""
+    # Whether to trust the CAs in the image instead.
+    publicCa: false
+    # Secret with `tls.crt` and `tls.key`: a client certificate. Required if `api.clientCaSecret` is
+    # set.
+    certificateSecret: ""
+  # Service for the clients. Its host and `port` are the advertised address of the route.
+  service:
+    # Type of the Service. With NodePort, the ports of the nodes are those of the Service.
+    type: ClusterIP
+    # Bootstrap port.
+    port: 9192
+    # Number of ports after the bootstrap port. Each broker id that either cluster has ever had
+    # needs one. A change restarts no pod.
+    brokerPorts: 16
+    # Annotations, for example for a load balancer.
+    annotations: {}
+    # Policy for NodePort and LoadBalancer. With `Local`, `clusterlink route clients` and
+    # `networkPolicy.from` see the addresses of the clients instead of those of nodes.
+    externalTrafficPolicy: ""
+    # Networks from which a LoadBalancer accepts clients. Default: all.
+    loadBalancerSourceRanges: []
+  # TLS between clients and the gateways.
+  tls:
+    # Secret with `tls.crt` and `tls.key`, for the advertised host. Default: no TLS. Restart the
+    # pods after a renewal, because a gateway reads it only at its start.
+    secret: ""
+  # Listener of the remote cluster that clients use through the gateways. Clients log in there by
+  # themselves.
+  remoteCluster:
+    # Addresses `host:port` of some brokers. Default: those that the engine uses.
+    bootstrapServers: ""
+    # TLS for the connections to the brokers.
+    tls:
+      # Whether to use TLS. It is always used if `caSecret` is set.
+      enabled: false
+      # Secret with the certificates of the trusted CAs: every key that ends with `.crt` or `.pem`.
+      # Default: the CAs in the image.
+      caSecret: ""
+  # Listener of the local cluster that clients use through the gateways. Default: the engine's, with
+  # its TLS.
+  localCluster:
+    # Addresses `host:port` of some brokers. Default: those that the engine uses.
+    bootstrapServers: ""
+    # TLS for the connections to the brokers.
+    tls:
+      # Whether to use TLS. It is always used if `caSecret` is set.
+      enabled: false
+      # Secret with the certificates of the trusted CAs: every key that ends with `.crt` or `.pem`.
+      # Default: the CAs in the image.
+      caSecret: ""
+  # Further settings, with the names of `gateway.toml`, for example
+  # `limits: {max_connections: 10000}`. They override those that the chart makes.
+  settings: {}
+  # Version of the gateways. Set it to upgrade the engine without restarting them. Default: that of
+  # `image`.
+  image:
+    # Tag of the image.
+    tag: ""
+    # Digest of the image. It replaces the tag.
+    digest: ""
+  # Resources of each pod. Raise the memory together with `settings.limits`.
+  resources:
+    requests:
+      cpu: 500m
+      memory: 256Mi
+    limits:
+      memory: 1Gi
+  # NetworkPolicy. Only the ports of the Service are open.
+  networkPolicy:
+    # Whether to create it.
+    enabled: true
+    # Clients, as in `ingress.from`. Default: all.
+    from: []
+  # PodDisruptionBudget. It lets nodes be drained one after the other.
+  podDisruptionBudget:
+    # Whether to create it.
+    enabled: true
+    # Number or percentage of pods that may be missing.
+    maxUnavailable: 1
+  # Name of an existing ServiceAccount. By default the chart creates one, so that gateways do not
+  # get an IAM role of the engine.
+  serviceAccountName: ""
+  # Further labels of the pods.
+  podLabels: {}
+  # Further annotations of the pods.
+  podAnnotations: {}
+  # Priority class of the pods.
+  priorityClassName: ""
+  # Labels of the nodes that may run the pods.
+  nodeSelector: {}
+  # Tolerations of the pods.
+  tolerations: []
+  # Affinity of the pods. Default: an anti-affinity that prefers different nodes.
+  affinity: {}
+  # How pods are spread. Default: over zones and nodes, as far as possible.
+  topologySpreadConstraints: []
+
 # Image of the engine.
 image:
   # Registry and name of the image.

@@ -14,6 +14,7 @@ import yaml
 from pydantic import BaseModel
 
 from clusterlink_engine import __version__
+from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.settings import Settings
 from engine.deploy.kubernetes.values import Chart
 from engine.deploy.monitoring import generate as monitoring
@@ -89,11 +90,14 @@ def _comment(text: str, indent: str) -> Iterator[str]:
 def schema() -> dict[str, Any]:
     """Return the JSON schema of the values. Its draft is the newest one that every Helm 3 knows."""
     found = _inlined(Chart.model_json_schema())
-    settings = _inlined(Settings.model_json_schema())
-    found["properties"]["settings"] = {
-        **_partial(settings),
-        "description": found["properties"]["settings"]["description"],
-    }
+    values = found["properties"]
+    for section, model in (
+        (found, Settings),
+        (values["gatewayDefaults"], GatewaySettings),
+        (values["gateways"]["additionalProperties"], GatewaySettings),
+    ):
+        described = {"description": section["properties"]["settings"]["description"]}
+        section["properties"]["settings"] = _partial(_inlined(model.model_json_schema())) | described
     found["properties"] |= _ADDED_BY_HELM
     return {"$schema": "http://json-schema.org/draft-07/schema#", **found}
 

@@ -244,6 +244,157 @@ class ServiceAccount(Values):
     """Annotations, for example for an IAM role."""
 
 
+class GatewayEngine(Values):
+    """Connection of the gateways to the API of the engine."""
+
+    token_secret: str = ""
+    """Secret whose key `token` is a token with the role `gateway`. Its hash must be in `api.tokens`.
+    Required, unless `settings.api.certificates` gives that role to the client certificate."""
+
+    address: str = ""
+    """Address `host:port` of the API. Default: the Service, as `RELEASE.NAMESPACE.svc:7171`. The
+    certificate of the API must be valid for the host."""
+
+    ca_secret: str = ""
+    """Secret whose key `ca.crt` is the CA of the API. Default: the Secret of the API, of which the
+    gateways get only this key."""
+
+    public_ca: bool = False
+    """Whether to trust the CAs in the image instead."""
+
+    certificate_secret: str = ""
+    """Secret with `tls.crt` and `tls.key`: a client certificate. Required if `api.clientCaSecret` is set."""
+
+
+class GatewayTls(Values):
+    """TLS between clients and the gateways."""
+
+    secret: str = ""
+    """Secret with `tls.crt` and `tls.key`, for the advertised host. Default: no TLS. Restart the pods
+    after a renewal, because a gateway reads it only at its start."""
+
+
+class UpstreamTls(Values):
+    """TLS for the connections to the brokers."""
+
+    enabled: bool = False
+    """Whether to use TLS. It is always used if `caSecret` is set."""
+
+    ca_secret: str = ""
+    """Secret with the certificates of the trusted CAs: every key that ends with `.crt` or `.pem`.
+    Default: the CAs in the image."""
+
+
+class RemoteUpstream(Values):
+    """Listener of the remote cluster that clients use through the gateways. Clients log in there by themselves."""
+
+    bootstrap_servers: str | tuple[str, ...] = ""
+    """Addresses `host:port` of some brokers. Default: those that the engine uses."""
+
+    tls: UpstreamTls = UpstreamTls()
+
+
+class LocalUpstream(RemoteUpstream):
+    """Listener of the local cluster that clients use through the gateways. Default: the engine's, with its TLS."""
+
+
+class GatewayService(Values):
+    """Service for the clients. Its host and `port` are the advertised address of the route."""
+
+    type: Literal["ClusterIP", "NodePort", "LoadBalancer"] = "ClusterIP"
+    """Type of the Service. With NodePort, the ports of the nodes are those of the Service."""
+
+    port: int = Field(default=9192, ge=1, le=65535)
+    """Bootstrap port."""
+
+    broker_ports: int = Field(default=16, ge=1, le=1000)
+    """Number of ports after the bootstrap port. Each broker id that either cluster has ever had needs
+    one. A change restarts no pod."""
+
+    annotations: dict[str, str] = Field(default_factory=dict)
+    """Annotations, for example for a load balancer."""
+
+    external_traffic_policy: Literal["", "Cluster", "Local"] = ""
+    """Policy for NodePort and LoadBalancer. With `Local`, `clusterlink route clients` and
+    `networkPolicy.from` see the addresses of the clients instead of those of nodes."""
+
+    load_balancer_source_ranges: tuple[str, ...] = ()
+    """Networks from which a LoadBalancer accepts clients. Default: all."""
+
+
+class GatewayImage(Values):
+    """Version of the gateways. Set it to upgrade the engine without restarting them. Default: that of `image`."""
+
+    tag: str = ""
+    """Tag of the image."""
+
+    digest: str = ""
+    """Digest of the image. It replaces the tag."""
+
+
+class GatewayNetworkPolicy(Values):
+    """NetworkPolicy. Only the ports of the Service are open."""
+
+    enabled: bool = True
+    """Whether to create it."""
+
+    allow_from: tuple[Object, ...] = Field(default=(), alias="from")
+    """Clients, as in `ingress.from`. Default: all."""
+
+
+class Gateway(Values):
+    """Values of each entry of `gateways`, unless the entry sets them."""
+
+    route: str = ""
+    """Name of the route. Default: the key of the entry."""
+
+    replica_count: int = Field(default=2, ge=0)
+    """Number of pods. Each one uses at most one core, and can serve any client."""
+
+    engine: GatewayEngine = GatewayEngine()
+    service: GatewayService = GatewayService()
+    tls: GatewayTls = GatewayTls()
+    remote_cluster: RemoteUpstream = RemoteUpstream()
+    local_cluster: LocalUpstream = LocalUpstream()
+
+    settings: Object = Field(default_factory=dict)
+    """Further settings, with the names of `gateway.toml`, for example `limits: {max_connections: 10000}`.
+    They override those that the chart makes."""
+
+    image: GatewayImage = GatewayImage()
+
+    resources: Object = Field(default={"requests": {"cpu": "500m", "memory": "256Mi"}, "limits": {"memory": "1Gi"}})
+    """Resources of each pod. Raise the memory together with `settings.limits`."""
+
+    network_policy: GatewayNetworkPolicy = GatewayNetworkPolicy()
+    pod_disruption_budget: DisruptionBudget = DisruptionBudget()
+
+    service_account_name: str = ""
+    """Name of an existing ServiceAccount. By default the chart creates one, so that gateways do not get
+    an IAM role of the engine."""
+
+    pod_labels: dict[str, str] = Field(default_factory=dict)
+    """Further labels of the pods."""
+
+    pod_annotations: dict[str, str] = Field(default_factory=dict)
+    """Further annotations of the pods."""
+
+    priority_class_name: str = ""
+    """Priority class of the pods."""
+
+    node_selector: dict[str, str] = Field(default_factory=dict)
+    """Labels of the nodes that may run the pods."""
+
+    tolerations: tuple[Object, ...] = ()
+    """Tolerations of the pods."""
+
+    affinity: Object = Field(default_factory=dict)
+    """Affinity of the pods. Default: an anti-affinity that prefers different nodes."""
+
+    topology_spread_constraints: tuple[Object, ...] = ()
+    """How pods are spread. Default: over zones and nodes, as far as possible."""
+
+
 class Chart(Values):
     """All values of the chart."""
 
@@ -261,6 +412,12 @@ class Chart(Values):
     """Further settings of the engine, with the names of `clusterlink.toml`, for example
     `replication: {max_bytes_per_second: 50000000}`. They override those that the chart makes. They are
     stored in a Secret."""
+
+    gateways: dict[str, Gateway] = Field(default_factory=dict)
+    """Gateways by route, for example `apps: {engine: {tokenSecret: clusterlink-gateway-token}}`. An entry
+    can have all values of `gatewayDefaults`. Gateways need an API with a certificate."""
+
+    gateway_defaults: Gateway = Gateway()
 
     image: Image = Image()
 

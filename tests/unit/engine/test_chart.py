@@ -38,7 +38,8 @@ def test_every_value_is_used_and_exists() -> None:
     """Helm ignores a misspelled value in a template, and a value that no template reads."""
     used = set()
     for template in _TEMPLATES:
-        used |= set(re.findall(r"\.Values\.(\w+)", template.read_text(encoding="utf-8")))
+        # The template `clusterlink.placement` gets the values as $pods.
+        used |= set(re.findall(r"(?:\.Values|\$pods)\.(\w+)", template.read_text(encoding="utf-8")))
     assert used == set(yaml.safe_load((generate.CHART / "values.yaml").read_text(encoding="utf-8")))
 
 

@@ -48,7 +48,75 @@ Values that do not fit together. The schema checks each value alone. All problem
 {{- $found = append $found (printf "service.type is %s, but the API has no certificate, so there is no Service. Set api.certManager.issuer or api.secret." .Values.service.type) }}
 {{- end }}
 {{- end }}
+{{- range $key, $_ := .Values.gateways }}
+{{- $found = concat $found (include "clusterlink.gatewayProblems" (list $ $key) | fromJsonArray) }}
+{{- end }}
+{{- if and .Values.gateways (not $api) }}
+{{- $found = append $found "gateways is set, but the API has no certificate, so gateways cannot reach the engine. Set api.certManager.issuer or api.secret." }}
+{{- end }}
 {{- if $found }}
 {{- fail (printf "\n\n%s\n" (join "\n" $found)) }}
 {{- end }}
+{{- end }}
+
+{{- /* Problems of one entry of `gateways`, as a JSON list. Arguments: the root, and the key of the entry. */}}
+{{- define "clusterlink.gatewayProblems" -}}
+{{- $root := index . 0 }}
+{{- $key := index . 1 }}
+{{- $at := printf "gateways.%s" $key }}
+{{- $gateway := include "clusterlink.gateway" . | fromJson }}
+{{- $api := dig "api" dict (include "clusterlink.settings" $root | fromJson) }}
+{{- $found := list }}
+{{- if not (regexMatch "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$" $key) }}
+{{- $found = append $found (printf "%s: the key is part of names in Kubernetes, so it can have only lowercase letters, digits and inner hyphens. Choose such a key, and set `route: %s` in the entry." $at $key) }}
+{{- end }}
+{{- /* Kubernetes adds 11 characters to the name of a StatefulSet for a label, which can have 63. */}}
+{{- if gt (len $gateway.name) 52 }}
+{{- $found = append $found (printf "%s: the name %s has %d characters, but a StatefulSet can have 52. Shorten fullnameOverride, or choose a shorter key and set `route` in the entry." $at $gateway.name (len $gateway.name)) }}
+{{- end }}
+{{- with $gateway.engine }}
+{{- $callers := dict "tokens" list "certificates" list }}
+{{- range $kind := list "tokens" "certificates" }}
+{{- range default list (get $api $kind) }}
+{{- $_ := set $callers $kind (append (get $callers $kind) .role) }}
+{{- end }}
+{{- end }}
+{{- if and .tokenSecret (not (has "gateway" $callers.tokens)) }}
+{{- $found = append $found (printf "%s.engine.tokenSecret is set, but api.tokens has no entry with the role gateway. Add the entry that `clusterlink token new gateways --role gateway` prints." $at) }}
+{{- end }}
+{{- if not (or .tokenSecret (and .certificateSecret (has "gateway" $callers.certificates))) }}
+{{- $found = append $found (printf "%s.engine.tokenSecret is empty. Set it to a Secret whose key `token` is from `clusterlink token new gateways --role gateway`." $at) }}
+{{- end }}
+{{- if and $root.Values.api.clientCaSecret (not .certificateSecret) }}
+{{- $found = append $found (printf "%s.engine.certificateSecret is empty, but api.clientCaSecret requires a client certificate. Set it to a Secret with tls.crt and tls.key." $at) }}
+{{- end }}
+{{- if and .publicCa .caSecret }}
+{{- $found = append $found (printf "%s.engine.publicCa and %s.engine.caSecret are both set. Remove one of them." $at $at) }}
+{{- end }}
+{{- $host := include "clusterlink.apiHost" $root }}
+{{- $names := $root.Values.api.certManager.dnsNames }}
+{{- if and $names (not .address) (not (has $host $names)) }}
+{{- $found = append $found (printf "%s: api.certManager.dnsNames lacks %s, at which gateways reach the engine. Add it, or set %s.engine.address to one of the names." $at $host $at) }}
+{{- end }}
+{{- end }}
+{{- if and (eq $root.Values.localCluster.authentication.type "tls") (not $gateway.hasLocalListener) }}
+{{- $found = append $found (printf "%s.localCluster.bootstrapServers is empty, but the engine's listener takes client certificates, which do not pass a gateway. Set it to a listener with SASL, or without a login." $at) }}
+{{- end }}
+{{- range list "route" "listen" "name" }}
+{{- if hasKey $gateway.settings . }}
+{{- $found = append $found (printf "%s.settings.%s is set, but the chart needs its own value. Remove it. An entry has `route` and `service.port`, and each gateway has the name of its pod." $at .) }}
+{{- end }}
+{{- end }}
+{{- with $gateway.service }}
+{{- if gt (add .port .brokerPorts) 65535 }}
+{{- $found = append $found (printf "%s.service.port is %d, so its %d ports for brokers would end after 65535. Choose a lower port." $at (int .port) (int .brokerPorts)) }}
+{{- end }}
+{{- if and .externalTrafficPolicy (eq .type "ClusterIP") }}
+{{- $found = append $found (printf "%s.service.externalTrafficPolicy is set, but the type is ClusterIP. Set the type to LoadBalancer or NodePort, or remove the policy." $at) }}
+{{- end }}
+{{- if and .loadBalancerSourceRanges (ne .type "LoadBalancer") }}
+{{- $found = append $found (printf "%s.service.loadBalancerSourceRanges is set, but the type is %s. Set the type to LoadBalancer, or use %s.networkPolicy.from." $at .type $at) }}
+{{- end }}
+{{- end }}
+{{- toJson $found }}
 {{- end }}

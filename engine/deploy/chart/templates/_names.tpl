@@ -19,6 +19,10 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{- define "clusterlink.labels" -}}
 {{ include "clusterlink.selector" . }}
+{{ include "clusterlink.releaseLabels" . }}
+{{- end }}
+
+{{- define "clusterlink.releaseLabels" -}}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
@@ -30,6 +34,16 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- /* Domain of the pods. A pod is reached at POD.DOMAIN, also before it is ready. */}}
 {{- define "clusterlink.domain" -}}
 {{ include "clusterlink.fullname" . }}-peers.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "clusterlink.apiHost" -}}
+{{ include "clusterlink.fullname" . }}.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- /* Pods of all gateways. They have another name than the engine, because its selectors cannot be changed to leave them out. */}}
+{{- define "clusterlink.gatewaysSelector" -}}
+app.kubernetes.io/name: {{ include "clusterlink.name" . }}-gateway
+app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
 {{- /* Secret with the certificate of each server, or nothing. */}}

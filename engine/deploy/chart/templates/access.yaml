@@ -42,6 +42,14 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if .Values.gateways }}
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "clusterlink.gatewaysSelector" . | nindent 14 }}
+      ports:
+        - port: api
+    {{- end }}
 {{- end }}
 {{- with .Values.podDisruptionBudget }}
 {{- if .enabled }}
@@ -53,13 +61,6 @@ metadata:
   labels:
     {{- $labels | nindent 4 }}
 spec:
-  maxUnavailable: {{ .maxUnavailable }}
-  {{- if semverCompare ">=1.27-0" $.Capabilities.KubeVersion.Version }}
-  # A pod that is not ready copies nothing. Otherwise no node could be drained while the Kafka cluster is down.
-  unhealthyPodEvictionPolicy: AlwaysAllow
-  {{- end }}
-  selector:
-    matchLabels:
-      {{- include "clusterlink.selector" $ | nindent 6 }}
+  {{- include "clusterlink.budget" (list $ . (include "clusterlink.selector" $)) | nindent 2 }}
 {{- end }}
 {{- end }}

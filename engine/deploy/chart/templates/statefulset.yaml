@@ -37,22 +37,10 @@ spec:
       enableServiceLinks: false
       # The engine stops within 17 seconds.
       terminationGracePeriodSeconds: 30
-      securityContext:
-        runAsNonRoot: true
-        seccompProfile:
-          type: RuntimeDefault
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
+      {{- include "clusterlink.podAccess" . | nindent 6 }}
       containers:
         - name: engine
-          {{- with .Values.image }}
-          image: {{ empty .digest | ternary (printf "%s:%s" .repository (default $.Chart.AppVersion .tag)) (printf "%s@%s" .repository .digest) | quote }}
-          imagePullPolicy: {{ .pullPolicy }}
-          {{- end }}
+          {{- include "clusterlink.container" (list . .Values.image) | nindent 10 }}
           args: ["serve", "--config", "/etc/clusterlink/config/clusterlink.toml"]
           env:
             - name: POD_NAME
@@ -90,11 +78,6 @@ spec:
               scheme: {{ empty $api | ternary "HTTP" "HTTPS" }}
             periodSeconds: 5
             timeoutSeconds: 6
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           {{- with .Values.resources }}
           resources:
             {{- toYaml . | nindent 12 }}
@@ -127,31 +110,4 @@ spec:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      topologySpreadConstraints:
-        {{- if .Values.topologySpreadConstraints }}
-        {{- toYaml .Values.topologySpreadConstraints | nindent 8 }}
-        {{- else }}
-        {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
-        - topologyKey: {{ . }}
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              {{- include "clusterlink.selector" $ | nindent 14 }}
-        {{- end }}
-        {{- end }}
-      {{- with .Values.affinity }}
-      affinity:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
+      {{- include "clusterlink.placement" (list .Values (include "clusterlink.selector" .)) | nindent 6 }}
