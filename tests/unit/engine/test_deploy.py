@@ -1,4 +1,4 @@
-"""The systemd unit and the Containerfile: what they must not lose, and what the tools for them say."""
+"""The systemd units and the Containerfile: what they must not lose, and what the tools for them say."""
 
 import re
 import shutil
@@ -15,6 +15,7 @@ from clusterlink_engine.settings import load
 
 _ROOT = Path(__file__).parents[3]
 _UNIT = _ROOT / "engine/deploy/clusterlink@.service"
+_GATEWAY_UNIT = _ROOT / "engine/deploy/clusterlink-gateway@.service"
 _CONTAINERFILE = _ROOT / "engine/deploy/Containerfile"
 
 _HARDENED = {
@@ -49,10 +50,13 @@ _HARDENED = {
 _EXPOSURE = "20"
 
 
-def _unit() -> dict[str, list[str]]:
+_each_unit = pytest.mark.parametrize("file", [_UNIT, _GATEWAY_UNIT], ids=lambda file: file.name)
+
+
+def _unit(file: Path = _UNIT) -> dict[str, list[str]]:
     """Return the values of each key, in order."""
     found: dict[str, list[str]] = {}
-    for line in _UNIT.read_text().splitlines():
+    for line in file.read_text().splitlines():
         if line and line[0] not in "#[":
             key, equals, value = line.partition("=")
             assert equals, line
@@ -60,8 +64,9 @@ def _unit() -> dict[str, list[str]]:
     return found
 
 
-def test_the_unit_is_hardened() -> None:
-    unit = _unit()
+@_each_unit
+def test_the_unit_is_hardened(file: Path) -> None:
+    unit = _unit(file)
     assert {key: unit[key] for key in _HARDENED} == {key: [value] for key, value in _HARDENED.items()}
     assert unit["SystemCallFilter"] == ["@system-service", "~@privileged @resources"]
     assert unit["RestrictAddressFamilies"] == ["AF_INET AF_INET6 AF_UNIX AF_NETLINK"]
@@ -69,7 +74,7 @@ def test_the_unit_is_hardened() -> None:
     assert not {key for key in unit if key.startswith(("ReadWrite", "State", "Cache", "Logs", "BindPaths", "Exec"))} - {
         "ExecStart"
     }
-    assert unit["RuntimeDirectoryMode"] == ["0700"]
+    assert unit.get("RuntimeDirectoryMode") == (["0700"] if "RuntimeDirectory" in unit else None)
     assert re.fullmatch(r"\d+G", unit["MemoryMax"][0])
 
 
@@ -90,11 +95,22 @@ def test_the_unit_starts_what_there_is_and_waits_until_it_has_stopped() -> None:
     assert unit["RestartPreventExitStatus"] == [str(serve.EXIT_BAD_SETTINGS)]
 
 
+def test_the_unit_of_a_gateway_is_independent_of_the_engine() -> None:
+    unit = _unit(_GATEWAY_UNIT)
+    options = main.make_parser().parse_args(unit["ExecStart"][0].split()[1:-1])
+    assert (options.command, options.route, str(options.config)) == ("gateway", "%i", "%d/file_gateway.toml")
+    assert unit["LoadCredential"] == ["file:/etc/clusterlink/gateways/%i"]
+    assert unit["RestartPreventExitStatus"] == [str(serve.EXIT_BAD_SETTINGS)]
+    assert unit["User"] != _unit()["User"]
+    assert not unit.keys() & {"Requires", "BindsTo", "PartOf", "RuntimeDirectory"}
+
+
+@_each_unit
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="there is no systemd here")
-def test_what_systemd_says_of_the_unit(tmp_path: Path) -> None:
+def test_what_systemd_says_of_the_unit(file: Path, tmp_path: Path) -> None:
     """As if it were installed: it looks for the program, too."""
-    unit = tmp_path / "clusterlink@1.service"
-    unit.write_text(_UNIT.read_text().replace("/opt/clusterlink/bin/clusterlink", sys.executable))
+    unit = tmp_path / file.name.replace("@", "@1")
+    unit.write_text(file.read_text().replace("/opt/clusterlink/bin/clusterlink", sys.executable))
     for command in (["verify"], ["security", "--offline=true", f"--threshold={_EXPOSURE}", "--no-pager"]):
         result = subprocess.run(["systemd-analyze", *command, str(unit)], check=False, capture_output=True, text=True)
         assert result.returncode == 0, result.stdout + result.stderr
