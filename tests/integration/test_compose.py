@@ -4,17 +4,20 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import Listener
 from tests.support import kafka_scripts, topics
+from tests.support.engine import EngineProcess
 from tests.support.networks import Container, Network, needs_networks
-from tests.support.tutorial import FILE, commands, services
+from tests.support.tutorial import FILE, SWITCHOVER_FILE, commands, services
 from tests.support.waiting import PATIENCE, wait_until
 
 pytestmark = pytest.mark.slow
@@ -24,8 +27,9 @@ _OF_THE_PLACE = ("LISTENERS", "QUORUM", "PROTOCOL_MAP", "HEAP_OPTS")
 
 
 @pytest.mark.skipif(shutil.which("docker-compose") is None, reason="docker-compose is not on the path")
-def test_compose_accepts_the_file() -> None:
-    command = ["docker-compose", "--file", str(FILE), "config", "--quiet"]
+@pytest.mark.parametrize("files", [[FILE], [FILE, SWITCHOVER_FILE]], ids=lambda files: files[-1].name)
+def test_compose_accepts_the_file(files: list[Path]) -> None:
+    command = ["docker-compose", *(f"--file={file}" for file in files), "config", "--quiet"]
     result = subprocess.run(command, check=False, capture_output=True, text=True)
     assert (result.returncode, result.stderr) == (0, "")
 
@@ -95,3 +99,62 @@ def test_the_tutorial(start_cluster: Callable[..., KafkaCluster], tmp_path: Path
         assert [line.split()[0] for line in read[0].splitlines()] == [f"Offset:{offset}" for offset in range(5)]
         assert "STOPPED" in engine.run("mirror", "list")
         assert topics.log_ends(clusters["destination"].bootstrap_servers, "orders")[0] >= 5
+
+
+def test_the_tutorial_of_the_switchover(
+    start_cluster: Callable[..., KafkaCluster], log_directory: Path, tmp_path: Path
+) -> None:
+    """With loopback addresses in place of the names of the services."""
+    source, destination = (
+        start_cluster(settings=_kafka_settings(services()[name]["environment"]), name=name)
+        for name in ("source", "destination")
+    )
+    kafka_scripts.install(tmp_path)
+    port = ports.free_ports(3).start
+    replacements = {
+        "source:9092": source.bootstrap_servers,
+        "gateway/9192": f"127.0.0.1/{port}",
+        **dict.fromkeys(("gateway:9192", "0.0.0.0:9192"), f"127.0.0.1:{port}"),
+        "/opt/kafka/bin": str(tmp_path),
+        "$$": "$",
+    }
+
+    def local(command: list[str]) -> list[str]:
+        for old, new in replacements.items():
+            command = [part.replace(old, new) for part in command]
+        return command
+
+    def wait_for_orders(cluster: KafkaCluster) -> None:
+        before = topics.log_ends(cluster.bootstrap_servers, "orders")[0]
+        wait_until(lambda: topics.log_ends(cluster.bootstrap_servers, "orders")[0] > before + 1, PATIENCE, "orders")
+
+    log = tmp_path / "services.log"
+    with ExitStack() as stack:
+        output = stack.enter_context(log.open("wb"))
+
+        def start(command: list[str]) -> None:
+            process = subprocess.Popen(local(command), stdout=output, stderr=output, start_new_session=True)
+            stack.callback(process.wait)
+            stack.callback(os.killpg, process.pid, signal.SIGKILL)
+
+        defined = services(SWITCHOVER_FILE)
+        start(defined["orders"]["command"])
+        engine = EngineProcess(
+            destination.bootstrap_servers, log_directory, settings={"replication": {"session_ms": 10_000}}
+        )
+        stack.callback(engine.close)
+        engine.start()
+        wait_until(lambda: "Created topic" in log.read_text(), PATIENCE, "the topic")
+        moves = 0
+        for verb, *arguments in commands(SWITCHOVER_FILE):
+            if verb == "exec":
+                engine.run(*local(arguments[2:]))
+                if "switchover" in arguments:
+                    moves += 1
+                    wait_for_orders(destination if "local" in arguments else source)
+            elif arguments[-1] == "apps":
+                program = [sys.executable, "-P", "-m", "clusterlink_engine", "--engine", engine.endpoint]
+                start([*program, *defined["apps"]["command"]])
+                wait_for_orders(source)
+        assert moves == 2
+        assert "ERROR" not in log.read_text()
