@@ -5,9 +5,9 @@ A route shows one cluster to the clients of its gateways, and says which cluster
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import NamedTuple, TypedDict, Unpack
+from typing import Any, NamedTuple, TypedDict, Unpack
 
-from pydantic import Field
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
 
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Named, Stored
@@ -46,6 +46,9 @@ NEXT_PHASES: Mapping[RoutePhase, frozenset[RoutePhase]] = {
 
 # Phases in which gateways release the writes by themselves at the deadline.
 SELF_RELEASING = frozenset({RoutePhase.DRAINING, RoutePhase.HOLDING})
+
+# Phases in which producers wait.
+HOLDING_WRITES = frozenset(RoutePhase) - {RoutePhase.READY, RoutePhase.PREPARING, RoutePhase.SETTLING}
 
 # Phases after the point of no return.
 IRREVERSIBLE = frozenset({RoutePhase.REVERSING, RoutePhase.COPYING_GROUPS, RoutePhase.SETTLING})
@@ -146,6 +149,7 @@ class Switchover(Stored):
     """What it waits for, or why it is rolled back."""
     warnings: tuple[str, ...] = ()
     started_at: int = 0
+    ended_at: int = 0
     deadline: int = 0
     """End of `max_pause_ms`. Set with the phase DRAINING."""
     pause_ms: int = 0
@@ -162,6 +166,16 @@ class Switchover(Stored):
     """Tables that become valid with the phase SETTLING. Stored with the phase COMMITTING."""
     end_sums: dict[str, int] = Field(default_factory=dict)
     """Sum of the log ends of each source before `pending` was read. Any write after that raises it."""
+
+    @property
+    def held_at(self) -> int:
+        """Time at which the pause began."""
+        return self.deadline - self.max_pause_ms if self.deadline else 0
+
+    @model_serializer(mode="wrap")
+    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Leave out the end until there is one, because earlier engines reject the field."""
+        return {name: value for name, value in dump(self).items() if value or name != "ended_at"}
 
 
 class RouteSpec(Named):
@@ -225,10 +239,17 @@ class Route(RouteSpec):
     """Addresses with which the engine reaches the clusters. They are stored so that a change makes a new revision."""
     gateways: dict[str, str] = Field(default_factory=dict)
     """Incarnations by name. A gateway is stored before it gets orders."""
+    was_served: bool = False
+    """Whether an earlier revision had gateways."""
     switchover: Switchover | None = None
     tables: ProducerTables = ProducerTables()
     handovers: tuple[GroupHandover, ...] = ()
     """Groups of the last switchover that has reached SETTLING."""
+
+    @model_serializer(mode="wrap")
+    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Leave out `was_served` until it is set, because earlier engines reject the field."""
+        return {name: value for name, value in dump(self).items() if value or name != "was_served"}
 
     @property
     def is_switching(self) -> bool:
@@ -242,7 +263,8 @@ class Route(RouteSpec):
 
     def changed(self, **changes: Unpack[RouteChanges]) -> "Route":
         """Return the next revision, in the same phase."""
-        return self.model_copy(update={**changes, "revision": self.revision + 1})
+        was_served = self.was_served or bool(self.gateways)
+        return self.model_copy(update={**changes, "revision": self.revision + 1, "was_served": was_served})
 
     def entering(self, phase: RoutePhase, **changes: Unpack[RouteChanges]) -> "Route":
         """Return the next revision, in another phase.

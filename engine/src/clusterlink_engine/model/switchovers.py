@@ -11,6 +11,7 @@ from clusterlink_engine.errors import FailedPreconditionError, Side
 from clusterlink_engine.model import route_rules, transitions
 from clusterlink_engine.model.resources import Cohort, MirrorTopic, Phase, Stop, Terms
 from clusterlink_engine.model.routes import (
+    HOLDING_WRITES,
     IRREVERSIBLE,
     SELF_RELEASING,
     GroupHandover,
@@ -42,6 +43,7 @@ class SwitchoverChanges(TypedDict, total=False):
     groups: tuple[str, ...]
     result: SwitchoverResult
     message: str
+    ended_at: int
     deadline: int
     pause_ms: int
     cohort_id: str
@@ -238,16 +240,20 @@ def rolled_back(route: Route, now: int) -> Route:
         RoutePhase.READY,
         result=SwitchoverResult.ROLLED_BACK,
         message=of(route).rollback_reason,
-        pause_ms=_pause_ms(route, now),
+        ended_at=now,
+        pause_ms=pause_ms(route, now),
         prepared_ids={},
         pending=ProducerTables(),
     )
 
 
-def _pause_ms(route: Route, now: int) -> int:
+def pause_ms(route: Route, now: int) -> int:
+    """Return for how long the latest switchover has held the writes so far."""
     switchover = of(route)
+    if route.phase not in HOLDING_WRITES or not switchover.held_at:
+        return switchover.pause_ms
     end = min(now, switchover.deadline) if route.phase in SELF_RELEASING else now
-    return max(end - switchover.deadline + switchover.max_pause_ms, 0) if switchover.deadline else 0
+    return max(end - switchover.held_at, 0)
 
 
 # After the point of no return.
@@ -273,8 +279,8 @@ def switched(
     there = there.changed(
         topic_ids=route_rules.topic_ids(there, mirrors.values()), tables=switchover.pending, handovers=tuple(handovers)
     )
-    pause_ms = _pause_ms(route, now)
-    return advanced(there, RoutePhase.SETTLING, warnings, pause_ms=pause_ms, prepared_ids={}, pending=ProducerTables())
+    pause = pause_ms(route, now)
+    return advanced(there, RoutePhase.SETTLING, warnings, pause_ms=pause, prepared_ids={}, pending=ProducerTables())
 
 
 def handed_over(route: Route, groups: Collection[str], warnings: Sequence[str]) -> Route:
@@ -285,7 +291,7 @@ def handed_over(route: Route, groups: Collection[str], warnings: Sequence[str]) 
     return noted(route, warnings).changed(handovers=handovers)
 
 
-def completed(route: Route, warnings: Sequence[str], held_ms: int) -> Route:
+def completed(route: Route, warnings: Sequence[str], held_ms: int, now: int) -> Route:
     """End a switchover, and give its groups back to the offset sync.
 
     `held_ms` is the pause that the gateways have measured. It is longer if they heard of the switch late.
@@ -295,6 +301,7 @@ def completed(route: Route, warnings: Sequence[str], held_ms: int) -> Route:
         RoutePhase.READY,
         warnings,
         result=SwitchoverResult.COMPLETED,
+        ended_at=now,
         pause_ms=max(of(route).pause_ms, held_ms),
         groups=(),
         seats={},

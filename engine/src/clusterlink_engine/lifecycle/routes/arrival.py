@@ -85,7 +85,9 @@ async def settle(step: Step) -> None:
 
     # Consumers wait for the first part, so the errors of the second one must not delay it.
     await run_all([step.persist(_Handovers(step).complete), step.persist(leave_old)])
-    await step.store(lambda route: switchovers.completed(route, warnings, step.parts.gateways.pause_ms(route)))
+    await step.store(
+        lambda route: switchovers.completed(route, warnings, step.parts.gateways.pause_ms(route), now_ms())
+    )
 
 
 async def _await_most_gateways(step: Step) -> list[str]:

@@ -92,6 +92,10 @@ class Gateways:
         oldest = self._clock() - SILENT_SECONDS
         return sorted(route.gateways.keys() - {name for name, (_, at) in self._heard(route).items() if at >= oldest})
 
+    def ages(self, route: Route) -> dict[str, float]:
+        """Return the seconds since the latest report of each gateway that this leader has heard."""
+        return {name: self._clock() - at for name, (_, at) in self._heard(route).items()}
+
     def unconfirmed(self, route: Route) -> list[str]:
         """Return the gateways that have not confirmed the current phase."""
         confirmed = {report.name for report in self._in_phase(route) if report.confirms}
