@@ -192,7 +192,8 @@ class Leader:
 
     def _build_routes(self) -> None:
         state, worker = self.state, self.local_worker
-        state.listeners.append(RouteHistory(state, self.journal.add))
+        self._route_history = RouteHistory(state, self.journal.add)
+        state.listeners.append(self._route_history)
         self._route_clusters = RouteClusters(state, worker)
         self.routes = Routes(state, self._route_clusters)
         self.enrollment = Enrollment(state, self.gateways)
@@ -226,6 +227,7 @@ class Leader:
         self._tasks.start("guarding mirror topics with ACLs", self.guard.run())
         self._tasks.start("watching the clusters of routes", self._route_clusters.run())
         self._tasks.start("switchovers", self.switchovers.run())
+        self._tasks.start("watching the gateways", self._route_history.watch(self.gateways))
 
     async def close(self) -> None:
         """Stop the loops. The next leader continues the unfinished operations."""

@@ -1,13 +1,17 @@
-"""Events about routes: the ends of switchovers, and gateways that come and go."""
+"""Events about routes: the ends of switchovers, and gateways that come, go or fall silent."""
 
+import asyncio
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 
 from clusterlink_engine.events.journal import Add
+from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS, Gateways
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.resources import Stored
 from clusterlink_engine.model.routes import Route, RoutePhase, SwitchoverResult
 from clusterlink_engine.state.view import View
+
+_LOOK_SECONDS = 1.0
 
 
 class RouteHistory:
@@ -16,6 +20,7 @@ class RouteHistory:
     def __init__(self, state: View, add: Add) -> None:
         self._add = add
         self._known = dict(state.routes)
+        self._silent: set[tuple[str, str, str]] = set()  # Route, gateway and incarnation.
 
     def __call__(self, changes: Mapping[str, Stored | None]) -> None:
         """Add the events of some changed records."""
@@ -25,8 +30,32 @@ class RouteHistory:
                 continue
             self._known[route.name] = route
             for kind, state, text in _news(before or route, route):
-                message = f'Route "{route.name}": {text}'
-                self._add(Event(time=datetime.now(UTC), kind=kind, link=route.link, state=state, message=message), "")
+                self._tell(route, kind, state, text)
+
+    async def watch(self, gateways: Gateways) -> None:
+        """Look for silent gateways periodically, until cancelled."""
+        await asyncio.sleep(2 * SILENT_SECONDS)  # Gateways have to find a new leader first.
+        while True:
+            self.look(gateways)
+            await asyncio.sleep(_LOOK_SECONDS)
+
+    def look(self, gateways: Gateways) -> None:
+        """Add an event for each gateway that has fallen silent since the last look, or reports again."""
+        before, self._silent = self._silent, set()
+        for route in self._known.values():
+            silent = gateways.silent(route)
+            for name, incarnation in sorted(route.gateways.items()):
+                key = route.name, name, incarnation
+                if name in silent:
+                    self._silent.add(key)
+                    if key not in before:
+                        self._tell(route, EventKind.FAILURE, "GATEWAY_SILENT", f'The gateway "{name}" does not report.')
+                elif key in before:
+                    self._tell(route, EventKind.STATE, "GATEWAY_REPORTS", f'The gateway "{name}" reports again.')
+
+    def _tell(self, route: Route, kind: EventKind, state: str, text: str) -> None:
+        message = f'Route "{route.name}": {text}'
+        self._add(Event(time=datetime.now(UTC), kind=kind, link=route.link, state=state, message=message), "")
 
 
 def _news(before: Route, route: Route) -> Iterator[tuple[EventKind, str, str]]:
