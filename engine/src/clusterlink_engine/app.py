@@ -24,6 +24,7 @@ from clusterlink_engine.api.audit import current_caller
 from clusterlink_engine.api.overview import findings
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
+from clusterlink_engine.api.routes import all_routes
 from clusterlink_engine.api.server import Server
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.coordination.assignment import ASSIGNMENT, SHARDS
@@ -361,7 +362,7 @@ class Process:
         if (leader := self.leader) is not None:
             families += former_source_metrics(leader.former_sources.all())
             families += route_metrics(leader.state.routes.values(), leader.gateways)
-            found = await findings(leader, await leader.overview.look())
+            found = await findings(leader, await leader.overview.look(), all_routes(leader))
             families.append(problem_metric((finding.link, finding.code) for finding in found))
         return await asyncio.to_thread(render, families, worker)
 

@@ -10,6 +10,7 @@ from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.access import hash_of, is_command
 from clusterlink_engine.api.errors import code_of, details_of
 from clusterlink_engine.api.gate import Gate
+from clusterlink_engine.api.route_problems import look
 from clusterlink_engine.errors import (
     ClusterUnavailableError,
     FailedPreconditionError,
@@ -269,7 +270,7 @@ async def test_only_a_silent_gateway_can_be_declared_dead(engine):
     with pytest.raises(RequestError, match="not dead"):
         engine.enrollment.without_dead(engine.route, ["g"])
     engine.now += SILENT_SECONDS + 1
-    assert convert_routes.route(engine.route, engine.gateways).gateways[0].is_silent
+    assert convert_routes.route(look(engine.route, engine.gateways, engine.state.mirrors, 10**12)).gateways[0].is_silent
     assert engine.enrollment.without_dead(engine.route, ["g", "unknown"]).gateways == {}
 
 
@@ -348,6 +349,18 @@ async def test_the_history_has_gateways_and_the_end_of_a_switchover(engine):
     await engine.sync(is_leaving=True)
     assert [event.state for event in events] == ["GATEWAY_JOINED", "SWITCHOVER_ROLLED_BACK", "GATEWAY_LEFT"]
     assert (events[1].link, events[1].message) == ("l", 'Route "apps": The switchover was rolled back. Too slow.')
+
+
+async def test_a_silent_gateway_is_one_event_and_its_return_another(engine):
+    events = []
+    await engine.sync()
+    history = RouteHistory(engine.state, lambda event, _: events.append(event.state))
+    for seconds in (0, SILENT_SECONDS + 1, 1):
+        engine.now += seconds
+        history.look(engine.gateways)
+    await engine.sync()
+    history.look(engine.gateways)
+    assert events == ["GATEWAY_SILENT", "GATEWAY_REPORTS"]
 
 
 async def test_gateways_have_their_own_role_and_limits():

@@ -1,4 +1,4 @@
-"""What an operator can do with a link or a mirror topic: when it is possible, what it does, and how. Pure."""
+"""What an operator can do with a link, a mirror topic or a route: when it is possible, what it does, and how. Pure."""
 
 from collections.abc import Mapping
 from enum import StrEnum, auto
@@ -38,6 +38,8 @@ class Action(StrEnum):
     RESTORE = auto()
     ACKNOWLEDGE = auto()
     DELETE = auto()
+    DESCRIBE_ROUTE = auto()
+    CANCEL_SWITCHOVER = auto()
 
 
 class _Text(NamedTuple):
@@ -72,7 +74,7 @@ _OF_TOPICS: Mapping[Action, _Text] = {
 
 
 def advice(action: Action, link: str, name: str = "") -> v1.Advice:
-    """Describe an action for a link, or for its mirror topic with this name."""
+    """Describe an action for a link, or for its mirror topic or route with this name."""
     if action is Action.FAILOVER_ALL:
         text = _Text("Fail over all", "shows what a failover would lose", "", 'status = "FAILED_OVER"')
         command = command_line("mirror failover", link=link, all=True, dry_run=True)
@@ -82,6 +84,12 @@ def advice(action: Action, link: str, name: str = "") -> v1.Advice:
     elif action is Action.VERIFY:
         text = _Text("Verify", "compares it with its source", "")
         command = command_line("verify", [link, name])
+    elif action is Action.DESCRIBE_ROUTE:
+        text = _Text("Show the route", "shows its gateways and its switchover", "")
+        command = command_line("route describe", [name])
+    elif action is Action.CANCEL_SWITCHOVER:
+        text = _Text("Cancel the switchover", "lets the clients continue on the cluster that they use", "")
+        command = command_line("switchover", [name], cancel=True)
     elif text_of_link := _OF_LINKS.get(action):
         text, command = text_of_link, command_line(text_of_link.words, [link])
     else:

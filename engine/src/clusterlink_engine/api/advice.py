@@ -154,6 +154,39 @@ KINDS: Mapping[str, Kind] = {
         (Action.DESCRIBE, Action.RESTORE, Action.ACKNOWLEDGE),
         "former sources have records that are not here",
     ),
+    # Routes.
+    "GATEWAY_SILENT": Kind(
+        "A gateway of route {} is silent",
+        "A silent gateway has ended, or cannot reach the engine, and prevents a switchover. Read its log, and start it "
+        "with the same name if it has ended.",
+        (Action.DESCRIBE_ROUTE,),
+    ),
+    "NO_GATEWAY": Kind(
+        "Route {} has no gateway any more",
+        "Start a gateway. If all applications have left the route, delete it.",
+        (Action.DESCRIBE_ROUTE,),
+    ),
+    "WRITES_HELD": Kind(
+        "A switchover of route {} holds the writes",
+        "This is part of every switchover, and normally ends within seconds.",
+        (Action.DESCRIBE_ROUTE, Action.CANCEL_SWITCHOVER),
+    ),
+    "SWITCHOVER_STUCK": Kind(
+        "A switchover of route {} is stuck",
+        "Producers soon reach their time limits. Make sure that the engine reaches both clusters. If the old one is "
+        "lost after the point of no return, fail the route's topics over. Restarting a gateway does not help.",
+        (Action.DESCRIBE_ROUTE, Action.CHECK_LINK, Action.CANCEL_SWITCHOVER),
+    ),
+    "SWITCHOVER_WAITING": Kind(
+        "A switchover of route {} waits",
+        _BY_ITSELF,
+        (Action.DESCRIBE_ROUTE, Action.CHECK_LINK, Action.CANCEL_SWITCHOVER),
+    ),
+    "SWITCHOVER_WARNINGS": Kind(
+        "The last switchover of route {} has warnings",
+        "Check the applications and topics that they name. This problem ends by itself.",
+        (Action.DESCRIBE_ROUTE,),
+    ),
 }
 """All kinds of problems, by their codes."""
 
@@ -166,7 +199,7 @@ _OF_ERRORS: Mapping[MirrorError, str] = {
 }
 
 # These are possible in every state.
-_ALWAYS = frozenset({Action.DESCRIBE, Action.CHECK_LINK})
+_ALWAYS = frozenset({Action.DESCRIBE, Action.DESCRIBE_ROUTE, Action.CHECK_LINK})
 
 
 def code_of_failure(errors: Container[MirrorError]) -> str:
@@ -175,7 +208,7 @@ def code_of_failure(errors: Container[MirrorError]) -> str:
 
 
 def add_advice(problem: v1.Problem, allowed: Container[str] | None = None) -> None:
-    """Add the texts and actions of its code to a problem. `allowed` has the possible actions of its mirror topic."""
+    """Add the texts and actions of its code to a problem. `allowed` has the possible actions of its object."""
     kind = KINDS[problem.code]
     name = f"{problem.name} of the link {problem.link}" if problem.kind == "task" else problem.name
     problem.title, problem.plural_title, problem.help = kind.title.format(name), kind.plural_title, kind.help

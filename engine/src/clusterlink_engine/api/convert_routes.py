@@ -2,15 +2,19 @@
 
 from dataclasses import asdict
 
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from clusterlink_engine.api.route_problems import RouteNow, of_route
 from clusterlink_engine.errors import InvalidArgumentError, Side
-from clusterlink_engine.lifecycle.routes.gateways import GatewayReport, Gateways, RouteClient
+from clusterlink_engine.lifecycle.routes.gateways import GatewayReport, RouteClient
+from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.routes import (
     DEFAULT_MAX_PAUSE_MS,
+    HOLDING_WRITES,
     SELF_RELEASING,
     GroupHandover,
     Route,
     RouteSpec,
-    Switchover,
 )
 from clusterlink_proto import v1
 
@@ -40,10 +44,9 @@ def side(number: int) -> Side:
     raise InvalidArgumentError("The switchover has no valid target; set `to` to LOCAL or REMOTE.", field="to")
 
 
-def route(stored: Route, gateways: Gateways) -> v1.Route:
-    """Describe a route with its gateways."""
-    silent = gateways.silent(stored)
-    connections = {name: report.connections for name, report in gateways.reports(stored).items()}
+def route(now: RouteNow) -> v1.Route:
+    """Describe a route with its gateways and its problems."""
+    stored = now.route
     return v1.Route(
         name=stored.name,
         link=stored.link,
@@ -55,22 +58,38 @@ def route(stored: Route, gateways: Gateways) -> v1.Route:
         generation=stored.generation,
         broker_ports=stored.broker_ports,
         gateways=[
-            v1.Gateway(name=name, is_silent=name in silent, connections=connections.get(name, 0))
+            v1.Gateway(
+                name=name,
+                is_silent=name in now.silent,
+                connections=now.connections.get(name, 0),
+                heard_at=_time(now.heard_at.get(name, 0)),
+            )
             for name in sorted(stored.gateways)
         ],
-        switchover=_switchover(stored.switchover) if stored.switchover else None,
+        switchover=_switchover(now) if stored.switchover else None,
+        problems=of_route(now),
     )
 
 
-def _switchover(stored: Switchover) -> v1.Switchover:
+def _switchover(now: RouteNow) -> v1.Switchover:
+    stored = switchovers.of(now.route)
     return v1.Switchover(
         attempt=stored.attempt,
         to=_SIDES[stored.to],
         result=v1.SwitchoverResult.Value(f"SWITCHOVER_RESULT_{stored.result}"),
         message=stored.message,
-        pause_ms=stored.pause_ms,
+        pause_ms=switchovers.pause_ms(now.route, now.at),
         warnings=stored.warnings,
+        started_at=_time(stored.started_at),
+        ended_at=_time(stored.ended_at),
+        max_pause_ms=stored.max_pause_ms,
+        holds_writes=now.route.phase in HOLDING_WRITES,
+        can_cancel=now.can_cancel,
     )
+
+
+def _time(milliseconds: int) -> Timestamp | None:
+    return Timestamp(seconds=milliseconds // 1000, nanos=milliseconds % 1000 * 1_000_000) if milliseconds else None
 
 
 def client(found: RouteClient) -> v1.RouteClient:

@@ -6,10 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from math import isnan
 
 from clusterlink_engine.aio import CallerTurns, Turns
-from clusterlink_engine.api import convert
+from clusterlink_engine.api import convert, convert_routes
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
 from clusterlink_engine.api.next_steps import after_failover
 from clusterlink_engine.api.problems import MAX_PROBLEMS, Finding, find, of_link, worst_first
+from clusterlink_engine.api.route_problems import RouteNow
+from clusterlink_engine.api.routes import all_routes
 from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.lifecycle.status.history import Point
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
@@ -60,7 +62,7 @@ class OverviewMethods:
         return engine
 
     async def status(self, _: v1.GetStatusRequest) -> v1.Status:
-        """Return what needs attention, and a summary of all links. The process that knows the caller adds the role."""
+        """Return what needs attention, and a summary of all links and routes. The caller's process adds the role."""
         snapshot = await self._leader.overview.look()
         if self._status is None or self._status[0] is not snapshot:
             self._status = snapshot, await self._make_status(snapshot)
@@ -71,7 +73,8 @@ class OverviewMethods:
     async def _make_status(self, snapshot: Snapshot) -> v1.Status:
         engine = self._engine()
         turns = Turns()
-        found = await findings(self._leader, snapshot, self._describe)
+        routes = all_routes(self._leader)
+        found = await findings(self._leader, snapshot, routes, self._describe)
         problems = []
         for finding in worst_first(found)[:MAX_PROBLEMS]:
             await turns.share()
@@ -81,6 +84,7 @@ class OverviewMethods:
             problems=problems,
             problem_count=len(found),
             links=[_summary(link, snapshot.at, engine.local_bootstrap_servers) for link in snapshot.links],
+            routes=map(convert_routes.route, routes),
         )
 
     async def history(self, request: v1.GetHistoryRequest) -> v1.History:
@@ -135,12 +139,12 @@ class OverviewMethods:
 
 
 async def findings(
-    leader: Leader, snapshot: Snapshot, describe: Describe = lambda _: v1.MirrorTopic()
+    leader: Leader, snapshot: Snapshot, routes: Sequence[RouteNow], describe: Describe = lambda _: v1.MirrorTopic()
 ) -> list[Finding]:
-    """Return all problems in an overview. `describe` is only needed for their texts."""
+    """Return all problems in an overview and on routes. `describe` is only needed for their texts."""
     turns, found = Turns(), []
     lost = leader.coordinator.lost_processes()
-    for finding in find(_warnings(leader), lost, snapshot, leader.permissions.missing, describe):
+    for finding in find(_warnings(leader), lost, snapshot, leader.permissions.missing, describe, routes=routes):
         await turns.share()
         if finding is not None:
             found.append(finding)

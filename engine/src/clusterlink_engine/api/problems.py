@@ -4,11 +4,12 @@ Finding the problems costs little for each mirror topic, because the engine does
 every second. Only the problems that are shown get their texts, from the API's description of the object.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
 from clusterlink_engine.api.advice import add_advice
+from clusterlink_engine.api.route_problems import RouteNow, of_route
 from clusterlink_engine.api.topic_problems import Diagnosis, diagnose, problem_of, stall_text
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import AuthenticationFailedError
@@ -43,7 +44,7 @@ class Finding(NamedTuple):
         severity: Severity. Lower values come first.
         rank: Negative number of the records that its link lacks.
         link: Name of the link; empty for the engine.
-        kind: "engine", "link", "mirror topic" or "task".
+        kind: "engine", "link", "mirror topic", "task" or "route".
         name: Name of the object; empty for the engine.
         code: Kind of problem.
         describe: Returns the whole problem.
@@ -64,6 +65,8 @@ def find(
     snapshot: Snapshot,
     missing: Callable[[str], Sequence[Check]],
     describe: Describe,
+    *,
+    routes: Iterable[RouteNow] = (),
 ) -> Iterator[Finding | None]:
     """Yield everything that needs attention, in any order.
 
@@ -75,6 +78,7 @@ def find(
         snapshot: Overview of all links and mirror topics.
         missing: Returns the permissions that a link lacks.
         describe: Returns the API's description of a mirror topic.
+        routes: All routes.
     """
     for warning in warnings:
         yield _finding(_problem("ENGINE_WARNING", v1.SEVERITY_STOPPED, "WARNING", warning))
@@ -82,6 +86,12 @@ def find(
         yield _finding(_problem("PROCESS_GONE", v1.SEVERITY_STOPPED, "PROCESS_GONE", _gone(process), process.since))
     if snapshot.stalls:
         yield _finding(_of_stalls("ENGINE_RETRYING", snapshot.stalls, snapshot.at))
+    moving: set[str] = set()
+    for now in routes:
+        for problem in of_route(now):
+            yield _of_route(problem)
+            if now.route.switchover is not None and problem.state == now.route.phase:
+                moving.update(now.route.switchover.topics)
     for link in snapshot.links:
         link_problem = of_link(link, snapshot.at)
         problems = [link_problem] if link_problem is not None else []
@@ -97,7 +107,11 @@ def find(
         for topic in link.topics:
             has_own = link_problem is None or topic.entered.state not in _FOLLOWS_LINK
             found = diagnose(topic, snapshot.at, is_source_down=link.error is not None) if has_own else None
-            yield None if found is None else _of_topic(found, topic, link, describe)
+            yield (
+                None
+                if found is None or _is_part_of_switchover(found, topic, moving)
+                else _of_topic(found, topic, link, describe)
+            )
 
 
 def worst_first(found: Iterable[Finding]) -> list[Finding]:
@@ -129,6 +143,15 @@ def _of_topic(found: Diagnosis, topic: TopicNow, link: LinkNow, describe: Descri
         return problem_of(found, describe(topic.mirror))
 
     return Finding(found.severity, _rank(link), link.link.name, "mirror topic", topic.mirror.name, found.code, problem)
+
+
+def _of_route(problem: v1.Problem) -> Finding:
+    return Finding(problem.severity, 0, problem.link, problem.kind, problem.name, problem.code, lambda: problem)
+
+
+def _is_part_of_switchover(found: Diagnosis, topic: TopicNow, moving: Container[str]) -> bool:
+    """Return whether a mirror topic only waits in a switchover that is reported. Its reverse cannot be cancelled alone."""
+    return found.code == "WAITING" and topic.mirror.name in moving
 
 
 def _rank(link: LinkNow | None) -> int:

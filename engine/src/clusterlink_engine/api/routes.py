@@ -1,11 +1,12 @@
 """Methods of the API for routes, switchovers and gateways."""
 
-import time
-
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.calls import Method
+from clusterlink_engine.api.route_problems import RouteNow, look
 from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.lifecycle.routes.launch import SwitchoverOptions
+from clusterlink_engine.lifecycle.routes.step import now_ms
+from clusterlink_engine.model.routes import Route
 from clusterlink_proto import v1
 
 
@@ -14,24 +15,35 @@ def route_methods(leader: Leader) -> dict[str, Method]:
     return {**_management_methods(leader), **_switchover_methods(leader)}
 
 
+def all_routes(leader: Leader) -> list[RouteNow]:
+    """Return all routes as they are now, sorted by name."""
+    return [_look(leader, route) for _, route in sorted(leader.state.routes.items())]
+
+
+def _look(leader: Leader, route: Route) -> RouteNow:
+    return look(route, leader.gateways, leader.state.mirrors, now_ms())
+
+
+def _described(leader: Leader, route: Route) -> v1.Route:
+    return convert_routes.route(_look(leader, route))
+
+
 def _management_methods(leader: Leader) -> dict[str, Method]:
     routes, state, gateways = leader.routes, leader.state, leader.gateways
 
     async def create(request: v1.CreateRouteRequest) -> v1.Route:
         spec = convert_routes.route_spec(request.route)
-        return convert_routes.route(await routes.create(spec, validate_only=request.validate_only), gateways)
+        return _described(leader, await routes.create(spec, validate_only=request.validate_only))
 
     async def get(request: v1.GetRouteRequest) -> v1.Route:
-        return convert_routes.route(state.route(request.name), gateways)
+        return _described(leader, state.route(request.name))
 
     async def list_all(_: v1.ListRoutesRequest) -> v1.ListRoutesResponse:
-        return v1.ListRoutesResponse(
-            routes=[convert_routes.route(route, gateways) for _, route in sorted(state.routes.items())]
-        )
+        return v1.ListRoutesResponse(routes=map(convert_routes.route, all_routes(leader)))
 
     async def update(request: v1.UpdateRouteRequest) -> v1.Route:
         spec, fields = convert_routes.route_spec(request.route), list(request.update_mask.paths)
-        return convert_routes.route(await routes.update(spec, fields, validate_only=request.validate_only), gateways)
+        return _described(leader, await routes.update(spec, fields, validate_only=request.validate_only))
 
     async def delete(request: v1.DeleteRouteRequest) -> v1.DeleteRouteResponse:
         await routes.delete(request.name, force=request.force)
@@ -63,7 +75,7 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         )
         launched = await leader.launch.run(request.name, wanted, validate_only=request.validate_only)
         return v1.SwitchoverResponse(
-            route=convert_routes.route(launched.route, leader.gateways),
+            route=_described(leader, launched.route),
             findings=[
                 v1.SwitchoverFinding(code=one.code, message=one.message, refuses=one.refuses)
                 for one in launched.findings
@@ -72,12 +84,12 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         )
 
     async def cancel(request: v1.CancelSwitchoverRequest) -> v1.Route:
-        return convert_routes.route(await leader.switchovers.cancel(request.name), leader.gateways)
+        return _described(leader, await leader.switchovers.cancel(request.name))
 
     async def sync(request: v1.GatewayReport) -> v1.GatewayOrders:
         route = await leader.enrollment.sync(convert_routes.report(request), request.wait_ms / 1000)
         if route is None:
             return v1.GatewayOrders(revision=request.known_revision)
-        return convert_routes.orders(route, time.time_ns() // 1_000_000)
+        return convert_routes.orders(route, now_ms())
 
     return {"Switchover": switch_over, "CancelSwitchover": cancel, "SyncGateway": sync}

@@ -2,6 +2,7 @@
 
 import argparse
 import sys
+from collections.abc import Iterable
 from typing import Any
 
 import grpc
@@ -10,6 +11,8 @@ from clusterlink_engine.cli.common import CALL_SECONDS, UsageError, milliseconds
 from clusterlink_engine.cli.output import is_for_scripts, name_of, print_dry_run, show
 from clusterlink_engine.printable import counted, some_of
 from clusterlink_proto import v1
+
+COLUMNS = ("LINK", "ADDRESS", "ACTIVE", "PHASE", "GATEWAYS")
 
 _MAX_TOPICS = 20  # Maximum number of topics in the description of a route. JSON has all of them.
 
@@ -84,7 +87,12 @@ def _max_pause(text: str) -> int:
 
 def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     response: v1.ListRoutesResponse = routes(channel).ListRoutes(v1.ListRoutesRequest(), timeout=CALL_SECONDS)
-    rows = [
+    return show(options, response, ("NAME", *COLUMNS), table_rows(response.routes))
+
+
+def table_rows(found: Iterable[v1.Route]) -> list[tuple[str, ...]]:
+    """Return a row for each route, with its name and the `COLUMNS`."""
+    return [
         (
             route.name,
             route.link,
@@ -93,9 +101,8 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
             name_of(v1.RoutePhase, route.phase),
             _count(route),
         )
-        for route in response.routes
+        for route in found
     ]
-    return show(options, response, ("NAME", "LINK", "ADDRESS", "ACTIVE", "PHASE", "GATEWAYS"), rows)
 
 
 def _count(route: v1.Route) -> str:
@@ -196,6 +203,7 @@ def _show(options: argparse.Namespace, route: v1.Route) -> int:
         ("switchover", _switchover(route.switchover) if route.switchover.attempt else ""),
         ("why", route.switchover.message),
         *(("warning", text) for text in route.switchover.warnings),
+        *(("problem", f"{problem.title}. {problem.help}") for problem in route.problems),
     ]
     return show(options, route, None, [row for row in rows if row[1]])
 

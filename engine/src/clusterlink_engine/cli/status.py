@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
+from clusterlink_engine.cli import route_commands
 from clusterlink_engine.cli.advice import action_lines
 from clusterlink_engine.cli.call import explain
 from clusterlink_engine.cli.common import CALL_SECONDS, UsageError, asks_engine
@@ -98,6 +99,9 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
         if rows:
             print()
             table([("LINK", "STATE", "MIRROR TOPICS", "LAG", "RECORDS/S"), *rows])
+        if status.routes:
+            print()
+            table([("ROUTE", *route_commands.COLUMNS), *route_commands.table_rows(status.routes)])
         for line in _slowed_lines(status.links):
             print(line)
         print()
@@ -119,7 +123,7 @@ def _problem_lines(status: v1.Status) -> Iterator[str]:
         return
     yield f"{counted(status.problem_count, 'problem')}, the worst first:"
     for problem in status.problems[:_MAX_PROBLEMS]:
-        of_link = f" of link {problem.link}" if problem.kind in ("mirror topic", "task") else ""
+        of_link = f" of link {problem.link}" if problem.kind in ("mirror topic", "task", "route") else ""
         since = f", since {time_of(problem.since)}" if problem.HasField("since") else ""
         yield ""
         yield printable(f"{problem.state}  {problem.kind} {problem.name}".rstrip() + f"{of_link}{since}")
@@ -171,6 +175,7 @@ def _for_scripts(status: v1.Status) -> dict[str, object]:
         "problem_count": status.problem_count,
         "problems": [to_plain(problem) for problem in status.problems],
         "links": [_link_summary(link) for link in status.links],
+        "routes": [to_plain(route) for route in status.routes],
         "processes": [
             {"host": process.host, "pid": process.pid, "shards": process.shards} for process in status.engine.processes
         ],

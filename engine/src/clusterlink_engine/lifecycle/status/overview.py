@@ -25,8 +25,8 @@ from clusterlink_engine.retries import Stall
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import TaskError
 
-# Callers share an overview for this time, so that many consoles cost as much as one. A changed link or mirror topic
-# ends it.
+# Callers share an overview for this time, so that many consoles cost as much as one. A changed link, mirror topic or
+# route ends it.
 _FRESH_SECONDS = 1.0
 
 # The next one waits for this multiple of the time that it took, which is some milliseconds for a thousand mirror
@@ -173,6 +173,7 @@ class Overview:
     def _changed(self, changes: Mapping[str, Stored | None]) -> None:
         if keys := [key for key in changes if key.startswith(("link/", "mirror/"))]:
             self._changed_names.update(key.partition("/")[2] for key in keys)
+        if keys or any(key.startswith("route/") for key in changes):
             self.outdate()
 
     def outdate(self) -> None:

@@ -2880,6 +2880,7 @@ class Status(google.protobuf.message.Message):
     PROBLEM_COUNT_FIELD_NUMBER: builtins.int
     LINKS_FIELD_NUMBER: builtins.int
     ROLE_FIELD_NUMBER: builtins.int
+    ROUTES_FIELD_NUMBER: builtins.int
     problem_count: builtins.int
     """Number of all problems. 0 if everything is healthy."""
     role: builtins.str
@@ -2894,6 +2895,10 @@ class Status(google.protobuf.message.Message):
     def links(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___LinkSummary]:
         """Links, by name."""
 
+    @property
+    def routes(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Route]:
+        """Routes, by name."""
+
     def __init__(
         self,
         *,
@@ -2902,9 +2907,10 @@ class Status(google.protobuf.message.Message):
         problem_count: builtins.int = ...,
         links: collections.abc.Iterable[global___LinkSummary] | None = ...,
         role: builtins.str = ...,
+        routes: collections.abc.Iterable[global___Route] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["engine", b"engine"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["engine", b"engine", "links", b"links", "problem_count", b"problem_count", "problems", b"problems", "role", b"role"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["engine", b"engine", "links", b"links", "problem_count", b"problem_count", "problems", b"problems", "role", b"role", "routes", b"routes"]) -> None: ...
 
 global___Status = Status
 
@@ -2929,7 +2935,7 @@ class Problem(google.protobuf.message.Message):
     ACTIONS_FIELD_NUMBER: builtins.int
     severity: global___Severity.ValueType
     kind: builtins.str
-    """"engine", "link", "mirror topic" or "task"."""
+    """"engine", "link", "mirror topic", "task" or "route"."""
     name: builtins.str
     """Name of the object. Empty for the engine."""
     link: builtins.str
@@ -2938,7 +2944,7 @@ class Problem(google.protobuf.message.Message):
     """Short name of the state, such as FAILED, or the error code of a task. Other values are SILENT for
     a link whose source does not respond, PARTLY_SILENT if this applies only to some partitions,
     PERMISSION_MISSING and LOGIN_REFUSED for a link, DETACHING and DELETING for a mirror topic, and WARNING and
-    PROCESS_GONE for the engine.
+    PROCESS_GONE for the engine. A route has GATEWAY_SILENT, NO_GATEWAY, WARNING, or the phase of its switchover.
     """
     reason: builtins.str
     """What happened."""
@@ -2996,7 +3002,7 @@ class Advice(google.protobuf.message.Message):
     code: builtins.str
     """Stable name: CHECK_LINK, PAUSE_LINK, LIST_TASKS, LIST_MIRROR_TOPICS, FAILOVER_ALL, DESCRIBE, VERIFY, PAUSE,
     RESUME, PROMOTE, FAILOVER, REVERSE, CANCEL, REBUILD, CLEAR_WARNINGS, UNBLOCK_PRODUCERS, RESTORE,
-    ACKNOWLEDGE or DELETE.
+    ACKNOWLEDGE, DELETE, DESCRIBE_ROUTE or CANCEL_SWITCHOVER.
     """
     label: builtins.str
     """Short imperative, for a button."""
@@ -3843,6 +3849,7 @@ class Route(google.protobuf.message.Message):
     BROKER_PORTS_FIELD_NUMBER: builtins.int
     GATEWAYS_FIELD_NUMBER: builtins.int
     SWITCHOVER_FIELD_NUMBER: builtins.int
+    PROBLEMS_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """A link of the mode BIDIRECTIONAL. Immutable."""
@@ -3872,6 +3879,10 @@ class Route(google.protobuf.message.Message):
     def switchover(self) -> global___Switchover:
         """Output only: the running switchover, or the last one."""
 
+    @property
+    def problems(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Problem]:
+        """Output only: what needs attention, the worst first. `GetStatus` has the same problems."""
+
     def __init__(
         self,
         *,
@@ -3886,9 +3897,10 @@ class Route(google.protobuf.message.Message):
         broker_ports: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
         gateways: collections.abc.Iterable[global___Gateway] | None = ...,
         switchover: global___Switchover | None = ...,
+        problems: collections.abc.Iterable[global___Problem] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["switchover", b"switchover"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["active", b"active", "advertise", b"advertise", "broker_ports", b"broker_ports", "gateways", b"gateways", "generation", b"generation", "link", b"link", "max_pause_ms", b"max_pause_ms", "name", b"name", "phase", b"phase", "switchover", b"switchover", "topics", b"topics"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["active", b"active", "advertise", b"advertise", "broker_ports", b"broker_ports", "gateways", b"gateways", "generation", b"generation", "link", b"link", "max_pause_ms", b"max_pause_ms", "name", b"name", "phase", b"phase", "problems", b"problems", "switchover", b"switchover", "topics", b"topics"]) -> None: ...
 
 global___Route = Route
 
@@ -3899,18 +3911,25 @@ class Gateway(google.protobuf.message.Message):
     NAME_FIELD_NUMBER: builtins.int
     IS_SILENT_FIELD_NUMBER: builtins.int
     CONNECTIONS_FIELD_NUMBER: builtins.int
+    HEARD_AT_FIELD_NUMBER: builtins.int
     name: builtins.str
     is_silent: builtins.bool
     """Whether it has not reported for several seconds."""
     connections: builtins.int
+    @property
+    def heard_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time of its latest report. Not set if it has not reported to the current engine leader."""
+
     def __init__(
         self,
         *,
         name: builtins.str = ...,
         is_silent: builtins.bool = ...,
         connections: builtins.int = ...,
+        heard_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["connections", b"connections", "is_silent", b"is_silent", "name", b"name"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["heard_at", b"heard_at"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["connections", b"connections", "heard_at", b"heard_at", "is_silent", b"is_silent", "name", b"name"]) -> None: ...
 
 global___Gateway = Gateway
 
@@ -3924,6 +3943,11 @@ class Switchover(google.protobuf.message.Message):
     MESSAGE_FIELD_NUMBER: builtins.int
     PAUSE_MS_FIELD_NUMBER: builtins.int
     WARNINGS_FIELD_NUMBER: builtins.int
+    STARTED_AT_FIELD_NUMBER: builtins.int
+    ENDED_AT_FIELD_NUMBER: builtins.int
+    MAX_PAUSE_MS_FIELD_NUMBER: builtins.int
+    HOLDS_WRITES_FIELD_NUMBER: builtins.int
+    CAN_CANCEL_FIELD_NUMBER: builtins.int
     attempt: builtins.int
     """Number of the switchovers that were started on the route, including this one."""
     to: global___RouteSide.ValueType
@@ -3931,10 +3955,22 @@ class Switchover(google.protobuf.message.Message):
     message: builtins.str
     """What it waits for, or why it was rolled back."""
     pause_ms: builtins.int
-    """Time for which writes were held."""
+    """Time for which writes were held. It grows while they are held."""
+    max_pause_ms: builtins.int
+    """Time limit for its pause before the point of no return."""
+    holds_writes: builtins.bool
+    """Whether producers are waiting at the moment."""
+    can_cancel: builtins.bool
+    """Whether it runs, and neither has passed its point of no return nor rolls back already."""
     @property
     def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """One sentence for each group that was not handed over cleanly."""
+
+    @property
+    def started_at(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
+    @property
+    def ended_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Not set while it runs."""
 
     def __init__(
         self,
@@ -3945,8 +3981,14 @@ class Switchover(google.protobuf.message.Message):
         message: builtins.str = ...,
         pause_ms: builtins.int = ...,
         warnings: collections.abc.Iterable[builtins.str] | None = ...,
+        started_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        ended_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        max_pause_ms: builtins.int = ...,
+        holds_writes: builtins.bool = ...,
+        can_cancel: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["attempt", b"attempt", "message", b"message", "pause_ms", b"pause_ms", "result", b"result", "to", b"to", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["ended_at", b"ended_at", "started_at", b"started_at"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["attempt", b"attempt", "can_cancel", b"can_cancel", "ended_at", b"ended_at", "holds_writes", b"holds_writes", "max_pause_ms", b"max_pause_ms", "message", b"message", "pause_ms", b"pause_ms", "result", b"result", "started_at", b"started_at", "to", b"to", "warnings", b"warnings"]) -> None: ...
 
 global___Switchover = Switchover
 
