@@ -1,7 +1,8 @@
 """The console with fixed responses, for situations that take long to produce with brokers."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -20,9 +21,9 @@ def status_of(links: Sequence[v1.LinkSummary], problems: Sequence[v1.Problem] = 
 
 
 @asynccontextmanager
-async def showing(**responses: Message) -> AsyncIterator[FakeProcess]:
+async def showing(api: Mapping[str, Any] | None = None, /, **responses: Message) -> AsyncIterator[FakeProcess]:
     """Provide a web server with these responses by method. It has no history, events or groups."""
-    async with serving() as web:
+    async with serving(**api or {}) as web:
         web.responses = {
             "GetHistory": v1.History(),
             "ListEvents": v1.ListEventsResponse(),

@@ -3,33 +3,30 @@
 With CLUSTERLINK_TEST_WRITE_PICTURES=1 the test writes the pictures of docs/operations/console.md.
 """
 
-import os
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 from selenium.webdriver.common.by import By
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
+from tests.console.pictures import WRITES_PICTURES, picture
 from tests.support import groups, produce, topics
-from tests.support.browser import DESKTOP, PHONE, Browser
+from tests.support.browser import Browser
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
-_PICTURES = Path(__file__).resolve().parents[2] / "docs/operations/console"
 _TOPICS = ["shop.customers", "shop.inventory", "shop.orders", "shop.payments", "shop.returns"]
 _ADDRESS = "kafka.standby.example:9092"
 
-_WRITES_PICTURES = "CLUSTERLINK_TEST_WRITE_PICTURES" in os.environ
 _MEASUREMENTS = 8  # in the charts of the pictures
 
 
 def _fill_charts(source: KafkaCluster, engine: EngineProcess) -> None:
     """Write records until the charts have something to show."""
-    if not _WRITES_PICTURES:
+    if not WRITES_PICTURES:
         return
     writer = produce.Writer(source.bootstrap_servers, "shop.payments", 2, b"payment %d")
 
@@ -42,18 +39,6 @@ def _fill_charts(source: KafkaCluster, engine: EngineProcess) -> None:
         wait_until(is_filled, 60, "the charts to have enough measurements", pause=1)
     finally:
         writer.stop()
-
-
-def _picture(browser: Browser, name: str, *, has_phone: bool = True) -> None:
-    if not _WRITES_PICTURES:
-        return
-    _PICTURES.mkdir(exist_ok=True)
-    browser.save(_PICTURES / f"{name}.webp")
-    if not has_phone:
-        return
-    browser.resize(PHONE, dark=True)
-    browser.save(_PICTURES / f"{name}-phone.webp")
-    browser.resize(DESKTOP)
 
 
 @pytest.mark.slow
@@ -75,12 +60,12 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.open(engine.http_address)
     browser.wait_for("No problems\n1 link. Mirror topics: 5 ACTIVE.")
     browser.wait_for("0\nrecords behind")
-    _picture(browser, "healthy")
+    picture(browser, "healthy")
     browser.click("from-primary")
     browser.wait_for("billing")
     browser.wait_for("Concerns\n5 mirror topics, 1 group")
     browser.wait_for("A failback needs the mode BIDIRECTIONAL")
-    _picture(browser, "link", has_phone=False)
+    picture(browser, "link", has_phone=False)
 
     # Another client writes to a mirror topic.
     browser.open(engine.http_address)
@@ -88,7 +73,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     produce.write(source.bootstrap_servers, "shop.returns", produce.varied(500, 2))
     browser.wait_for("Mirror topic shop.returns has failed")
     browser.wait_for("FOREIGN_WRITE")
-    _picture(browser, "mirror-failed")
+    picture(browser, "mirror-failed")
     browser.click("Rebuild …")
     browser.wait_for("will be deleted with its data and copied again from the start")
     browser.click("Delete the topic and rebuild it")
@@ -102,7 +87,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     source.nodes[0].suspend()
     browser.wait_for("The source of from-primary does not respond")
     browser.wait_for("1,234\nrecords not copied yet")
-    _picture(browser, "source-down")
+    picture(browser, "source-down")
 
     browser.click("Fail over all …")
     browser.wait_for("About 1,234 records will be lost")
@@ -110,7 +95,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     dialog = browser.driver.find_element(By.ID, "dialog").text
     for text in ("standby", "This cannot be undone", "shop.orders lacks 1,234", "billing may process up to", *_TOPICS):
         assert text in dialog
-    _picture(browser, "failover", has_phone=False)
+    picture(browser, "failover", has_phone=False)
     assert {engine.state(name) for name in _TOPICS}.isdisjoint({"PENDING_STOPPED", "STOPPED"})
     browser.click("Fail over 5 mirror topics")
     wait_until(lambda: {engine.state(name) for name in _TOPICS} == {"STOPPED"}, 60, "the failover of all mirror topics")
@@ -120,7 +105,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
         assert text in browser.text
     assert not browser.offers("Fail over all …")
     browser.wait_until_gone("are being failed over.")
-    _picture(browser, "next-steps", has_phone=False)
+    picture(browser, "next-steps", has_phone=False)
     browser.click("Events")
     browser.wait_for("1,234 records lost.")
 

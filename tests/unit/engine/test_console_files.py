@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 import clusterlink_engine.web
+from clusterlink_engine.model.routes import IRREVERSIBLE, RoutePhase
 
 _CONSOLE = Path(clusterlink_engine.web.__file__).parent / "console"
 _MODULES = sorted(_CONSOLE.rglob("*.js"))
@@ -47,6 +48,13 @@ def test_a_file_is_short_and_safe(path: Path) -> None:
     assert len(lines) <= 500
     assert [line for line in lines if len(line) > 120] == []
     assert [line for line in lines if _FORBIDDEN.search(line) or _ADDRESS.search(line)] == []
+
+
+def test_the_progress_of_a_switchover_has_the_phases_of_the_engine() -> None:
+    text = (_CONSOLE / "views/switchover.js").read_text()
+    before, after = (re.findall(r"^  ([A-Z_]+): \[", part, re.MULTILINE) for part in text.split("const IRREVERSIBLE"))
+    assert before + after == [one for one in RoutePhase if one not in (RoutePhase.READY, RoutePhase.ROLLING_BACK)]
+    assert set(after) == IRREVERSIBLE
 
 
 def test_the_page_has_no_inline_code() -> None:

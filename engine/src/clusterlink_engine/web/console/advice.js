@@ -5,6 +5,7 @@ import { change } from "./commands/changes.js";
 import { checkLink, pauseLink } from "./commands/link.js";
 import { restore } from "./commands/restore.js";
 import { may } from "./commands/roles.js";
+import { cancelSwitchover } from "./commands/switchover.js";
 import { cancelTopic, clearWarnings, rebuildTopic } from "./commands/topic.js";
 import { h } from "./dom.js";
 import { announce, commandLine } from "./parts.js";
@@ -28,6 +29,8 @@ const ACTIONS = {
   REBUILD: { role: "admin", run: ([problem], done) => rebuildTopic(problem, done) },
   CLEAR_WARNINGS: { role: "operator", run: reading("MirrorTopicService/GetMirrorTopic", clearWarnings) },
   RESTORE: { role: "operator", run: ([problem], done, role) => restore(problem, role, done) },
+  DESCRIBE_ROUTE: { page: ({ name }) => ["routes", name] },
+  CANCEL_SWITCHOVER: { role: "operator", run: ([problem], done) => cancelSwitchover(problem, done) },
 };
 
 /**

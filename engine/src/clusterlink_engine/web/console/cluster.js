@@ -22,6 +22,11 @@ export function clusterName() {
   return givenName() || (engine?.local_cluster_id ?? "");
 }
 
+/** Return the name of a side of a link, LOCAL or REMOTE, for a sentence. */
+export function sideName(side) {
+  return `the ${side.toLowerCase()} cluster`;
+}
+
 /** Return the class that sets the colour of the local cluster. */
 export function hue() {
   if (!clusterName()) return "";

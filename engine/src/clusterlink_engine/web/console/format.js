@@ -43,6 +43,11 @@ export function duration(milliseconds) {
   return `${Math.max(0, Math.round(seconds))} s`;
 }
 
+/** Return a short duration with its tenths of a second, such as "1.8 s". */
+export function shortDuration(milliseconds) {
+  return `${decimals.format(milliseconds / 1000)} s`;
+}
+
 /** Return a time of the day in UTC, with the date unless it is today. */
 export function timeOfDay(time, { seconds = true } = {}) {
   const text = new Date(time).toISOString();

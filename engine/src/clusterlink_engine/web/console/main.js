@@ -10,6 +10,7 @@ import { address, place } from "./router.js";
 import { events } from "./views/events.js";
 import { link } from "./views/link.js";
 import { overview } from "./views/overview.js";
+import { route } from "./views/route.js";
 import { topic } from "./views/topic.js";
 
 const STATUS_MS = 2_000;
@@ -28,6 +29,7 @@ function viewFor(path) {
   if (path.length === 0) return overview;
   if (path.length === 1 && path[0] === "events") return events;
   if (path.length === 2 && path[0] === "links") return link;
+  if (path.length === 2 && path[0] === "routes") return route;
   if (path.length === 4 && path[0] === "links" && path[2] === "topics") return topic;
   return null;
 }

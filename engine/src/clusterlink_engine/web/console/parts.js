@@ -52,8 +52,8 @@ export function icon(tone) {
 }
 
 /** Describe a state: an icon and its name. */
-export function state(name) {
-  return name ? h("span", { class: "state" }, icon(toneOf(name)), name.replaceAll("_", " ")) : "";
+export function state(name, tone = toneOf(name)) {
+  return name ? h("span", { class: "state" }, icon(tone), name.replaceAll("_", " ")) : "";
 }
 
 /** Describe sentences of the engine, in which commands are between backticks. */

@@ -46,12 +46,11 @@ export function stopRequest({ quiet_for, block_producers, ignore_groups, ...othe
   return { ...others, options: { quiet_for_ms: milliseconds(quiet_for), block_producers, ignore_groups } };
 }
 
-function milliseconds(text = "") {
+/** Return a duration that the user has typed, or 0 for none. `path` names its field in an error. */
+export function milliseconds(text = "", path = OPTIONS.quiet_for.path) {
   const found = /^(\d+(?:\.\d+)?)\s*(ms|s|m|h)?$/.exec(text.trim() || "0");
   if (found) return Math.round(found[1] * UNITS[found[2] ?? "s"]);
-  throw new ApiError(`"${text}" is not a duration. Write it like 500ms, 30s, 2m or 1h.`, {
-    field: OPTIONS.quiet_for.path,
-  });
+  throw new ApiError(`"${text}" is not a duration. Write it like 500ms, 30s, 2m or 1h.`, { field: path });
 }
 
 /** Describe when the sources of mirror topics were last written. */

@@ -1,4 +1,4 @@
-/** Page of a link: its problems, its readiness, its mirror topics, its tasks and its consumer groups. */
+/** Page of a link: its problems, its readiness, its routes, its mirror topics, its tasks and its consumer groups. */
 
 import { call } from "../api.js";
 import { CHANGES, allows, change } from "../commands/changes.js";
@@ -17,6 +17,7 @@ import { nextSteps } from "./failover.js";
 import { consumerGroups, groupsFeed } from "./groups.js";
 import { charts, historyFeed } from "./history.js";
 import { problemCards } from "./problems.js";
+import { routeSection } from "./routes.js";
 
 const ORDER = ["bad", "warning", "busy", "neutral", "good"];
 const GUARDS = { ACL: "denied by an ACL, except for super users", DETECTION_ONLY: "detected, not prevented" };
@@ -39,11 +40,13 @@ export const link = {
     const { name } = feeds.link.value;
     const summary = status.value?.links.find((entry) => entry.name === name);
     const problems = status.value?.problems.filter((entry) => entry.link === name) ?? [];
+    const routes = status.value?.routes.filter((entry) => entry.link === name);
     return [
       about(summary, problems, context),
       nextSteps(summary),
       problemCards(problems, context),
       readiness(summary, context),
+      routeSection(routes, query),
       topicTable(context),
       charts(feeds.history, changed),
       tasks(feeds.link.value),

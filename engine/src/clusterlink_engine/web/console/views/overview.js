@@ -11,6 +11,7 @@ import { eventsFeed, recentEvents } from "./events.js";
 import { nextSteps } from "./failover.js";
 import { charts, historyFeed } from "./history.js";
 import { problemList } from "./problems.js";
+import { routeSection } from "./routes.js";
 import { byState, topology } from "./topology.js";
 
 const EVENTS = 8;
@@ -23,9 +24,9 @@ export const overview = {
   hasOwnTitle: true,
   feeds: () => ({ history: historyFeed({}), events: eventsFeed({}, EVENTS) }),
   draw: (context) => {
-    const { status, feeds, changed, role } = context;
+    const { status, feeds, changed, query, role } = context;
     if (!status.value) return status.error ? null : missing(status);
-    const { links, problems } = status.value;
+    const { links, problems, routes } = status.value;
     const failedOver = links.filter(({ failover }) => failover && now() - Date.parse(failover.time) < NEXT_STEPS_MS);
     const verdict = problems.length ? problemList(context) : healthy(status.value);
     const steps = failedOver.map(nextSteps);
@@ -36,6 +37,7 @@ export const overview = {
       verdict,
       !isSettled && steps,
       linkSection(context),
+      routeSection(routes, query),
       charts(feeds.history, changed),
       section("Latest events", recentEvents(feeds.events, EVENTS), h("p", null, to(["events"], "All events"))),
       missingRole(role) && h("p", { class: "quiet" }, missingRole(role)),
@@ -44,8 +46,9 @@ export const overview = {
 };
 
 /** Describe a healthy state in one sentence. */
-function healthy({ links }) {
+function healthy({ links, routes }) {
   const lag = totalLag(links.map((link) => link.lag));
+  const andRoutes = routes.length ? `, ${counted(routes.length, "route")}` : "";
   const counts = {};
   for (const [name, count] of links.flatMap((link) => Object.entries(link.mirror_topics))) {
     counts[name] = (counts[name] ?? 0) + count;
@@ -58,7 +61,7 @@ function healthy({ links }) {
       "div",
       { class: "head" },
       h("p", { class: "title", role: "status" }, "No problems"),
-      h("p", null, `${counted(links.length, "link")}. Mirror topics: ${byState(counts)}.`),
+      h("p", null, `${counted(links.length, "link")}${andRoutes}. Mirror topics: ${byState(counts)}.`),
     ),
     lag.as_of &&
       h("div", { class: "risk" }, h("p", { class: "title" }, number(lag.records)), h("p", null, "records behind")),

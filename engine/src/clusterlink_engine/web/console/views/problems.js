@@ -23,7 +23,7 @@ export function problemList(context) {
       { class: `verdict ${toneOfProblem(worst[0])}`, key: "verdict" },
       icon(toneOfProblem(worst[0])),
       h("div", { class: "head" }, subject(worst, "title", context)),
-      lag.partitions + lag.unknown_partitions > 0 && risk(lag),
+      worst[0].kind !== "route" && lag.partitions + lag.unknown_partitions > 0 && risk(lag),
       h("div", { class: "body" }, explanation(worst, context)),
     ),
     others.length > 0 &&
@@ -36,12 +36,13 @@ export function problemList(context) {
   ];
 }
 
-/** Describe some problems as cards, for the page of a link or mirror topic. */
+/** Describe some problems as cards, for the page of a link, mirror topic or route. */
 export function problemCards(problems, context) {
   return problems.length > 0 && cards(grouped(problems), context);
 }
 
-function toneOfProblem({ severity }) {
+/** Return the tone of a problem: bad or warning. */
+export function toneOfProblem({ severity }) {
   return TONES[severity] ?? "warning";
 }
 
@@ -103,13 +104,17 @@ function keyOf({ code, kind, link, name, reason }, isSingle) {
 function subject(group, size, { path }) {
   const [first] = group;
   const isAlone = group.length === 1;
-  const isTopic = isAlone && first.kind === "mirror topic";
-  const page = first.link && ["links", first.link, ...(isTopic ? ["topics", first.name] : [])];
+  const page = first.link && (isAlone ? pageOf(first) : ["links", first.link]);
   const title = isAlone ? first.title : `${number(group.length)} ${first.plural_title} (link ${first.link})`;
   return [
     h("h2", { class: size }, page && address(page) !== address(path) ? to(page, title) : title),
     isAlone && first.since && h("p", { class: "help" }, since(first.since)),
   ];
+}
+
+function pageOf({ kind, link, name }) {
+  if (kind === "route") return ["routes", name];
+  return kind === "mirror topic" ? ["links", link, "topics", name] : ["links", link];
 }
 
 /** Describe what happened, and what the user can do. */

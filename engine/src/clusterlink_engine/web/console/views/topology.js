@@ -11,7 +11,7 @@ import { state, to, toneOf } from "../parts.js";
 
 /** Describe the picture. Links with missing records are first, then those with problems. */
 export function topology({ links, problems, engine }) {
-  const troubled = new Set(problems.map(({ link }) => link));
+  const troubled = new Set(problems.filter(({ kind }) => kind !== "route").map(({ link }) => link));
   // The lag of a healthy link changes all the time, and must not move its row.
   const missing = (link) => (troubled.has(link.name) ? (link.lag?.records ?? 0) : 0);
   const sorted = links.toSorted((a, b) => missing(b) - missing(a) || troubled.has(b.name) - troubled.has(a.name));

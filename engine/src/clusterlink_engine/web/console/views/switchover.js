@@ -1,0 +1,106 @@
+/** The running switchover of a route with its progress, or the result of the last one. */
+
+import { sideName } from "../cluster.js";
+import { h } from "../dom.js";
+import { ago, counted, shortDuration, timeOfDay } from "../format.js";
+import { caution, facts, icon, prose } from "../parts.js";
+
+// Phases in their order, with what the engine does and what the clients notice.
+const REVERSIBLE = {
+  PREPARING: ["Prepare the target", "Work as before"],
+  DRAINING: ["Let transactions end", "New transactions wait"],
+  HOLDING: ["Copy the last records", "Producers wait"],
+  COMMITTING: ["Commit", "Producers wait"],
+};
+const IRREVERSIBLE = {
+  REVERSING: ["Reverse the topics", "Producers wait"],
+  COPYING_GROUPS: ["Copy the groups", "Producers and commits wait"],
+  SETTLING: ["Hand the groups over", "Work on the target"],
+};
+const PHASES = { ...REVERSIBLE, ...IRREVERSIBLE };
+const ORDER = Object.keys(PHASES);
+
+/** Describe the latest switchover of a route, with some controls below it. Nothing if it has had none. */
+export function latestSwitchover(route, controls) {
+  const { switchover } = route;
+  if (!switchover) return null;
+  const { tone, title, body } = switchover.result === "RUNNING" ? running(route) : ended(route);
+  return h(
+    "section",
+    { class: `switchover ${tone}`, key: "switchover" },
+    h("h2", { "aria-live": "polite" }, icon(tone), h("span", null, title)),
+    body,
+    switchover.warnings.map((warning) => caution(prose(warning))),
+    controls,
+  );
+}
+
+function running({ phase, active, switchover, problems }) {
+  const { to, message, holds_writes: isHeld, pause_ms: pause, max_pause_ms: limit, started_at: time } = switchover;
+  const isBack = phase === "ROLLING_BACK";
+  const limited = switchover.can_cancel ? ` (limit ${shortDuration(limit)})` : "";
+  return {
+    tone: problems.some(({ code }) => code === "SWITCHOVER_STUCK") ? "bad" : isBack ? "warning" : "busy",
+    title: isBack ? `Rolling back: the clients stay on ${sideName(active)}` : `Switching over to ${sideName(to)}`,
+    body: [
+      facts([
+        ["Clients", h("strong", null, isBack ? "Producers wait" : PHASES[phase][1])],
+        [
+          isHeld ? "Pause so far" : "Pause",
+          isHeld || pause ? [h("strong", null, shortDuration(pause)), limited] : "not yet",
+        ],
+        ["Started", time && ago(time)],
+      ]),
+      message && h("p", { class: "waits" }, h("strong", null, "Waiting: "), prose(message)),
+      !isBack && progress(phase),
+    ],
+  };
+}
+
+function progress(phase) {
+  const current = ORDER.indexOf(phase);
+  const hasPassed = phase in IRREVERSIBLE;
+  const step = ([name, [work]]) => {
+    const ahead = ORDER.indexOf(name) - current;
+    const [tone, word] = ahead < 0 ? ["good", "Done: "] : ahead ? ["neutral", "To do: "] : ["busy", "Now: "];
+    return h(
+      "li",
+      { key: name, class: tone, "aria-current": ahead ? null : "step" },
+      icon(tone),
+      h(
+        "div",
+        null,
+        h("p", null, h("span", { class: "unseen" }, word), work),
+        h("p", { class: "help" }, name.replaceAll("_", " ")),
+      ),
+    );
+  };
+  const part = (kind, title, phases) =>
+    h("div", { class: kind }, h("h3", null, title), h("ol", { "aria-label": title }, Object.entries(phases).map(step)));
+  return h(
+    "div",
+    { class: "phases" },
+    part("reversible", hasPassed ? "Done" : "Can be rolled back", REVERSIBLE),
+    part("irreversible", hasPassed ? "Point of no return: passed" : "Point of no return", IRREVERSIBLE),
+  );
+}
+
+function ended({ active, switchover }) {
+  const { to, result, message, warnings, pause_ms: pause, ended_at: time } = switchover;
+  const isComplete = result === "COMPLETED";
+  const but = warnings.length ? `, with ${counted(warnings.length, "warning")}` : "";
+  return {
+    tone: isComplete && !warnings.length ? "good" : "warning",
+    title: isComplete ? `Switched over to ${sideName(to)}${but}` : `The switchover to ${sideName(to)} was rolled back`,
+    body: [
+      h(
+        "p",
+        { class: "quiet" },
+        time && [`At ${timeOfDay(time)}, `, ago(time), ". "],
+        pause ? `Writes were held for ${shortDuration(pause)}.` : "No writes were held.",
+        !isComplete && ` The clients stayed on ${sideName(active)}.`,
+      ),
+      message && h("p", null, prose(message)),
+    ],
+  };
+}
