@@ -2,11 +2,13 @@
 # ruff: noqa: T201 - the figures are printed
 
 import json
+import os
 import random
 import subprocess
 import sys
 import time
 from contextlib import contextmanager, suppress
+from itertools import zip_longest
 from pathlib import Path
 
 from confluent_kafka import KafkaException
@@ -15,6 +17,7 @@ from confluent_kafka.cimpl import NewTopic
 from clusterlink_engine.devkit import ports
 from clusterlink_proto import v1
 from tests.support import cutover, reading, topics
+from tests.support.equality import caught_up
 from tests.support.waiting import PATIENCE, wait_until
 from tests.switchover import judge
 from tests.switchover.applications import PARTITIONS
@@ -23,6 +26,7 @@ from tests.switchover.history import longest_pause
 from tests.switchover.roles import Work
 
 ROUTE, LINK = "apps", "dr"
+SWITCHOVERS = int(os.environ.get("CLUSTERLINK_TEST_SWITCHOVERS", "4"))
 
 # Records that each role must handle before the drill goes on. Several transactions are among them.
 _PROGRESS = 12
@@ -63,8 +67,18 @@ class Drill:
             LINK, remote.bootstrap_servers, consumer_offset_sync=sync, mode=v1.LINK_MODE_BIDIRECTIONAL
         )
         self.inputs = [f"{self.name}-{index}" for index in range(inputs)]
-        _create(remote, [*self.inputs, self.output])
+        self.create(*self.inputs, self.output)
         self.mirror(*self.inputs, self.output)
+
+    def create(self, *names, partitions=PARTITIONS):
+        """Create topics on the remote cluster, and wait until all its brokers know them."""
+        remote = self.clusters["remote"]
+        client = topics.admin(remote.bootstrap_servers)
+        for created in client.create_topics([NewTopic(name, partitions, len(remote.nodes)) for name in names]).values():
+            created.result(PATIENCE)
+        for node in remote.nodes:
+            known = topics.admin(node.address).list_topics
+            wait_until(lambda known=known: known(timeout=10).topics.keys() >= {*names}, 60, "the topics")
 
     def mirror(self, *names):
         for cluster in self.clusters.values():
@@ -125,6 +139,14 @@ class Drill:
         """Run `clusterlink switchover`, and return what it has printed."""
         arguments = ("switchover", ROUTE, "--to", side, "--max-pause", max_pause, "--yes", "-o", "json", *options)
         return self.engine.run(*arguments, code=code)
+
+    def attempt(self, side):
+        """Run `clusterlink switchover`, and return its response also if the route has not moved."""
+        try:
+            printed = self.command(side)
+        except AssertionError as failure:
+            (printed,) = failure.args
+        return json.loads(printed.stdout)
 
     @contextmanager
     def measuring(self):
@@ -188,6 +210,15 @@ class Drill:
         faults += [f"{each.name} has failed" for each in self.gateways if not each.running or "Traceback" in each.log()]
         assert not faults, "\n".join(faults)
 
+    def assert_sides_are_equal(self, *names):
+        """End the applications, and compare the committed records of both clusters."""
+        for each in self._applications:
+            each.kill()
+        for topic in names:
+            wait_until(lambda topic=topic: caught_up(*self.clusters.values(), topic), 60, f"the mirror of {topic}")
+        pairs = zip_longest(*(self.records(side, names) for side in self.clusters))
+        assert next((pair for pair in pairs if pair[0] != pair[1]), None) is None
+
     def stop_writers(self):
         self._switch.unlink(missing_ok=True)
         self._wait_for_all(lambda _, role, seen: not role.writes or seen.is_done, "stop writing")
@@ -215,15 +246,6 @@ class Drill:
 
         wait_until(is_over, 60, f"the applications to {what}", 0.2)
         assert not faults, "\n".join(faults)
-
-
-def _create(cluster, names):
-    client = topics.admin(cluster.bootstrap_servers)
-    for created in client.create_topics([NewTopic(name, PARTITIONS, len(cluster.nodes)) for name in names]).values():
-        created.result(PATIENCE)
-    for node in cluster.nodes:
-        known = topics.admin(node.address).list_topics
-        wait_until(lambda known=known: known(timeout=10).topics.keys() >= {*names}, 60, "the topics")
 
 
 def _delete(cluster, names):

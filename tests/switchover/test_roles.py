@@ -1,15 +1,13 @@
 """All kinds of applications move many times. `-s` shows their pauses."""
 
 import itertools
-import os
 
 import pytest
 
 from clusterlink_engine.devkit import kafka
 from tests.switchover import roles
 from tests.switchover.applications import FranzGo, Java, Librdkafka
-
-SWITCHOVERS = int(os.environ.get("CLUSTERLINK_TEST_SWITCHOVERS", "4"))
+from tests.switchover.drill import SWITCHOVERS
 
 _SECONDS = 600 + 60 * SWITCHOVERS
 # Six brokers and the applications can keep each other from running for seconds.
