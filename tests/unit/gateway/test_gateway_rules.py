@@ -458,12 +458,41 @@ def test_heartbeats_have_the_topic_ids_of_their_receiver():
     assert talk.respond(Beaten(assignment=assignment)).got(Beaten).assignment.topic_partitions[0].topic_id == SHOWN
 
 
+def _client(software):
+    client = Client("10.0.0.1")
+    client.software = software
+    return client
+
+
+def test_librdkafka_gets_a_short_interval_only_while_it_has_no_partitions():
+    route, client = route_with("PREPARING"), _client("confluent-kafka-python 2.16.0-rdkafka-2.16.0")
+
+    def interval(*partitions):
+        topics = [Beaten.Assignment.TopicPartitions(topic_id=ACTIVE, partitions=some) for some in partitions]
+        response = Beaten(
+            heartbeat_interval_ms=5000, assignment=Beaten.Assignment(topic_partitions=topics) if topics else None
+        )
+        talk = Talk(route, Beat(group_id="g", member_id="m", member_epoch=1), 1, client)
+        return talk.respond(response).got(Beaten).heartbeat_interval_ms
+
+    assert [interval(), interval([]), interval(), interval([0]), interval()] == [5000, 300, 300, 5000, 5000]
+
+
+@pytest.mark.parametrize(("software", "first"), [("librdkafka 2.16.0", 5000), ("kgo v1.22.4", 300)])
+def test_a_guest_has_time_for_its_last_commit(software, first):
+    route, client = route_with("SETTLING", handovers=_handover(uses_consumer_protocol=True)), _client(software)
+    beats = [
+        Beat(group_id="g", member_id="guest", member_epoch=4, topic_partitions=owned) for owned in (None, [], None)
+    ]
+    assert [Talk(route, beat, 1, client).got(Beaten).heartbeat_interval_ms for beat in beats] == [first, 300, 300]
+
+
 def test_the_preparation_lasts_until_all_heartbeats_are_frequent():
     now = [100.0]
     route = route_with(clock=lambda: now[0])
 
     def interval():
-        talk = Talk(route, Beat(group_id="g", member_id="m", member_epoch=1), 1)
+        talk = Talk(route, Beat(group_id="g", member_id="m", member_epoch=1), 1, _client("apache-kafka-java 4.4.0"))
         return talk.respond(Beaten(heartbeat_interval_ms=5000)).got(Beaten).heartbeat_interval_ms
 
     assert interval() == 5000

@@ -20,6 +20,7 @@ class Client:
     Attributes:
         broker_id: Id of the broker that the client believes to have reached. None at the bootstrap port.
         members: Latest member id by group. It is empty for a client that only commits.
+        has_partitions: Whether it may have partitions as a member of a KIP-848 group.
         may_be_stuck: Whether the connection is closed unless a transaction ends soon. See `transactions.add_offsets`.
     """
 
@@ -32,6 +33,7 @@ class Client:
         self.members: dict[str, str] = {}
         self.transactional_ids: set[str] = set()
         self.uses_acks_zero = self.lacks_idempotence = self.has_added_offsets = self.may_be_stuck = False
+        self.has_partitions = True
 
     @property
     def names(self) -> int:

@@ -13,6 +13,11 @@ from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.wire.error_codes import Code
 
 _SHORT_INTERVAL_MS = 300
+_USUAL_INTERVAL_MS = 5000
+
+# Clients that are known to wait for the response to a heartbeat for longer than the interval.
+_PATIENT_SOFTWARE = ("apache-kafka-java ", "kgo ")
+
 _JOINING = 0  # The epoch of a member that joins. One that leaves has a negative epoch.
 
 
@@ -25,7 +30,8 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
         if message.member_epoch <= _JOINING or message.topic_partitions == []:  # None means that nothing has changed.
             route.arrived_guests.add(message.member_id)
         if message.member_epoch != _JOINING:
-            return request.response(_without_partitions(message))
+            client.has_partitions = message.member_id not in route.arrived_guests
+            return request.response(_without_partitions(message, client))
     while (joined := route.handovers.get(message.group_id)) is not None and not joined.is_complete:
         yield WAIT
     for topic in message.topic_partitions or ():
@@ -37,18 +43,30 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
         response.error_code = Code.FENCED_MEMBER_EPOCH  # The first of these errors is fatal for a client.
     if not response.error_code:
         client.uses_group(message.group_id, response.member_id or message.member_id)
-        _set_interval(route, response)
+        if response.assignment is not None:
+            client.has_partitions = any(topic.partitions for topic in response.assignment.topic_partitions)
+        if _may_hurry(client):
+            _set_interval(route, response)
     for topic in response.assignment.topic_partitions if response.assignment is not None else ():
         topic.topic_id = route.shown_ids.get(topic.topic_id, topic.topic_id)
     return request.response(response)
 
 
-def _without_partitions(message: Any) -> Any:
+def _may_hurry(client: Client) -> bool:
+    """Return whether a short interval is safe for a client.
+
+    librdkafka takes the interval as the time limit of a heartbeat, and closes the connection when it passes. Behind a slow
+    broker it would then never get its commit through, and would lose its partitions.
+    """
+    return not client.has_partitions or client.software.startswith(_PATIENT_SOFTWARE)
+
+
+def _without_partitions(message: Any, client: Client) -> Any:
     kind = ConsumerGroupHeartbeatResponse
     return kind(
         member_id=message.member_id,
         member_epoch=message.member_epoch,
-        heartbeat_interval_ms=_SHORT_INTERVAL_MS,
+        heartbeat_interval_ms=_SHORT_INTERVAL_MS if _may_hurry(client) else _USUAL_INTERVAL_MS,
         assignment=kind.Assignment(topic_partitions=[]) if message.member_epoch > _JOINING else None,
     )
 
