@@ -6,6 +6,8 @@ The file has JSON: `port` and `count` for its own ports on 127.0.0.1, and `gatew
 import asyncio
 import itertools
 import json
+import socket
+import struct
 import sys
 from contextlib import suppress
 from functools import partial
@@ -30,10 +32,14 @@ async def _serve(port, count, gateways):
 
 
 async def _carry(reader, writer):
-    with suppress(OSError):
+    """Pass bytes on, and also a reset, as a balancer for packets does."""
+    try:
         while data := await reader.read(1 << 16):
             writer.write(data)
             await writer.drain()
+    except OSError:
+        with suppress(OSError):
+            writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     writer.close()
 
 

@@ -138,6 +138,20 @@ async def test_a_held_write_never_reaches_a_broker_after_the_switch():
 
 
 @_runs
+async def test_the_switch_resets_a_connection_that_has_had_no_response():
+    async with _scene() as scene:
+        served, _ = await scene.client(WRITE)
+        assert await _read(served) is not None
+        await scene.follow("COPYING_GROUPS")
+        fresh, _ = await scene.client(WRITE)
+        await asyncio.sleep(0.05)
+        await scene.follow("SETTLING", generation=3)
+        assert await served.read() == b""
+        with pytest.raises(ConnectionResetError):
+            await fresh.read()
+
+
+@_runs
 async def test_a_client_beyond_a_limit_is_closed_without_harm_to_others():
     async with _scene(max_connections=3, max_request_bytes=4 << 20, max_buffered_bytes=1 << 20) as scene:
         reader, writer = await scene.client()

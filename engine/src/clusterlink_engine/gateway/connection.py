@@ -5,8 +5,10 @@ A broker also processes one request of a connection at a time. So a rule knows t
 
 import asyncio
 import logging
+import socket
 import struct
 from collections.abc import Callable
+from contextlib import suppress
 from math import inf
 from typing import Any, Protocol, cast
 
@@ -42,6 +44,9 @@ _FLUSH_SECONDS = 2.0
 
 # Time after which a client that may be stuck loses its connection.
 _STUCK_SECONDS = 1.2
+
+# Value of SO_LINGER with which closing a socket resets its connection.
+_RESET = struct.pack("ii", 1, 0)
 
 
 class Owner(Protocol):
@@ -123,7 +128,7 @@ class Connection(asyncio.Protocol):
         self._address: Address | None = None  # Of the broker, once it is connected.
         self.is_logged_in = False
         self._placed_until = -inf  # Time until which the broker is taken for the right one.
-        self._is_closed = self._is_reading_paused = self._is_client_slow = False
+        self._is_closed = self._is_reading_paused = self._is_client_slow = self._has_served = False
         self._input = bytearray()
         self._exchange: Exchange | None = None
         self._request_bytes = 0
@@ -180,6 +185,18 @@ class Connection(asyncio.Protocol):
         if self._exchange is not None and self._sent is None:
             self._step(b"")
             self._go_on()
+
+    def interrupt(self) -> None:
+        """Close both sides so that the client tries again.
+
+        franz-go takes an orderly end before the first response for a missing login, and gives up its partitions.
+        """
+        if not self._has_served and not self._is_closed and self._transport is not None:
+            if (opened := self._transport.get_extra_info("socket")) is not None:
+                with suppress(OSError):
+                    opened.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+            self._transport.abort()
+        self.close()
 
     def close(self, reason: str = "") -> None:
         """Close both sides. A reason is logged."""
@@ -295,6 +312,7 @@ class Connection(asyncio.Protocol):
 
     def _finish(self, response: Frame | None) -> None:
         self._exchange = None
+        self._has_served = self._has_served or (self.is_logged_in and self._request_bytes > 0)
         self._count(-self._request_bytes)
         self._request_bytes = 0
         if self._transport is not None and response is not None:
@@ -309,6 +327,9 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def _fail(self, error: Exception) -> None:
+        if isinstance(error, _MisplacedError):
+            self.interrupt()
+            return
         # Other errors could quote a request, which may have a password.
         self.close(
             str(error) if isinstance(error, RefusalError) else f"a message is malformed ({type(error).__name__})"

@@ -150,7 +150,7 @@ class Gateway:
 
     def _close_connections(self) -> None:
         for connection in list(self._connections):
-            connection.close()
+            connection.interrupt()
 
     def _holds_changed(self) -> None:
         if self._release is not None:
