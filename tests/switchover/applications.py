@@ -93,7 +93,7 @@ class Applications:
 
     def _run(self, *command):
         with (self._directory / "out").open("ab") as out, (self._directory / "log").open("ab") as log:
-            return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=log)
+            return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=log, start_new_session=True)
 
 
 class Librdkafka(Applications):

@@ -7,7 +7,9 @@ import random
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 
@@ -31,6 +33,7 @@ SWITCHOVERS = int(os.environ.get("CLUSTERLINK_TEST_SWITCHOVERS", "4"))
 # Records that each role must handle before the drill goes on. Several transactions are among them.
 _PROGRESS = 12
 _SHOWN_PAUSES = 12
+_AT_ONCE = 8  # Mirror topics that are being created.
 
 
 class Drill:
@@ -57,10 +60,10 @@ class Drill:
         self._switch = directory / "writing"
         self.periods = []
 
-    def link(self, inputs=1):
+    def link(self, inputs=1, sync_ms=1000):
         """Create and mirror the topics."""
         sync = v1.ConsumerOffsetSync(
-            enable=True, interval_ms=1000, group_filters=[v1.Filter(name=self.name, pattern_type="PREFIXED")]
+            enable=True, interval_ms=sync_ms, group_filters=[v1.Filter(name=self.name, pattern_type="PREFIXED")]
         )
         remote = self.clusters["remote"]
         self.engine.create_link(
@@ -74,7 +77,7 @@ class Drill:
         """Create topics on the remote cluster, and wait until all its brokers know them."""
         remote = self.clusters["remote"]
         client = topics.admin(remote.bootstrap_servers)
-        for created in client.create_topics([NewTopic(name, partitions, len(remote.nodes)) for name in names]).values():
+        for created in client.create_topics([NewTopic(name, partitions) for name in names]).values():
             created.result(PATIENCE)
         for node in remote.nodes:
             known = topics.admin(node.address).list_topics
@@ -83,8 +86,8 @@ class Drill:
     def mirror(self, *names):
         for cluster in self.clusters.values():
             self._stack.callback(_delete, cluster, names)
-        for topic in names:
-            self.engine.create_mirror(LINK, topic)
+        with ThreadPoolExecutor(_AT_ONCE) as pool:
+            list(pool.map(partial(self.engine.create_mirror, LINK), names))
         cutover.wait_for_state(self.engine, names, "ACTIVE")
 
     def serve(self, gateways=1):
@@ -101,7 +104,7 @@ class Drill:
             file = self.directory / "balancer.json"
             file.write_text(json.dumps({"port": self._ports.start, "count": len(self._ports), "gateways": addresses}))
             command = [sys.executable, "-P", Path(__file__).with_name("balancer.py"), file]
-            self._stack.callback(self._stack.enter_context(subprocess.Popen(command)).kill)
+            self._stack.callback(self._stack.enter_context(subprocess.Popen(command, start_new_session=True)).kill)
 
     def start(self, *applications, shares=1):
         """Start applications. They write when all groups have formed, so that only switchovers cause rebalances.

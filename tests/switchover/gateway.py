@@ -24,7 +24,10 @@ class GatewayProcess:
     def start(self):
         with self._log_file.open("ab") as log:
             before = self.log().count(_READY)
-            self._process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            # Linux shares CPU time among sessions, and each broker has its own.
+            self._process = subprocess.Popen(
+                self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            )
         wait_until(lambda: self.log().count(_READY) > before or not self.running, 60, f"{self.name} to serve")
         assert self.running, self.log()
 

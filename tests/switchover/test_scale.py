@@ -31,12 +31,17 @@ _LOADS = {
     roles.Work.TRANSACT: {"burst": 10, "pause_ms": 200},
     roles.Work.COPY: {"pause_ms": 600},
 }
+_ENGINE = {"replication": {"session_ms": 30_000, "watch_interval_ms": 2000}}
 _BROKERS = {
     # So many processes can keep each other from running for seconds.
     "broker.session.timeout.ms": 30_000,
     "broker.heartbeat.interval.ms": 2000,
     "controller.quorum.fetch.timeout.ms": 20_000,
     "controller.quorum.request.timeout.ms": 10_000,
+    # Replicas would triple the brokers' work. `test_roles.py` and `test_crashes.py` have them.
+    "default.replication.factor": 1,
+    "offsets.topic.replication.factor": 1,
+    "transaction.state.log.replication.factor": 1,
     "num.io.threads": 3,
     "num.network.threads": 2,
     "log.cleaner.backoff.ms": 5000,
@@ -56,8 +61,8 @@ def clusters(log_directory):
 
 def test_no_record_is_lost_doubled_or_reordered_at_full_size(clusters, new_drill):
     began = time.monotonic()
-    drill = new_drill(*clusters)
-    drill.link(inputs=_TOPICS - _OTHER_TOPICS)
+    drill = new_drill(*clusters, settings=_ENGINE)
+    drill.link(inputs=_TOPICS - _OTHER_TOPICS, sync_ms=5000)
     drill.serve(gateways=2)
     every, classic = ([replace(one, **_LOADS.get(one.work, {})) for one in some] for some in (roles.ALL, roles.CLASSIC))
     applications = (

@@ -26,7 +26,7 @@ class WordCount(Streams):
     def __init__(self, drill):
         super().__init__(f"{drill.name}-words", drill.directory / "streams")
         self.directory.mkdir()
-        self.settings |= {"session.timeout.ms": 45_000, "commit.interval.ms": 500}
+        self.settings |= {"session.timeout.ms": 45_000, "transaction.timeout.ms": 60_000, "commit.interval.ms": 500}
         self.times = []
         self._drill = drill
         self._counts, self._faults = Counter(), []
