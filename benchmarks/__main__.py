@@ -18,6 +18,7 @@ from benchmarks.cases.live import commits, latency, many
 from benchmarks.cases.provider import provider
 from benchmarks.cases.round_trip import far
 from benchmarks.cases.scale import scale
+from benchmarks.cases.switchover import switchover
 from benchmarks.cases.syncs import syncs
 from benchmarks.cases.throughput import compressed, large, tiny
 from benchmarks.cases.tls import tls
@@ -42,6 +43,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "failover": failover,
     "scale": scale,
     "gateway": gateway,
+    "switchover": switchover,
     "provider": provider,
 }
 
@@ -64,7 +66,7 @@ def main() -> None:
 
 
 def _parse(arguments: list[str]) -> argparse.Namespace:
-    described = [f"  {name:10}{(case.__doc__ or '').strip()}" for name, case in CASES.items()]
+    described = [f"  {name:12}{(case.__doc__ or '').strip()}" for name, case in CASES.items()]
     parser = argparse.ArgumentParser(
         prog="make bench CASE=... ARGS=...",
         description="Compares the engine with MirrorMaker 2, a loop of two clients, and the limits of the machine.\n\n"

@@ -11,6 +11,11 @@ def has_compiled() -> bool:
     return (_COMPILED / "clusterlink_engine").exists()
 
 
+def python_path(*, compiled: bool) -> str:
+    """Return the value of PYTHONPATH with which Python uses one of the builds."""
+    return f"{_COMPILED}:{_ROOT}" if compiled else str(_ROOT)
+
+
 def command_prefix(*, compiled: bool) -> list[str]:
     """Return the words before a Python command that make it use one of the builds."""
-    return ["env", f"PYTHONPATH={_COMPILED}:{_ROOT}" if compiled else f"PYTHONPATH={_ROOT}"]
+    return ["env", f"PYTHONPATH={python_path(compiled=compiled)}"]

@@ -94,7 +94,7 @@ def test_topics_that_are_created_for_mirror_maker_count_in_rows_of_their_own(mon
 
 @pytest.mark.slow
 @pytest.mark.kafka
-@pytest.mark.parametrize("case", ["w8", "alone", "gaps", "syncs", "gateway", "provider"])
+@pytest.mark.parametrize("case", ["w8", "alone", "gaps", "syncs", "gateway", "switchover", "provider"])
 def test_a_case_of_the_engine_runs(case: str) -> None:
     result = CASES[case](_TINY)
     assert result.runs

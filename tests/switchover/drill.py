@@ -90,9 +90,10 @@ class Drill:
             list(pool.map(partial(self.engine.create_mirror, LINK), names))
         cutover.wait_for_state(self.engine, names, "ACTIVE")
 
-    def serve(self, gateways=1):
-        """Create the route and start its gateways. Several ones are behind a balancer."""
-        self.engine.run("route", "create", ROUTE, "--link", LINK, "--advertise", self.bootstrap)
+    def serve(self, gateways=1, *, only=()):
+        """Create the route and start its gateways. Several ones are behind a balancer. `only` names its topics."""
+        chosen = [f"--topic={name}" for name in only]
+        self.engine.run("route", "create", ROUTE, "--link", LINK, "--advertise", self.bootstrap, *chosen)
         port = self._ports.start if gateways == 1 else ports.free_ports(len(self._ports)).start
         addresses = [(f"127.0.0.{index + 1}", port) for index in range(gateways)]
         for index, (host, _) in enumerate(addresses):
