@@ -1,4 +1,4 @@
-"""The identities of links, mirror topics and routes: the id of the local cluster, and the names there."""
+"""The identities of links, mirror topics and routes: the id of the local cluster, and the names there. Import uses them."""
 
 from typing import Final
 
@@ -22,12 +22,43 @@ MIRROR_TOPIC: Final = Identity(
 ROUTE: Final = Identity(attributes={"cluster_id": _CLUSTER, "name": IdentityAttribute("Name of the route.")})
 
 
-def identify(identity: Identity, session: Session, state: Object) -> Object:
-    """Return the identity of a link, a mirror topic or a route."""
-    return {**{name: state.get(name) for name in identity.attributes}, "cluster_id": session.engine.local_cluster_id}
+class Importable:
+    """Part of a resource whose import id consists of the names in its identity, with "/" between them.
+
+    Attributes:
+        identity: Identity of the resource.
+        expected_id: Description of an import id, for an error.
+    """
+
+    identity: Identity
+    expected_id: str
+
+    def import_state(self, identifier: str, diagnostics: Diagnostics) -> Object:
+        """Return the names in an import id."""
+        names = identifier.split("/")
+        if len(names) != len(self._attributes) or not all(names):
+            diagnostics.error("Invalid import id", f'Expected {self.expected_id}, got "{identifier}".')
+        return {"id": identifier, **dict(zip(self._attributes, names, strict=False))}
+
+    def import_identity(self, session: Session, identity: Object, diagnostics: Diagnostics) -> Object:
+        """Return the names in an identity on the local cluster."""
+        _check_cluster(session, identity, diagnostics)
+        return self.import_state("/".join(identity[name] or "" for name in self._attributes), diagnostics)
+
+    def identify(self, session: Session, state: Object) -> Object:
+        """Return the cluster id and the names."""
+        return {"cluster_id": session.engine.local_cluster_id, **{name: state.get(name) for name in self._attributes}}
+
+    def chosen(self, session: Session | None, state: Object) -> Object:  # noqa: ARG002 - for subclasses
+        """Return nothing, because the object keeps all computed values."""
+        return {}
+
+    @property
+    def _attributes(self) -> list[str]:
+        return [name for name in self.identity.attributes if name != "cluster_id"]
 
 
-def check_cluster(session: Session, identity: Object, diagnostics: Diagnostics) -> None:
+def _check_cluster(session: Session, identity: Object, diagnostics: Diagnostics) -> None:
     """Report an identity whose cluster is not the engine's local cluster."""
     wanted, found = identity["cluster_id"], session.engine.local_cluster_id
     if wanted not in (None, found):

@@ -19,12 +19,13 @@ from clusterlink_provider.resources.session import Session, require
 _HAS_MIRROR_TOPICS = "LINK_HAS_MIRROR_TOPICS"
 
 
-class LinkResource:
+class LinkResource(identities.Importable):
     """Reading, planning and changing links."""
 
     type_name = "clusterlink_link"
     schema = SCHEMA
     identity = identities.LINK
+    expected_id = "the name of a link"
 
     def validate(self, config: Object, diagnostics: Diagnostics) -> None:
         """Check the rules between attributes."""
@@ -114,22 +115,3 @@ class LinkResource:
                     raise
         session.links.record_deletion(name)
         context.state = None
-
-    def import_state(self, identifier: str, diagnostics: Diagnostics) -> Object:
-        """Accept the name of the link as its id."""
-        if not identifier or "/" in identifier:
-            diagnostics.error("Invalid import id", f'Expected the name of a link, got "{identifier}".')
-        return {"id": identifier, "name": identifier}
-
-    def import_identity(self, session: Session, identity: Object, diagnostics: Diagnostics) -> Object:
-        """Accept the identity of a link on the local cluster."""
-        identities.check_cluster(session, identity, diagnostics)
-        return self.import_state(identity["name"] or "", diagnostics)
-
-    def identify(self, session: Session, state: Object) -> Object:
-        """Return the cluster id and the name."""
-        return identities.identify(self.identity, session, state)
-
-    def chosen(self, session: Session | None, state: Object) -> Object:  # noqa: ARG002 - for other resources
-        """Return nothing, because a link keeps all computed values."""
-        return {}

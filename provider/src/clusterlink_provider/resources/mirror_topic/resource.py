@@ -33,12 +33,13 @@ _DISPOSALS = {
 _REVERSED = v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
 
 
-class MirrorTopicResource:
+class MirrorTopicResource(identities.Importable):
     """Reading, planning and changing mirror topics."""
 
     type_name = "clusterlink_mirror_topic"
     schema = SCHEMA
     identity = identities.MIRROR_TOPIC
+    expected_id = '"<link>/<mirror topic>", for example "from-primary/orders"'
 
     def validate(self, config: Object, diagnostics: Diagnostics) -> None:
         """Accept every configuration, because there are no rules between attributes."""
@@ -179,25 +180,6 @@ class MirrorTopicResource:
         disposal = _DISPOSALS[prior.get("on_destroy") or "KEEP_TOPIC"]
         session.client.delete_mirror_topic(prior["name"], prior["link"], disposal, seconds=timeout(prior, "delete"))
         context.state = None
-
-    def import_state(self, identifier: str, diagnostics: Diagnostics) -> Object:
-        """Accept `<link>/<mirror topic>` as the id."""
-        link, slash, name = identifier.partition("/")
-        if not (link and slash and name) or "/" in name:
-            diagnostics.error(
-                "Invalid import id",
-                f'Expected "<link>/<mirror topic>", for example "from-primary/orders", got "{identifier}".',
-            )
-        return {"id": identifier, "link": link, "name": name}
-
-    def import_identity(self, session: Session, identity: Object, diagnostics: Diagnostics) -> Object:
-        """Accept the identity of a mirror topic on the local cluster."""
-        identities.check_cluster(session, identity, diagnostics)
-        return self.import_state(f"{identity['link'] or ''}/{identity['name'] or ''}", diagnostics)
-
-    def identify(self, session: Session, state: Object) -> Object:
-        """Return the cluster id, the link and the name."""
-        return identities.identify(self.identity, session, state)
 
     def chosen(self, session: Session | None, state: Object) -> Object:
         """Return the name, unless it is known to be the default."""

@@ -4,7 +4,7 @@ import logging
 
 from clusterlink_provider.engine_client import EngineError, try_read
 from clusterlink_provider.framework import cty, planning
-from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
+from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, ApplyContext, PlanContext, StateContext
 from clusterlink_provider.resources import identities
@@ -17,12 +17,13 @@ from clusterlink_provider.resources.session import Session, require
 _log = logging.getLogger(__name__)
 
 
-class RouteResource(WithoutRules):
+class RouteResource(WithoutRules, identities.Importable):
     """Reading, planning and changing routes."""
 
     type_name = "clusterlink_route"
     schema = SCHEMA
     identity = identities.ROUTE
+    expected_id = "the name of a route"
 
     def record_existing(self, session: Session, state: Object) -> None:
         """Record nothing, because no plan depends on the other routes."""
@@ -95,25 +96,6 @@ class RouteResource(WithoutRules):
         prior = context.prior or {}
         require(context).client.delete_route(prior["name"], seconds=timeout(prior, "delete"))
         context.state = None
-
-    def import_state(self, identifier: str, diagnostics: Diagnostics) -> Object:
-        """Accept the name of the route as its id."""
-        if not identifier or "/" in identifier:
-            diagnostics.error("Invalid import id", f'Expected the name of a route, got "{identifier}".')
-        return {"id": identifier, "name": identifier}
-
-    def import_identity(self, session: Session, identity: Object, diagnostics: Diagnostics) -> Object:
-        """Accept the identity of a route on the local cluster."""
-        identities.check_cluster(session, identity, diagnostics)
-        return self.import_state(identity["name"] or "", diagnostics)
-
-    def identify(self, session: Session, state: Object) -> Object:
-        """Return the cluster id and the name."""
-        return identities.identify(self.identity, session, state)
-
-    def chosen(self, session: Session | None, state: Object) -> Object:  # noqa: ARG002 - for other resources
-        """Return nothing, because a route keeps all computed values."""
-        return {}
 
 
 def _target(prior: Object, planned: Object) -> str:
