@@ -45,8 +45,10 @@ def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
     flags = {name: value for name in ("route", "listen", "name") if (value := getattr(options, name)) is not None}
     try:
         values = (settings.load(options.config) if options.config is not None else {}) | flags
-        for name in {"route", "listen"} - values.keys():
-            options.parser.error(f"--{name} is required, unless the file of --config sets {name}")
+        if missing := [name for name in ("route", "listen") if name not in values]:
+            options.parser.error(
+                f"add {' and '.join(f'--{name}' for name in missing)}, or set {' and '.join(missing)} in the file of --config"
+            )
         loaded = settings.GatewaySettings.model_validate(values)
     except (SettingsError, ValidationError) as error:
         print_error(

@@ -26,7 +26,8 @@ def add(parser: Parser) -> None:
     """Add the arguments."""
     parser.description = (
         "Moves the running clients of a route to the other cluster, and reverses its mirror topics. Asks for "
-        "confirmation if the checks find a risk. The exit code is 1 if the switchover is refused or rolled back."
+        "confirmation if the checks find a risk. The exit code is 1 if the switchover is refused or rolled back. Ctrl-C only "
+        "ends the waiting."
     )
     parser.add_argument("name", metavar="ROUTE")
     parser.add_argument("--to", choices=list(_SIDES), help="cluster of the link that the clients use afterwards")
@@ -99,7 +100,10 @@ def _cancel(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def _refuse(options: argparse.Namespace, response: v1.SwitchoverResponse) -> int:
     _show_findings(options, response)
-    print_error("the switchover is refused; nothing was changed.")
+    if any(finding.refuses for finding in response.findings):
+        print_error("the switchover is refused; nothing was changed.")
+    else:
+        print_error("these risks have just appeared, so no client was moved; run the command again to confirm them.")
     return EXIT_FAILURE
 
 
@@ -134,7 +138,16 @@ def _follow(
     wanted: v1.SwitchoverResult.ValueType,
 ) -> int:
     """Wait for the switchover of a response unless the user does not want that, print it, and return the exit code."""
-    route = _wait(channel, options, response.route) if options.wait else response.route
+    try:
+        route = _wait(channel, options, response.route) if options.wait else response.route
+    except KeyboardInterrupt:
+        if options.cancel:
+            raise
+        cancel = command_line("switchover", [options.name], cancel=True)
+        print_error(
+            f"interrupted, but the switchover continues; before its point of no return, `{cancel}` rolls it back."
+        )
+        return EXIT_FAILURE
     if route.switchover.attempt != response.route.switchover.attempt:
         describe = command_line("route describe", [route.name])
         print_error(f"the result is unknown, because another switchover has started since; see `{describe}`.")

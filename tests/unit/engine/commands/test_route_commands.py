@@ -259,7 +259,9 @@ def test_a_risk_that_appears_after_the_preview_is_shown(
     engine.findings = [RISK]
     engine.inject("Switchover(validate_only)", Fault(change=lambda found: v1.SwitchoverResponse(route=found.route)))
     assert run(*TO_LOCAL, *options) == code
-    assert RISK.message in "".join(capsys.readouterr())
+    printed = "".join(capsys.readouterr())
+    assert RISK.message in printed
+    assert ("run the command again" in printed) == bool(code)
 
 
 def test_the_wait_can_be_left_out_limited_and_taken_up_again(engine: ScriptedEngine, capsys: Output) -> None:
@@ -269,6 +271,29 @@ def test_the_wait_can_be_left_out_limited_and_taken_up_again(engine: ScriptedEng
     assert "In progress already." in capsys.readouterr().err
     assert run(*TO_LOCAL) == 0
     assert engine.route == completed()
+
+
+@pytest.mark.usefixtures("engine")
+def test_an_interrupt_says_how_to_roll_back(capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
+    def interrupt(_: float) -> None:
+        raise KeyboardInterrupt
+
+    on_sleep(monkeypatch, interrupt)
+    assert run(*TO_LOCAL) == 1
+    assert "`clusterlink switchover apps --cancel` rolls it back" in capsys.readouterr().err
+
+
+def test_a_gateway_names_all_options_that_it_lacks(capsys: Output) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        run("gateway", "serve", "--engine", "unix:/nowhere")
+    assert "add --route and --listen" in capsys.readouterr().err
+
+
+def test_an_engine_without_routes_is_named_as_the_reason(fake_engine: FakeEngine, capsys: Output) -> None:
+    for line in (TO_LOCAL, ("route", "list", "-o", "json")):
+        assert run(*line, "--engine", fake_engine.endpoint) == 1
+        printed = capsys.readouterr()
+        assert (printed.out, "does not know this command" in printed.err) == ("", True)
 
 
 def test_an_absent_engine_is_waited_for(engine: ScriptedEngine, capsys: Output) -> None:
