@@ -591,20 +591,44 @@ resource "clusterlink_route" "apps" {{
 """
 
 
+@scene("Invalid route")
+def _(s: Scene) -> None:
+    s.write(route('max_pause = "10m"').replace("kafka.example.com:9192", "0.0.0.0:9192"))
+    s.show("validate")
+
+
 @scene("A route that cannot be created, imported or changed")
 def _(s: Scene) -> None:
+    s.engine.links["from-primary"] = v1.Link(name="from-primary", mode=v1.LINK_MODE_BIDIRECTIONAL)
     s.write(route('active = "LOCAL"'))
     s.show("plan")
     routes = FakeRoutes(s.engine)
     s.show("apply")
-    assert (routes.route, s.terraform.state) == (None, {})
+    assert (routes.routes, s.terraform.state) == ({}, {})
     s.show("import", "clusterlink_route.apps", "from-primary/apps")
+    s.write(route('topics = ["orders"]') + 'data "clusterlink_route" "other" {\n  name = "other"\n}\n')
+    s.show("plan")
     s.make(route())
-    routes.route = None
+    s.write(route().replace('"apps" {', '"second" {').replace('"apps"', '"taken"') + route())
+    routes.routes["taken"] = v1.Route(name="taken", active=v1.ROUTE_SIDE_REMOTE, max_pause_ms=5000)
+    s.show("plan")
+    routes.routes.clear()
     s.write(route('active = "LOCAL"'))
     s.show("plan", "-refresh=false")
     s.write(route("accept_risks = true"))
     s.show("apply", "-refresh=false")
+
+
+@scene("A route that is in the way")
+def _(s: Scene) -> None:
+    routes = FakeRoutes(s.engine)
+    both_ways = link('mode = "BIDIRECTIONAL"\n  on_destroy = "FAILOVER"')
+    s.make(both_ways + route())
+    routes.routes["apps"].gateways.add(name="gateway-1")
+    s.write(both_ways + route('active = "LOCAL"').replace("9192", "9292"))
+    s.show("plan")
+    s.write(route())
+    s.show("apply")
 
 
 @scene("A switchover that does not end well")
@@ -618,14 +642,27 @@ def _(s: Scene) -> None:
     ]
     s.show("apply")
     routes.findings = []
+    rolled_back = v1.Switchover(result=v1.SWITCHOVER_RESULT_ROLLED_BACK, message="A transaction is still open.")
     for outcome in (
-        v1.Switchover(attempt=1, result=v1.SWITCHOVER_RESULT_ROLLED_BACK, message="A transaction is still open."),
-        v1.Switchover(attempt=1, result=v1.SWITCHOVER_RESULT_RUNNING, message="The mirror topics lag."),
-        v1.Switchover(attempt=2, result=v1.SWITCHOVER_RESULT_RUNNING),
-        v1.Switchover(attempt=1, result=v1.SWITCHOVER_RESULT_COMPLETED, warnings=["A member did not join again."]),
+        rolled_back,
+        v1.Switchover(result=v1.SWITCHOVER_RESULT_RUNNING, message="The mirror topics lag."),
+        v1.Switchover(attempt=1, result=v1.SWITCHOVER_RESULT_RUNNING),
+        v1.Switchover(result=v1.SWITCHOVER_RESULT_COMPLETED, warnings=["A member did not join again."]),
     ):
         assert s.terraform.state["clusterlink_route.apps"]["active"] == "REMOTE"
+        routes.end("apps", rolled_back)
         routes.outcome = outcome
         s.terraform.run("plan", "-out=move.tfplan", "-input=false")
         s.show("apply", "move.tfplan")
     s.terraform.expect_no_changes()
+
+
+@scene("A switchover from outside")
+def _(s: Scene) -> None:
+    routes = FakeRoutes(s.engine)
+    s.make(route('active = "REMOTE"'))
+    running = v1.Switchover(attempt=1, to=v1.ROUTE_SIDE_LOCAL, result=v1.SWITCHOVER_RESULT_RUNNING)
+    routes.routes["apps"].MergeFrom(v1.Route(phase=v1.ROUTE_PHASE_HOLDING, switchover=running))
+    s.show("plan")
+    routes.end("apps", v1.Switchover(result=v1.SWITCHOVER_RESULT_COMPLETED))
+    s.show("plan")

@@ -1,4 +1,4 @@
-"""Every attribute of both resources: changes, imports and generated configurations.
+"""Every attribute of all resources: changes, imports and generated configurations.
 
 The tables are compared with the schemas, so that no attribute is forgotten.
 """
@@ -11,18 +11,22 @@ from typing import Any
 
 import pytest
 
+from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineClient
 from clusterlink_provider.framework.schema import Attribute, Nesting
 from clusterlink_provider.resources.link import convert as link_convert
 from clusterlink_provider.resources.link import schema as link_schema
 from clusterlink_provider.resources.mirror_topic import convert as mirror_topic_convert
 from clusterlink_provider.resources.mirror_topic import schema as mirror_topic_schema
+from clusterlink_provider.resources.route import schema as route_schema
 from tests.acceptance.engine import Engine
 from tests.acceptance.terraform import Terraform, blamed, require_generated_configuration
 from tests.support.fake_engine import FakeEngine
+from tests.support.fake_routes import FakeRoutes
 
 Values = dict[str, Any]
 LINK, ORDERS = "clusterlink_link.x", "clusterlink_mirror_topic.x"
+ROUTE = "clusterlink_route.x"
 
 _EVERY = {"name": "*", "pattern_type": "LITERAL", "filter_type": "INCLUDE"}
 _SOME = {"name": "made-up-", "pattern_type": "PREFIXED", "filter_type": "INCLUDE"}
@@ -118,6 +122,16 @@ MIRROR_REPLACEMENTS = ("link", "source_topic", "name")
 MIRROR_ELSEWHERE = {"replication_factor"}
 # They act only during a promote; see test_cutover.py.
 MIRROR_ELSEWHERE |= {"promote.quiet_for", "promote.block_producers", "promote.ignore_groups"}
+ROUTE_UPDATES: Values = {
+    "topics": ["orders"],
+    "max_pause": "9s",
+    "accept_risks": True,
+    "active": "LOCAL",
+    "timeouts.create": "3m",
+    "timeouts.update": "4m",
+    "timeouts.delete": "6m",
+}
+ROUTE_REPLACEMENTS: Values = {"name": "y", "link": "y", "advertise": "kafka:9292"}
 # Attributes that only Terraform knows, because the engine does not return them.
 NOT_IMPORTED = {"on_destroy", "on_failed", "timeouts"}
 
@@ -140,6 +154,9 @@ def test_tables_contain_every_attribute() -> None:
     replacing = {path for path, attribute in link.items() if attribute.replace} | {"remote_cluster.cluster_id", "mode"}
     assert set(LINK_REPLACEMENTS) == replacing
     assert set(MIRROR_REPLACEMENTS) == {path for path, attribute in mirror.items() if attribute.replace}
+    route = dict(_leaves(route_schema.SCHEMA.attributes))
+    assert {*ROUTE_UPDATES, *ROUTE_REPLACEMENTS} == set(route)
+    assert set(ROUTE_REPLACEMENTS) == {path for path, attribute in route.items() if attribute.replace}
 
 
 def _put(values: Values, path: str, value: object) -> Values:
@@ -330,6 +347,44 @@ def test_changes_that_replace_a_mirror_topic(terraform: Terraform, engine: Engin
     assert terraform.apply().actions == {ORDERS: "replace"}
     terraform.expect_no_changes()
     assert terraform.state[ORDERS]["id"] == "y/payments"
+
+
+@pytest.mark.slow
+def test_a_route_in_place_imported_written_and_replaced(
+    terraform_of_fake: Terraform, fake_engine: FakeEngine, tmp_path: Path
+) -> None:
+    """See test_routes.py for the effects on real clusters."""
+    terraform, routes = terraform_of_fake, FakeRoutes(fake_engine)
+    fake_engine.topics["orders"] = v1.MirrorTopic(name="orders")
+
+    def write(route: Values) -> None:
+        terraform.write("")
+        (terraform.directory / "resources.tf.json").write_text(
+            json.dumps({"resource": {"clusterlink_route": {"x": route}}})
+        )
+
+    values = base = {"name": "x", "link": "x", "advertise": "kafka:9192"}
+    write(base)
+    terraform.apply()
+    for path, value in ROUTE_UPDATES.items():
+        write(values := _put(values, path, value))
+        _step(terraform, ROUTE, path, value, route_schema.SCHEMA.attributes)
+
+    full = terraform.state[ROUTE]
+    terraform.run("state", "rm", ROUTE)
+    terraform.run("import", "-input=false", ROUTE, "x")
+    assert {name for name in full if full[name] != terraform.state[ROUTE][name]} == {"accept_risks", "timeouts"}
+    _expect_generated(terraform, tmp_path, {ROUTE: "x"})
+
+    # Removed attributes return to their defaults, but the clients stay.
+    write(values := base)
+    terraform.apply()
+    assert [terraform.state[ROUTE][name] for name in ("topics", "max_pause", "active")] == [None, "5s", "LOCAL"]
+    for path, value in ROUTE_REPLACEMENTS.items():
+        write(values := _put(values, path, value))
+        assert terraform.replace_paths(ROUTE) == [[path]]
+        assert terraform.apply().actions == {ROUTE: "replace"}
+        assert list(routes.routes) == [values["name"]]
 
 
 def test_replicas_are_moved_by_an_operator(terraform: Terraform, engine: Engine, client: EngineClient) -> None:

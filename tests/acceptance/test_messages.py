@@ -34,6 +34,7 @@ NOT_PRINTED = {
     "import by identity": "Terraform 1.11 has no identities; see test_server.py",
     "This provider has no ": "Terraform only uses types of the schema",
     "Object is destroyed and created again": "the place depends on the order of planning; see test_changes_around_a_plan.py",
+    "Switchover was not started": "only after an interrupt at the right moment; see test_route_resource.py",
     "Not all objects are listed": "Terraform 1.11 has no `terraform query`; see test_server.py",
 }
 

@@ -18,8 +18,10 @@ from clusterlink_proto import v1
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework.cty import UNKNOWN
 from clusterlink_provider.resources import failover
+from clusterlink_provider.resources.actions import running
 from clusterlink_provider.resources.provider import ClusterlinkProvider
 from tests.support.fake_engine import FakeEngine
+from tests.support.fake_routes import FakeRoutes
 from tests.support.provider_calls import ProviderCalls
 from tests.support.sequences import mend_link, mend_mirror_topic, sequences
 from tests.support.terraform_core import Object, Stored, TerraformCore
@@ -27,6 +29,7 @@ from tests.support.terraform_core import Object, Stored, TerraformCore
 _PROVIDER = ProviderCalls(ClusterlinkProvider({}))
 _LINK = TerraformCore(_PROVIDER, "clusterlink_link", "")
 _MIRROR_TOPIC = TerraformCore(_PROVIDER, "clusterlink_mirror_topic", "")
+_ROUTE = TerraformCore(_PROVIDER, "clusterlink_route", "")
 
 _EXAMPLES = pytest.mark.parametrize("examples", [75, pytest.param(1000, marks=pytest.mark.slow)])
 
@@ -41,6 +44,7 @@ def engine() -> Iterator[FakeEngine]:
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(failover, "_LOOK_SECONDS", 0)
+    monkeypatch.setattr(running, "_LOOK_SECONDS", 0)
 
 
 class _Run:
@@ -169,6 +173,34 @@ def test_mirror_topics(engine: FakeEngine, examples: int) -> None:
     run()
     _check_counts(counts, least=5)
     assert counts["failed"] > counts["rebuilt"] >= 1, counts
+
+
+@_EXAMPLES
+def test_routes(fake_engine: FakeEngine, examples: int) -> None:
+    counts: Counter[str] = Counter()
+    routes = FakeRoutes(fake_engine)
+    fake_engine.links["plain"] = v1.Link(name="plain", mode=v1.LINK_MODE_BIDIRECTIONAL)
+    fake_engine.topics.update({name: v1.MirrorTopic(name=name) for name in ("orders", "payments")})
+    results = st.sampled_from([v1.SWITCHOVER_RESULT_COMPLETED, v1.SWITCHOVER_RESULT_ROLLED_BACK])
+
+    @settings(max_examples=examples, derandomize=examples < 100, deadline=None, suppress_health_check=list(HealthCheck))
+    @given(sequences(_ROUTE, dict), results)
+    def run(configs: list[tuple[Object, Object]], result: v1.SwitchoverResult.ValueType) -> None:
+        routes.outcome = v1.Switchover(result=result)
+        resource = _Run(_ROUTE, fake_engine, counts)
+        first = configs[0][0] | {"active": None}  # A new route cannot switch over.
+        for config, seen in ((first, first), *configs):
+            resource.change_to(config, seen)
+            # The state is true without a refresh, also after an error.
+            assert resource.core.refresh(resource.stored)[0].value == resource.stored.value
+        counts[v1.SwitchoverResult.Name(result)] += any(route.switchover.attempt for route in routes.routes.values())
+        resource.change_to(None, None)
+        assert (resource.stored.value, routes.routes) == (None, {})
+
+    run()
+    _check_counts(counts, least=5)
+    assert counts["SWITCHOVER_RESULT_COMPLETED"], counts
+    assert counts["SWITCHOVER_RESULT_ROLLED_BACK"], counts
 
 
 @pytest.mark.parametrize("unknown", [("status",), ("on_failed",), ("status", "on_failed")])

@@ -60,6 +60,9 @@ _VALUES: Mapping[str, "st.SearchStrategy[Any]"] = {
     "create": st.sampled_from(["30s", "1m", "1h30m"]),
     "update": st.sampled_from(["30s", "1m"]),
     "delete": st.sampled_from(["30s", "1m"]),
+    "advertise": st.sampled_from(["kafka:9192", "[::1]:9292"]),
+    "max_pause": st.sampled_from(["5s", "5000ms", "1.5s", "0.5m", "100.4ms"]),
+    "topics": _set(st.sampled_from(["orders", "payments"])),
     "quiet_for": st.sampled_from(["1s", "2m"]),
     "status": st.sampled_from(["ACTIVE", "ACTIVE", "PAUSED", "PROMOTED", "FAILED_OVER"]),
 }

@@ -13,7 +13,7 @@ _OAUTH = (
     *("token_endpoint_url", "client_id", "client_secret", "client_secret_wo", "client_secret_wo_version"),
     *("scope", "parameters", "extensions", "ca_pem"),
 )
-_REPLACING = ("name", "topic_prefix", "mirror_start_offset", "link", "source_topic")
+_REPLACING = ("name", "topic_prefix", "mirror_start_offset", "link", "source_topic", "advertise")
 
 
 @st.composite

@@ -353,9 +353,20 @@ class EngineClient:
         request = v1.DeleteMirrorTopicRequest(name=name, link=link, topic_disposal=disposal)
         self._call_or_none(self._topics.DeleteMirrorTopic, request, seconds, f"delete the mirror topic {name}")
 
-    def require_routes(self) -> None:
-        """Raise EngineError if the engine is too old for routes."""
-        self._call_routes(self._routes.ListRoutes, v1.ListRoutesRequest(), READ_SECONDS, "list the routes")
+    def list_routes(self) -> Sequence[v1.Route]:
+        """Return all routes, sorted by name. An engine that is too old for routes is an error."""
+        action = "list the routes"
+        response = self._call_routes(self._routes.ListRoutes, v1.ListRoutesRequest(), READ_SECONDS, action)
+        return sorted((self._require_route(one, "", action) for one in response.routes), key=lambda one: one.name)
+
+    def route_names_of(self, link: str) -> list[str]:
+        """Return the sorted names of the routes of a link. An engine that is too old for routes has none."""
+        try:
+            return [route.name for route in self.list_routes() if route.link == link]
+        except EngineError as error:
+            if error.code is grpc.StatusCode.UNIMPLEMENTED:
+                return []
+            raise
 
     def get_route(self, name: str) -> v1.Route | None:
         """Return a route, or None if it does not exist."""
@@ -373,9 +384,11 @@ class EngineClient:
         action = f"create the route {route.name}"
         return self._call_for_route(self._routes.CreateRoute, request, route.name, seconds, action, retry=validate_only)
 
-    def update_route(self, route: v1.Route, mask: Sequence[str], *, seconds: float) -> v1.Route:
+    def update_route(
+        self, route: v1.Route, mask: Sequence[str], *, seconds: float, validate_only: bool = False
+    ) -> v1.Route:
         """Update the fields that the mask names."""
-        request = v1.UpdateRouteRequest(route=route)
+        request = v1.UpdateRouteRequest(route=route, validate_only=validate_only)
         request.update_mask.paths.extend(mask)
         action = f"update the route {route.name}"
         return self._call_for_route(self._routes.UpdateRoute, request, route.name, seconds, action)
@@ -424,10 +437,12 @@ class EngineClient:
         return topic
 
     def _require_route(self, route: v1.Route, name: str, action: str) -> v1.Route:
-        if route.name != name:
+        if not route.name or route.name != (name or route.name):
             raise self._unexpected(action, f'a route named "{route.name:.100}"')
         if route.active not in (v1.ROUTE_SIDE_REMOTE, v1.ROUTE_SIDE_LOCAL):
             raise self._unexpected(action, f"a route at the side {route.active}")
+        if route.max_pause_ms <= 0:
+            raise self._unexpected(action, f"a route with a pause of {route.max_pause_ms} ms")
         return route
 
     def _unexpected(self, action: str, response: str) -> EngineError:

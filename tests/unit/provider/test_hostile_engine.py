@@ -18,9 +18,11 @@ from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider import engine_client
 from clusterlink_provider.framework import cty
 from clusterlink_provider.resources import failover
+from clusterlink_provider.resources.actions import running
 from clusterlink_provider.resources.mirror_topic import plan as mirror_topic_plan
 from clusterlink_provider.resources.provider import ClusterlinkProvider
 from tests.support.fake_engine import FakeEngine, Fault, RawResponse
+from tests.support.fake_routes import FakeRoutes
 from tests.support.provider_calls import ProviderCalls
 from tests.support.terraform_core import Object, Stored, TerraformCore
 
@@ -29,6 +31,7 @@ pytestmark = pytest.mark.lengthy
 _PROVIDER = ProviderCalls(ClusterlinkProvider({}))
 LINK = TerraformCore(_PROVIDER, "clusterlink_link", "")
 MIRROR = TerraformCore(_PROVIDER, "clusterlink_mirror_topic", "")
+ROUTE = TerraformCore(_PROVIDER, "clusterlink_route", "")
 
 _REMOTE = {"bootstrap_servers": cty.SetValue(["127.0.0.1:29092"]), "cluster_id": None, "security_protocol": None}
 _SYNC = {"interval_ms": 7000, "include": None}
@@ -40,7 +43,10 @@ def _config(core: TerraformCore, **given: Any) -> Object:
 
 LINKS = _config(LINK, name="a", remote_cluster=_REMOTE | {"sasl": None, "tls": None}, timeouts=None)
 MIRRORS = _config(MIRROR, link="a", source_topic="orders")
+ROUTES = _config(ROUTE, name="apps", link="a", advertise="kafka:9192")
+CONFIGS = {LINK: LINKS, MIRROR: MIRRORS, ROUTE: ROUTES}
 CHANGED = {
+    ROUTE: ROUTES | {"max_pause": "9s", "topics": cty.SetValue(["orders"]), "active": "LOCAL"},
     LINK: LINKS | {"paused": True, "topic_config_sync": _SYNC},
     MIRROR: MIRRORS | {"status": "PAUSED", "config": {"segment.bytes": "1048576"}},
 }
@@ -48,7 +54,9 @@ CHANGED = {
 
 def _each(message: Any, change: Callable[[Any], None]) -> Any:
     """Change a response, or each element of a list."""
-    lists = [item for name in ("links", "mirror_topics") for item in getattr(message, name, ())]
+    lists = [item for name in ("links", "mirror_topics", "routes") for item in getattr(message, name, ())]
+    if isinstance(message, v1.SwitchoverResponse):
+        lists = [message.route]
     for item in lists or [message]:
         change(item)
     return message
@@ -104,9 +112,11 @@ FAULTS = {
     "no parts": Fault(
         change=_clear("remote_cluster", "topic_config_sync", "consumer_offset_sync", "acl_sync", "limits", "config")
     ),
-    "unknown states": Fault(change=_set(state=99)),
+    "unknown states": Fault(change=_set(state=99, phase=99)),
     "an unknown mode": Fault(change=_set(mode=99)),
     "an unknown direction": Fault(change=_set(direction=99)),
+    "an unknown side": Fault(change=_set(active=99)),
+    "no pause": Fault(change=_clear("max_pause_ms")),
     "an unknown way to stop": Fault(change=_set(stop=99)),
     "numbers out of range": Fault(change=_set(partition_count=-1, replication_factor=-(2**31), mirror_topic_count=-5)),
     "huge responses": Fault(change=_huge),
@@ -121,6 +131,7 @@ _METHODS = (
     *("CreateMirrorTopic", "GetMirrorTopic", "ListMirrorTopics", "UpdateMirrorTopic", "DeleteMirrorTopic"),
     *("PauseMirrorTopic", "ResumeMirrorTopic", "PromoteMirrorTopic", "FailoverMirrorTopic"),
     "RebuildMirrorTopic",
+    *("CreateRoute", "GetRoute", "ListRoutes", "UpdateRoute", "DeleteRoute", "Switchover"),
 )
 _KINDS = [*_METHODS, *(f"{name}(validate_only)" for name in _METHODS)]
 
@@ -134,17 +145,20 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeEngine]:
                 monkeypatch.setattr(module, name, 1.0)
     monkeypatch.setattr("clusterlink_provider.resources.link.plan.READ_SECONDS", 1.0)
     monkeypatch.setattr(failover, "_LOOK_SECONDS", 0.05)
+    monkeypatch.setattr(running, "_LOOK_SECONDS", 0.01)
     engine = FakeEngine().start()
     engine.create_source_topic("orders", 2)
-    LINK._endpoint = MIRROR._endpoint = engine.endpoint
+    FakeRoutes(engine)
+    LINK._endpoint = MIRROR._endpoint = ROUTE._endpoint = engine.endpoint
     yield engine
     engine.stop()
 
 
-def _stored(engine: FakeEngine) -> dict[TerraformCore, Stored]:
-    """Create a link and a mirror topic without faults."""
+def _stored(engine: FakeEngine, *more: TerraformCore) -> dict[TerraformCore, Stored]:
+    """Create a link, a mirror topic and more without faults."""
     found = {}
-    for core, config in ((LINK, LINKS), (MIRROR, MIRRORS)):
+    for core in (LINK, MIRROR, *more):
+        config = CONFIGS[core]
         found[core], diagnostics = core.apply(core.plan(Stored(), config), config)
         assert not diagnostics
     return found
@@ -173,11 +187,13 @@ def _quickly(config: Object) -> Object:
 
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS.keys())
 def test_every_call_of_terraform(engine: FakeEngine, fault: Fault) -> None:
-    stored = _stored(engine)
-    for core, config in ((LINK, LINKS), (MIRROR, MIRRORS)):
-        before, changed = stored[core], _quickly(CHANGED[core])
+    stored = _stored(engine, ROUTE)
+    # The route is first, because it needs the others.
+    for core in (ROUTE, LINK, MIRROR):
+        config, before, changed = CONFIGS[core], stored[core], _quickly(CHANGED[core])
+        new = config if core is MIRROR else config | {"name": "b"}
         plans = {
-            "create": core.plan(Stored(), _quickly(config | {"name": "b"} if core is LINK else config)),
+            "create": core.plan(Stored(), _quickly(new)),
             "update": core.plan(before, changed),
             "delete": core.plan(before, None),
         }
@@ -196,7 +212,7 @@ def test_every_call_of_terraform(engine: FakeEngine, fault: Fault) -> None:
         for given, prior in ((config, Stored()), (changed, before), (None, before)):
             _judge(core.plan_change(prior, given).diagnostics)
         for what, given in (
-            ("create", config | {"name": "b"} if core is LINK else config),
+            ("create", new),
             ("update", changed),
             ("delete", None),
         ):
@@ -302,14 +318,15 @@ def test_configure(engine: FakeEngine, fault: Fault) -> None:
 
 
 @pytest.mark.parametrize("fault", _SOME_FAULTS.values(), ids=_SOME_FAULTS.keys())
-@pytest.mark.parametrize("name", ["engine", "link", "links", "mirror_topic", "mirror_topics"])
+@pytest.mark.parametrize("name", ["engine", "link", "links", "mirror_topic", "mirror_topics", "route", "routes"])
 def test_data_sources(engine: FakeEngine, fault: Fault, name: str) -> None:
-    _stored(engine)
+    _stored(engine, ROUTE)
     _break(engine, fault)
     LINK.begin_walk()
     type_name = f"clusterlink_{name}"
     source = ClusterlinkProvider({}).data_sources[type_name]
     given = {"engine": {}, "link": {"name": "a"}, "links": {}, "mirror_topic": {"link": "a", "name": "orders"}}
+    given |= {"route": {"name": "apps"}, "routes": {}}
     config = dict.fromkeys(source.schema.attributes) | given.get(name, {"link": None})
     value = pb.DynamicValue(msgpack=cty.encode(source.schema.type, config))
     response = _PROVIDER.call("ReadDataSource", type_name=type_name, config=value)

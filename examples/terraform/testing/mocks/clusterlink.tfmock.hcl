@@ -131,3 +131,24 @@ mock_data "clusterlink_mirror_topics" {
     mirror_topics = []
   }
 }
+
+mock_data "clusterlink_route" {
+  defaults = {
+    active       = "REMOTE"
+    advertise    = "mock-advertise"
+    broker_ports = {}
+    gateways     = []
+    generation   = 1
+    link         = "mock-link"
+    max_pause    = "5s"
+    phase        = "READY"
+    switchover   = { to = "REMOTE", result = "COMPLETED", message = "mock-message", pause_ms = 1, warnings = [] }
+    topics       = null
+  }
+}
+
+mock_data "clusterlink_routes" {
+  defaults = {
+    routes = []
+  }
+}

@@ -29,11 +29,13 @@ from clusterlink_provider.resources.data_sources.link import LinkDataSource, Lin
 from clusterlink_provider.resources.data_sources.link_readiness import LinkReadinessDataSource
 from clusterlink_provider.resources.data_sources.mirror_topic import MirrorTopicDataSource
 from clusterlink_provider.resources.data_sources.mirror_topics import MirrorTopicsDataSource
+from clusterlink_provider.resources.data_sources.route import RouteDataSource, RoutesDataSource
 from clusterlink_provider.resources.link.list_resource import LinkSearch
 from clusterlink_provider.resources.link.resource import LinkResource
 from clusterlink_provider.resources.mirror_topic.list_resource import MirrorTopicSearch
 from clusterlink_provider.resources.mirror_topic.resource import MirrorTopicResource
 from clusterlink_provider.resources.route.action import SwitchoverAction
+from clusterlink_provider.resources.route.list_resource import RouteSearch
 from clusterlink_provider.resources.route.resource import RouteResource
 from clusterlink_provider.resources.session import Session
 
@@ -108,8 +110,10 @@ class ClusterlinkProvider:
             LinksDataSource(),
             MirrorTopicDataSource(),
             MirrorTopicsDataSource(),
+            RouteDataSource(),
+            RoutesDataSource(),
         )
-        searches: tuple[ListResource[Session], ...] = (LinkSearch(), MirrorTopicSearch())
+        searches: tuple[ListResource[Session], ...] = (LinkSearch(), MirrorTopicSearch(), RouteSearch())
         actions: tuple[Action[Session], ...] = (
             CheckLinkAction(),
             FailoverAction(),

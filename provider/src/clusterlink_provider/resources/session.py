@@ -89,6 +89,11 @@ class PlannedNames:
             own.add(name)
             return name in other
 
+    def creates_any(self, names: Iterable[str]) -> bool:
+        """Return whether a create of one of these names was planned so far."""
+        with self._lock:
+            return not self._created.isdisjoint(names)
+
 
 class Tally:
     """The number of times that something has happened, for each key."""
@@ -201,8 +206,10 @@ class Session:
         link_names: Links in Terraform's state.
         mirror_names: Mirror topics in Terraform's state.
         replaced_mirrors: Those of them that the plan replaces by one with another name.
+        route_names: Routes in Terraform's state.
         planned_links: Links that the plan creates and destroys.
         planned_mirrors: Mirror topics that the plan creates and destroys.
+        planned_routes: Routes that the plan creates and destroys.
         planned_stops: Number of promotes and failovers that the plan has had so far, by link and status.
         source_was_missing: Whether a create has waited in vain for its source topic.
     """
@@ -215,8 +222,10 @@ class Session:
         self.link_names = NamesInState()
         self.mirror_names = NamesInState()
         self.replaced_mirrors = NamesInState()
+        self.route_names = NamesInState()
         self.planned_links = PlannedNames()
         self.planned_mirrors = PlannedNames()
+        self.planned_routes = PlannedNames()
         self.planned_stops = Tally()
         self._mirror_topics: _SharedFetch[dict[tuple[str, str], v1.MirrorTopic]] = _SharedFetch(
             lambda: {(topic.link, topic.name): topic for topic in client.list_mirror_topics()}

@@ -1,11 +1,12 @@
 """What the plan says if a link is destroyed or replaced.
 
-A refusal is only a warning, because the plan of a link cannot see which mirror topics the same run destroys.
+A refusal is only a warning, because the plan of a link cannot see which mirror topics and routes the same run destroys.
 """
 
 from collections.abc import Sequence
 
 from clusterlink_proto import v1
+from clusterlink_provider.engine_client import try_read
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources.mirror_topic.destroy_plan import BLOCK_ADVICE, UNFINISHED
@@ -14,9 +15,15 @@ from clusterlink_provider.resources.texts import counted, some_of
 
 
 def check(context: PlanContext[Session], session: Session, prior: Object) -> None:
-    """Warn of what happens to the mirror topics of a link."""
+    """Warn of what happens to the mirror topics of a link, and of its routes."""
     # Destroy follows the applied value, not the current configuration.
     name, disposal = prior["name"], prior.get("on_destroy") or "REFUSE"
+    if routes := try_read(lambda: session.client.route_names_of(name)):  # Apply reports an error of the engine.
+        context.diagnostics.warning(
+            "Link has routes",
+            f"The link {name} has routes ({some_of(routes)}), so apply will fail to delete it, unless it destroys them first. "
+            "A route is replaced with its link if the name of the link changes, or with `replace_triggered_by`.",
+        )
     topics = session.mirror_topics_of(name)
     live = [topic for topic in topics if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED]
     automatic = [topic for topic in live if topic.automatic]

@@ -14,6 +14,7 @@ from clusterlink_provider.resources.failover import fail_over_link
 from clusterlink_provider.resources.link import convert, plan, security_rules, sync_rules
 from clusterlink_provider.resources.link.schema import SCHEMA
 from clusterlink_provider.resources.session import Session, require
+from clusterlink_provider.resources.texts import some_of
 
 # The engine's error code if a link cannot be deleted yet.
 _HAS_MIRROR_TOPICS = "LINK_HAS_MIRROR_TOPICS"
@@ -102,6 +103,13 @@ class LinkResource(identities.Importable):
         session, prior = require(context), context.prior or {}
         name, seconds = prior["name"], timeout(prior, "delete")
         deadline, detach = time.monotonic() + seconds, prior.get("on_destroy") == "DETACH"
+        # The engine would refuse only after the failover, which cannot be undone.
+        if prior.get("on_destroy") == "FAILOVER" and (routes := session.client.route_names_of(name)):
+            raise DiagnosticError.of(
+                "Link with routes cannot be deleted",
+                f"The link {name} has routes ({some_of(routes)}), so no mirror topic was failed over. Destroy the routes "
+                "first.",
+            )
         while True:
             if prior.get("on_destroy") == "FAILOVER":
                 fail_over_link(session, name, deadline)

@@ -6,7 +6,7 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Attribute, Schema
-from clusterlink_provider.resources import durations, validators
+from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.actions.running import Run, WithoutRules, timeout_attribute
 from clusterlink_provider.resources.route import switchover
 from clusterlink_provider.resources.session import Session
@@ -34,7 +34,7 @@ class SwitchoverAction(WithoutRules):
                 description=f"{switchover.MAX_PAUSE} Default: that of the route.",
                 type=cty.STRING,
                 optional=True,
-                validators=(durations.valid_duration,),
+                validators=(switchover.valid_pause,),
             ),
             "accept_risks": Attribute(description=switchover.ACCEPT_RISKS, type=cty.BOOL, optional=True),
             "timeout": timeout_attribute(
@@ -48,7 +48,7 @@ class SwitchoverAction(WithoutRules):
         """Report an engine without routes, and show the checks of the switchover."""
         if context.session is None:
             return
-        context.session.client.require_routes()
+        context.session.client.list_routes()  # An engine that is too old must fail the plan.
         if is_known(config["route"]) and is_known(config["to"]):
             wanted = switchover.request(config["route"], config["to"], config)
             switchover.preview(context.session.client, wanted, context.diagnostics)

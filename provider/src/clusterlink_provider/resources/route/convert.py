@@ -3,13 +3,18 @@
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.framework.cty import SetValue
+from clusterlink_provider.framework.cty import SetValue, is_wholly_known
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.resources import durations
 from clusterlink_provider.resources.enums import name_of
 
 # The fields that an update can change, by attribute.
 _FIELDS: Final = {"topics": "topics", "max_pause": "max_pause_ms"}
+
+
+def is_complete(planned: Object) -> bool:
+    """Return whether all is known that `to_message` needs."""
+    return all(is_wholly_known(planned[name]) for name in ("name", "link", "advertise", *_FIELDS))
 
 
 def to_message(state: Object) -> v1.Route:
@@ -25,8 +30,8 @@ def to_message(state: Object) -> v1.Route:
 
 def from_message(route: v1.Route, base: Object) -> Object:
     """Return the state of a route. `base` has what only Terraform knows, and the user's spelling of the pause."""
-    pause = route.max_pause_ms
-    is_same = durations.milliseconds(base["max_pause"]) == pause
+    pause, spelling = route.max_pause_ms, base.get("max_pause")
+    is_same = spelling is not None and durations.milliseconds(spelling) == pause
     return {
         **base,
         "id": route.name,
@@ -34,7 +39,7 @@ def from_message(route: v1.Route, base: Object) -> Object:
         "link": route.link,
         "advertise": route.advertise,
         "topics": SetValue(list(route.topics)) if route.topics else None,
-        "max_pause": base["max_pause"] if is_same else f"{pause}ms" if pause % 1000 else f"{pause // 1000}s",
+        "max_pause": spelling if is_same else f"{pause}ms" if pause % 1000 else f"{pause // 1000}s",
         "active": side(route.active),
         "broker_ports": {str(broker): port for broker, port in route.broker_ports.items()},
         "generation": route.generation,
@@ -49,3 +54,13 @@ def changed_fields(prior: Object, planned: Object) -> list[str]:
 def side(value: int) -> str:
     """Return a cluster of the link as a configuration names it."""
     return name_of(v1.RouteSide, value, "ROUTE_SIDE_")
+
+
+def phase(route: v1.Route) -> str:
+    """Return the name of the phase of a route."""
+    return name_of(v1.RoutePhase, route.phase, "ROUTE_PHASE_")
+
+
+def is_switching(route: v1.Route) -> bool:
+    """Return whether a switchover runs."""
+    return route.switchover.result == v1.SWITCHOVER_RESULT_RUNNING

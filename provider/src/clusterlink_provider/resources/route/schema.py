@@ -3,10 +3,28 @@
 from typing import Final
 
 from clusterlink_provider.framework import cty
+from clusterlink_provider.framework.cty import Value
+from clusterlink_provider.framework.diagnostics import Diagnostics
+from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.schema import Attribute, Schema
 from clusterlink_provider.resources import validators
-from clusterlink_provider.resources.durations import timeouts_attribute, valid_duration
+from clusterlink_provider.resources.addresses import bootstrap_addresses
+from clusterlink_provider.resources.durations import timeouts_attribute
 from clusterlink_provider.resources.route import switchover
+
+
+def _valid_advertise(value: Value, path: Path, diagnostics: Diagnostics) -> None:
+    """Check an address before a replacement has destroyed the old route. The engine has the same rule."""
+    if not validators.check_address(value, "", path, diagnostics):
+        return
+    if bootstrap_addresses([value], "") != (value,) or value.rpartition(":")[0] in ("0.0.0.0", "[::]"):  # noqa: S104 - refused
+        diagnostics.error(
+            "Invalid address",
+            f'Clients cannot use "{value}". Write one host:port at which they reach the gateways, such as '
+            '"kafka.example.com:9192".',
+            path,
+        )
+
 
 SCHEMA: Final = Schema(
     description="A route: the address at which clients reach the gateways, and the mirror topics that move with these "
@@ -35,7 +53,7 @@ SCHEMA: Final = Schema(
             type=cty.STRING,
             required=True,
             replace=True,
-            validators=(validators.not_blank,),
+            validators=(_valid_advertise,),
         ),
         "topics": Attribute(
             description="Names of the mirror topics that move together. Default: all mirror topics of the link. A change is "
@@ -52,7 +70,7 @@ SCHEMA: Final = Schema(
             optional=True,
             computed=True,
             default="5s",
-            validators=(valid_duration,),
+            validators=(switchover.valid_pause,),
         ),
         "active": Attribute(
             description="Cluster of the link that the clients use: `REMOTE` or `LOCAL`. A new route starts at the cluster on "
@@ -61,6 +79,7 @@ SCHEMA: Final = Schema(
             type=cty.STRING,
             optional=True,
             computed=True,
+            keep_prior=True,
             validators=(switchover.valid_side,),
         ),
         "accept_risks": Attribute(
@@ -78,7 +97,7 @@ SCHEMA: Final = Schema(
             keep_prior=True,
         ),
         "generation": Attribute(
-            description="1, plus the number of completed switchovers.", type=cty.NUMBER, computed=True
+            description="1, plus the number of completed switchovers.", type=cty.NUMBER, computed=True, keep_prior=True
         ),
     },
 )

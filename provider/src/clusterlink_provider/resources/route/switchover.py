@@ -1,16 +1,17 @@
 """The preview and the run of a switchover, for the attribute `active` and for the action."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineClient, EngineError
+from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
+from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.resources import durations, validators
 from clusterlink_provider.resources.actions.running import Run
-from clusterlink_provider.resources.enums import name_of
-from clusterlink_provider.resources.route.convert import side
+from clusterlink_provider.resources.route.convert import is_switching, phase, side
 
 DEFAULT_TIMEOUT: Final = "10m"
 MAX_PAUSE: Final = (
@@ -25,6 +26,18 @@ valid_side: Final = validators.one_of("REMOTE", "LOCAL")
 
 # The checks ask both clusters, but a plan must not hang.
 _PREVIEW_SECONDS: Final = 30.0
+
+# The engine has the same limits, and a test compares the two.
+_PAUSES_MS: Final = range(100, 300_001)
+
+
+def valid_pause(value: Value, path: Path, diagnostics: Diagnostics) -> None:
+    """Check a time limit of the pause."""
+    try:
+        if durations.milliseconds(value) not in _PAUSES_MS:
+            diagnostics.error("Invalid pause", f'Expected a duration from 100ms to 5m, got "{value}".', path)
+    except ValueError:
+        durations.valid_duration(value, path, diagnostics)
 
 
 def request(name: str, to: str, config: Object) -> v1.SwitchoverRequest:
@@ -62,29 +75,39 @@ def preview(client: EngineClient, wanted: v1.SwitchoverRequest, diagnostics: Dia
         diagnostics.warning("Switchover has risks", f"The checks found risks. Apply {effect}:\n\n{risks}")
 
 
-def perform(run: Run, wanted: v1.SwitchoverRequest, diagnostics: Diagnostics) -> Iterator[str]:
+def perform(
+    run: Run, wanted: v1.SwitchoverRequest, diagnostics: Diagnostics, seen: Callable[[v1.Route], None] = lambda _: None
+) -> Iterator[str]:
     """Start a switchover or join the running one, wait for its end, and yield its progress.
+
+    `seen` gets the route of each response, so that the caller knows the last one after an error too.
 
     Raises:
         DiagnosticError: It was refused or rolled back, or its result is not known.
     """
+    if run.is_interrupted:
+        raise DiagnosticError.of(
+            "Switchover was not started",
+            f"Apply was interrupted, so the clients of the route {wanted.name} were not moved.",
+        )
     response = run.session.client.switch_over(wanted, seconds=run.seconds)
     route = response.route
-    if not response.is_started and not _is_running(route):
+    seen(route)
+    if not response.is_started and not is_switching(route):
         if route.active != wanted.to:
             raise _refused(response)
         yield f"The route {route.name} is on the {side(route.active)} cluster already."
         return
     run.heard()
     look = f"See `clusterlink route describe {route.name}`."
-    while _is_running(route):
-        phase = name_of(v1.RoutePhase, route.phase, "ROUTE_PHASE_")
-        progress = sentence(": ".join(filter(None, [phase, route.switchover.message])))
+    while is_switching(route):
+        progress = sentence(": ".join(filter(None, [phase(route), route.switchover.message])))
         if why := run.why_ended():
             raise DiagnosticError.of(
                 "Switchover is still running",
                 f"The switchover of the route {route.name} did not end {why}. Its phase is {progress} The engine "
-                f"continues. {look}",
+                f"continues. Before its point of no return, "
+                f"`clusterlink switchover {route.name} --cancel` rolls it back.",
             )
         yield from run.progress(progress)
         run.pause()
@@ -94,6 +117,8 @@ def perform(run: Run, wanted: v1.SwitchoverRequest, diagnostics: Diagnostics) ->
             yield from run.missed(error, f"The switchover continues or is rolled back when an engine runs. {look}")
             continue
         run.heard()
+        if found is not None:
+            seen(found)
         if found is None or found.switchover.attempt != route.switchover.attempt:
             raise DiagnosticError.of(
                 "Result of the switchover is unknown",
@@ -105,11 +130,11 @@ def perform(run: Run, wanted: v1.SwitchoverRequest, diagnostics: Diagnostics) ->
 
 def _result(route: v1.Route, diagnostics: Diagnostics) -> str:
     ended = route.switchover
-    if ended.result != v1.SWITCHOVER_RESULT_COMPLETED:
+    if route.active != ended.to:
         raise DiagnosticError.of(
             "Switchover was rolled back",
             f"The clients of the route {route.name} stay on the {side(route.active)} cluster: "
-            f"{sentence(ended.message)} Solve this or raise `max_pause`, and apply again.",
+            f"{sentence(ended.message)} The next apply tries again.",
         )
     if ended.warnings:
         diagnostics.warning("Switchover has completed with warnings", "\n".join(f"- {one}" for one in ended.warnings))
@@ -133,7 +158,3 @@ def _refused(response: v1.SwitchoverResponse) -> DiagnosticError:
 
 def _listed(response: v1.SwitchoverResponse, *, refuses: bool) -> str:
     return "\n".join(f"- {one.code}: {one.message}" for one in response.findings if one.refuses == refuses)
-
-
-def _is_running(route: v1.Route) -> bool:
-    return route.switchover.result == v1.SWITCHOVER_RESULT_RUNNING

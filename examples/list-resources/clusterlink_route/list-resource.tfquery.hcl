@@ -1,0 +1,3 @@
+list "clusterlink_route" "all" {
+  provider = clusterlink
+}

@@ -1,0 +1,127 @@
+"""The checks of routes during plan.
+
+What the engine would refuse is mostly a warning, because the same run may change the link or its mirror topics.
+"""
+
+from typing import Final
+
+import grpc
+
+from clusterlink_proto import v1
+from clusterlink_provider.engine_client import READ_SECONDS, EngineError, try_read
+from clusterlink_provider.framework import cty
+from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
+from clusterlink_provider.framework.planning import Object, is_known
+from clusterlink_provider.framework.provider import PlanContext
+from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
+from clusterlink_provider.resources.route import convert, switchover
+from clusterlink_provider.resources.session import Session
+from clusterlink_provider.resources.texts import some_of
+
+# Key in the private data: `active` after the last successful apply.
+APPLIED_SIDE: Final = "applied_side"
+
+CANNOT_SWITCH: Final = "New route cannot switch over"
+
+
+def plan(context: PlanContext[Session]) -> None:
+    """Check a planned create, update or destroy."""
+    session, prior, planned = context.session, context.prior, context.planned
+    if prior is not None and planned is not None and planned["active"] != prior["active"]:
+        planned["generation"] = cty.UNKNOWN
+    if session is None or context.is_applied:
+        return
+    warn_if_recreated(context, session.planned_routes, "route")
+    if prior is not None and (planned is None or context.replace):
+        _check_destroy(context, session, prior)
+    elif prior is not None and planned is not None:
+        _check_update(context, session, prior, planned)
+    elif planned is not None:
+        _check_create(context, session, planned)
+
+
+def target(prior: Object, planned: Object) -> str:
+    """Return the side to which a plan moves the clients. Empty if they stay, or if that is not known yet."""
+    to = planned["active"]
+    return to if isinstance(to, str) and to != prior["active"] else ""
+
+
+def why_not_at(wanted: Object, start: str) -> str:
+    """Return why a new route that starts at a side cannot be as wanted. Empty if it can."""
+    if not is_known(wanted["active"]) or wanted["active"] == start:
+        return ""
+    return (
+        f"The topics of the route {wanted['name']} are written on the {start} cluster, and a switchover needs gateways. "
+        f'Create the route with active = "{start}", start its gateways, and then change `active`.'
+    )
+
+
+def _check_destroy(context: PlanContext[Session], session: Session, prior: Object) -> None:
+    """Check a destroy, or the first half of a replacement. Terraform then plans the second half as a create."""
+    route = try_read(lambda: session.client.get_route(prior["name"]))  # Apply reports an error of the engine.
+    if route is not None and route.gateways:
+        context.diagnostics.warning(
+            "Route has gateways",
+            f"The gateways of the route {route.name} ({some_of([one.name for one in route.gateways])}) are its clients' only "
+            "way to Kafka, so apply will fail to destroy it until they are stopped. If they are dead, run "
+            f"`clusterlink route delete {route.name} --force`.",
+        )
+    planned = context.planned
+    has_same_topics = planned is not None and all(planned[name] == prior[name] for name in ("link", "topics"))
+    if has_same_topics and (why := why_not_at(context.config, prior["active"])):
+        context.diagnostics.error(CANNOT_SWITCH, why, ("active",))
+
+
+def _check_create(context: PlanContext[Session], session: Session, planned: Object) -> None:
+    # An engine that is too old fails the plan here, before the apply has created the link.
+    existing = {route.name for route in session.client.list_routes()}
+    name = planned["name"]
+    if is_known(name) and name in existing:
+        if not session.route_names.contains(name):
+            context.diagnostics.error(
+                "Route already exists",
+                f"The engine already has a route {name}. To manage it here, import it (`terraform import ADDRESS {name}`, or "
+                f"an import block with this id). Otherwise choose another name. {SET_ASIDE_ADVICE}",
+                ("name",),
+            )
+        return
+    if not convert.is_complete(planned) or not session.links.is_unchanged(planned["link"]):
+        return
+    message = convert.to_message(planned)
+    try:
+        route = session.client.create_route(message, seconds=READ_SECONDS, validate_only=True)
+    except EngineError as error:
+        _report(context, session, message, error)
+        return
+    if why := why_not_at(planned, convert.side(route.active)):
+        # Terraform also plans the configuration before a destroy, and must not refuse one that is repeated.
+        context.diagnostics.warning(CANNOT_SWITCH, f"{why} Otherwise apply will fail.", ("active",))
+
+
+def _check_update(context: PlanContext[Session], session: Session, prior: Object, planned: Object) -> None:
+    if planned["topics"] != prior["topics"] and convert.is_complete(planned):
+        message = convert.to_message(planned)
+        try:
+            session.client.update_route(message, ["topics"], seconds=READ_SECONDS, validate_only=True)
+        except EngineError as error:
+            _report(context, session, message, error)
+    if not (to := target(prior, planned)):
+        return
+    if context.private.get(APPLIED_SIDE) == to:
+        context.diagnostics.warning(
+            "Apply undoes a switchover",
+            f"A command or an action has moved the clients of the route {prior['name']} to the {prior['active']} cluster. "
+            f'To leave them there, set active = "{prior["active"]}", or omit `active`.',
+            ("active",),
+        )
+    switchover.preview(session.client, switchover.request(prior["name"], to, planned), context.diagnostics)
+
+
+def _report(context: PlanContext[Session], session: Session, wanted: v1.Route, error: EngineError) -> None:
+    """Report that the engine has refused a route, unless this plan is known to remove the reason."""
+    if error.code not in (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.RESOURCE_EXHAUSTED):
+        raise DiagnosticError(error.diagnostics) from error
+    if error.reason != "NOT_A_MIRROR_TOPIC" or not session.planned_mirrors.creates_any(wanted.topics):
+        context.diagnostics.warning(
+            "Route would be refused", f"{sentence(error.message)} Apply will fail, unless it solves this first."
+        )
