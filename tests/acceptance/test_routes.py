@@ -1,9 +1,15 @@
 """The life of a route in Terraform, with a real engine, a real gateway and running applications."""
 
+import json
+import shutil
+
 import pytest
+from confluent_kafka import Producer
 
 from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.terraform import Terraform
+from tests.acceptance.test_examples import EXAMPLES
+from tests.support import cutover, topics
 from tests.support.waiting import wait_until
 from tests.switchover import roles
 from tests.switchover.applications import Librdkafka
@@ -23,11 +29,16 @@ class _Gateway(GatewayProcess):
 
 
 @pytest.fixture
-def drill(new_drill, source_cluster, destination_cluster):  # noqa: F811 - a fixture
+def unlinked(new_drill, source_cluster, destination_cluster):  # noqa: F811 - a fixture
+    """Provide an engine without a link."""
+    return new_drill(source_cluster, destination_cluster)
+
+
+@pytest.fixture
+def drill(unlinked):
     """Provide an engine with a link and its mirror topics."""
-    created = new_drill(source_cluster, destination_cluster)
-    created.link()
-    return created
+    unlinked.link()
+    return unlinked
 
 
 def _config(drill, extra=""):
@@ -64,7 +75,9 @@ def test_life_of_a_route(drill, tmp_path, resident, binary):
     terraform.write(local)
     terraform.apply(check=False).error("New route cannot switch over")
     assert client.get_route(ROUTE) is None
+    client.set_link_paused(LINK, True, seconds=30)
     terraform.step(remote, {APPS: "create"})
+    client.set_link_paused(LINK, False, seconds=30)
     created = terraform.state[APPS]
     assert created["broker_ports"] == {str(key): port for key, port in client.get_route(ROUTE).broker_ports.items()}
     assert created["broker_ports"]
@@ -89,6 +102,7 @@ def test_life_of_a_route(drill, tmp_path, resident, binary):
     gateway.start()
     applications = Librdkafka((roles.IDEMPOTENT, roles.KIP_848), drill.directory)
     drill.start(applications)
+    assert "READ on groups of a route's clients" in drill.engine.run("link", "check", LINK).stdout
     for generation, (side, config) in enumerate((("LOCAL", local), ("REMOTE", remote)), start=2):
         with drill.measuring():
             assert _titles(terraform.step(config, {APPS: "update"})) == {"Clients move to the other cluster"}
@@ -110,3 +124,86 @@ def test_life_of_a_route(drill, tmp_path, resident, binary):
     gateway.leave()
     terraform.destroy()
     assert client.get_route(ROUTE) is None
+
+
+def test_the_example_with_its_link_and_mirror_topics(unlinked, tmp_path, resident, binary):
+    drill = unlinked
+    terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", drill.engine.endpoint, resident.reattach, binary)
+    shutil.copytree(EXAMPLES / "switchover", terraform.directory, dirs_exist_ok=True)
+    terraform.run("init", "-no-color")
+    topic, remote = f"{drill.name}-orders", drill.clusters["remote"].bootstrap_servers
+    topics.create(remote, topic)
+    mirror = f'clusterlink_mirror_topic.moved["{topic}"]'
+    values = {"engine_endpoint": drill.engine.endpoint, "old_bootstrap_servers": [remote], "topics": [topic]}
+    values |= {"gateway_address": drill.bootstrap, "max_pause": "30s"}
+
+    def set_values(**more):
+        (terraform.directory / "terraform.tfvars.json").write_text(json.dumps(values | more))
+
+    def expect_at(side, direction):
+        """Check that neither the route nor its mirror topic plans anything."""
+        cutover.wait_for_state(drill.engine, [topic], "ACTIVE")
+        applied = terraform.apply()
+        assert (applied.actions, _titles(applied)) == ({}, set())
+        assert (terraform.state[APPS]["active"], terraform.state[mirror]["direction"]) == (side, direction)
+
+    set_values()
+    created = terraform.apply()
+    assert created.actions == dict.fromkeys(("clusterlink_link.old", mirror, APPS), "create")
+    assert _titles(created) == {"Mirror topic not checked yet"}
+    expect_at("REMOTE", "REMOTE_TO_LOCAL")
+    gateway = _Gateway(ROUTE, "gateway", drill.bootstrap, drill.engine, drill.directory)
+    drill.gateways.append(gateway)
+    gateway.start()
+
+    # A producer without idempotence is a risk.
+    producer = Producer({"bootstrap.servers": drill.bootstrap})
+    producer.produce(topic, b"before")
+    assert not producer.flush(30)
+    wait_until(
+        lambda: "no idempotence" in drill.engine.run("route", "clients", ROUTE).stdout, 30, "the gateway's report"
+    )
+    set_values(active="LOCAL")
+    refused = terraform.apply(check=False)
+    assert "Switchover has risks" in _titles(refused)
+    refused.error("Switchover is refused", "accept_risks = true")
+    assert terraform.state[APPS]["active"] == "REMOTE"
+    set_values(active="LOCAL", accept_risks=True)
+    assert terraform.apply().actions == {APPS: "update"}
+    expect_at("LOCAL", "LOCAL_TO_REMOTE")
+
+    # The command moves the clients back, which is drift of the route alone.
+    drill.command("remote")
+    drift = terraform.plan()
+    assert drift.actions == {APPS: "update"}
+    assert "Apply undoes a switchover" in _titles(drift)
+    set_values(accept_risks=True)
+    expect_at("REMOTE", "REMOTE_TO_LOCAL")
+    _expect_found(terraform, tmp_path)
+
+    refused = terraform.apply("-destroy", check=False)
+    assert "Route has gateways" in _titles(refused)
+    refused.error("ROUTE_HAS_GATEWAYS")
+    assert terraform.state.keys() == created.actions.keys()
+    del producer
+    gateway.leave()
+    terraform.destroy()
+    for cluster in drill.clusters.values():
+        topics.delete(cluster.bootstrap_servers, topic)
+
+
+def _expect_found(terraform, tmp_path):
+    """Check that another workspace reads and lists the route, and imports it by identity."""
+    other = Terraform(tmp_path / "other", tmp_path / "no-plugins", terraform.endpoint, binary=terraform.binary)
+    other.environment = terraform.environment
+    other.write(f'data "clusterlink_route" "one" {{\n  name = "{ROUTE}"\n}}\ndata "clusterlink_routes" "all" {{}}\n')
+    shutil.copy(EXAMPLES.parent / "list-resources/clusterlink_route/list-resource.tfquery.hcl", other.directory)
+    other.run("query", "-generate-config-out=generated.tf")
+    assert "identity" in (other.directory / "generated.tf").read_text()
+    assert list(other.apply().actions.values()) == ["import"]
+    other.expect_no_changes()
+    one, (listed,) = other.state["data.clusterlink_route.one"], other.state["data.clusterlink_routes.all"]["routes"]
+    assert listed.items() <= one.items()
+    assert (one["active"], one["phase"], one["generation"]) == ("REMOTE", "READY", 3)
+    assert [(gateway["name"], gateway["is_silent"]) for gateway in one["gateways"]] == [("gateway", False)]
+    assert (one["switchover"]["to"], one["switchover"]["result"]) == ("REMOTE", "COMPLETED")
