@@ -1,12 +1,16 @@
-"""What an operator does around a switchover: the runbook, and a gateway with TLS and logins."""
+"""What an operator does around a switchover: the runbook, a gateway's token, and a gateway with TLS and logins."""
 
 import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer
 
+from clusterlink_engine.api.access import hash_of
 from clusterlink_engine.devkit import kafka, ports
 from clusterlink_engine.devkit.settings import Listener
 from tests.support.certificates import Authority
 from tests.support.runbooks import Runbook
+from tests.support.waiting import wait_until
+from tests.switchover import roles
+from tests.switchover.applications import Librdkafka
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.gateway import GatewayProcess
 
@@ -24,6 +28,32 @@ def test_a_dead_gateway_is_removed_as_the_runbook_says(new_drill, source_cluster
     book.follow("A gateway is silent")
     assert not book.steps
     assert drill.route()["active"] == "LOCAL"
+
+
+def test_a_gateway_has_a_role_of_its_own_and_serves_without_the_engine(
+    new_drill, source_cluster, destination_cluster, monkeypatch
+):
+    secrets = {role: f"token-of-the-role-{role}" for role in ("admin", "gateway")}
+    tokens = [{"name": role, "role": role, "sha256": hash_of(token)} for role, token in secrets.items()]
+    drill = new_drill(source_cluster, destination_cluster, token=secrets["admin"], settings={"api": {"tokens": tokens}})
+    drill.link()
+    monkeypatch.setenv("CLUSTERLINK_TOKEN", secrets["admin"])
+    drill.engine.run("route", "create", ROUTE, "--link", LINK, "--advertise", drill.bootstrap)
+    with monkeypatch.context() as of_gateway:
+        of_gateway.setenv("CLUSTERLINK_TOKEN", secrets["gateway"])
+        drill.gateways.append(GatewayProcess(ROUTE, "gateway", drill.bootstrap, drill.engine, drill.directory))
+        drill.gateways[0].start()
+        for command in (("link", "list"), ("route", "describe", ROUTE), ("switchover", ROUTE, "--to", "local")):
+            assert "role" in drill.engine.run(*command, code=1).stderr
+
+    drill.engine.kill()
+    wait_until(lambda: "clients keep working" in drill.gateways[0].log(), 60, "the gateway to miss the engine")
+    drill.start(Librdkafka((roles.IDEMPOTENT, roles.COPY, roles.KIP_848), drill.directory))
+    drill.engine.start()
+    wait_until(lambda: drill.command("local", "--dry-run"), 60, "the gateway to report again", 0.5)
+    drill.switch("local")
+    drill.finish("local")
+    assert secrets["gateway"] not in drill.gateways[0].log()
 
 
 @pytest.mark.kafka
