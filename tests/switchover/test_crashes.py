@@ -35,6 +35,7 @@ pytestmark = pytest.mark.slow
 _ROLES = (roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.COPY, roles.EAGER, roles.KIP_848)
 _ALL_PHASES = [phase for phase in RoutePhase if phase is not RoutePhase.READY]
 _PHASES = [RoutePhase(name) for name in os.environ.get("CLUSTERLINK_TEST_PHASES", "").split()] or _ALL_PHASES
+_JAVA = "4.4.0"
 _OTHER = {"remote": "local", "local": "remote"}
 
 
@@ -103,9 +104,9 @@ def _broker(drill, phase, old, *, is_old):
 def _needed_broker(drill, cluster, phase):
     """Return the id of a broker that the step of a phase needs: a coordinator of the copy loop, or a leader."""
     if phase in (RoutePhase.PREPARING, RoutePhase.COPYING_GROUPS, RoutePhase.SETTLING):
-        request = FindCoordinatorRequest(key=f"{drill.name}-librdkafka-copy", key_type=GROUP)
+        request = FindCoordinatorRequest(key=f"{drill.name}-java-{_JAVA}-copy", key_type=GROUP)
     elif phase is RoutePhase.DRAINING:
-        request = FindCoordinatorRequest(key=f"{drill.name}-librdkafka-copy-0", key_type=TRANSACTION)
+        request = FindCoordinatorRequest(key=f"{drill.name}-java-{_JAVA}-copy-0", key_type=TRANSACTION)
     else:
         return topics.leaders(cluster.bootstrap_servers, drill.inputs[0])[0]
     with raw.Connection("127.0.0.1", cluster.nodes[0].port) as broker:
@@ -163,10 +164,10 @@ def _faults_so_far(drill, applications, side):
     return faults
 
 
-def _crash_in_each_phase(drill, victim, java_roles=_ROLES):
+def _crash_in_each_phase(drill, victim, librdkafka_roles=_ROLES, java_roles=_ROLES):
     drill.link()
     drill.serve()
-    applications = Librdkafka(_ROLES, drill.directory), Java("4.4.0", java_roles, drill.directory)
+    applications = Librdkafka(librdkafka_roles, drill.directory), Java(_JAVA, java_roles, drill.directory)
     drill.start(*applications)
     side = "remote"
     for phase in _PHASES:
@@ -206,4 +207,6 @@ def replicated_clusters(log_directory):
 def test_no_record_is_lost_if_a_broker_is_killed(replicated_clusters, new_drill, is_old):
     # The engine has to outlast the change of its own group coordinator.
     drill = new_drill(*replicated_clusters, StoppingEngine, settings={"replication": {"session_ms": 30_000}})
-    _crash_in_each_phase(drill, partial(_broker, is_old=is_old), java_roles=(roles.IDEMPOTENT, roles.COPY))
+    # A copy loop of librdkafka can hang for as long as its group coordinator is dead (its issue 5511).
+    of_librdkafka = [role for role in _ROLES if role is not roles.COPY]
+    _crash_in_each_phase(drill, partial(_broker, is_old=is_old), of_librdkafka, (roles.IDEMPOTENT, roles.COPY))

@@ -13,7 +13,6 @@ from confluent_kafka import Producer
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.framing import SIZE
-from tests.support import topics
 from tests.support.proxy import PRODUCE, Proxy, read_frame
 from tests.support.schemas import Codec
 from tests.support.waiting import wait_until
@@ -107,11 +106,7 @@ def test_batches_in_doubt_and_a_refused_first_batch_are_written_once_and_in_orde
         for old, new in (("remote", "local"), ("local", "remote")):
             saboteur.faults, saboteur.loses_from = 0, f"<record {len(sent)}>".encode()
             send(3)
-            ends = {0: len(sent), 1: 0}
-            servers = drill.clusters[old].bootstrap_servers
-            wait_until(
-                lambda at=servers, ends=ends: topics.log_ends(at, topic) == ends, 60, "the unacknowledged writes"
-            )
+            wait_until(lambda old=old: len(drill.log(old, topic)) == len(sent), 60, "the unacknowledged writes")
             drill.command(new)
             assert producer.flush(60) == 0
             assert saboteur.faults >= 3
