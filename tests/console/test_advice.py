@@ -167,7 +167,7 @@ def test_no_client_offers_to_rebuild_the_only_copy(
         ),
         ("MIRROR_CLUSTER_DOWN", "The cluster with the mirrors of dr does not respond", ["Check the link"]),
         ("LINK_FAILED", "The link dr has failed", ["Check the link"]),
-        ("FORMER_SOURCE_DOWN", "The former source of dr does not respond", ["Pause the link"]),
+        ("FORMER_SOURCE_DOWN", "The former source of dr does not respond", ["Check the link", "Pause the link"]),
     ],
 )
 async def test_only_a_silent_source_is_a_reason_to_fail_over(
