@@ -27,6 +27,12 @@ MOVED = [
 ]
 
 
+def _client(software):
+    client = Client("10.0.0.1")
+    client.software = software
+    return client
+
+
 def _metadata(cluster_id="second"):
     broker, topic = MetadataResponse.MetadataResponseBroker, MetadataResponse.MetadataResponseTopic
     partition = topic.MetadataResponsePartition(leader_id=1, leader_epoch=4, replica_nodes=[1], isr_nodes=[1])
@@ -81,6 +87,22 @@ def test_metadata_show_the_gateway_the_first_ids_and_no_epoch(version):
     assert (got.cluster_id, got.topics[0].partitions[0].leader_epoch) == ("first", -1)
     assert got.topics[0].topic_id == (SHOWN if version >= 10 else None)
     assert route.active_brokers[1] == ("real", 9092)
+
+
+@pytest.mark.parametrize(
+    ("software", "topics", "generation", "ports"),
+    [
+        ("apache-kafka-java 4.1.2", [], 2, {1: 9193, 7: 9194}),
+        ("apache-kafka-java 4.1.2", None, 2, {1: 9193}),
+        ("apache-kafka-java 4.1.2", [], 1, {1: 9193}),
+        ("librdkafka 2.16.0", [], 2, {1: 9193}),
+    ],
+)
+def test_an_admin_client_of_java_still_finds_a_leader_of_the_other_cluster(software, topics, generation, ports):
+    route = route_with(broker_ports={1: 9193, 7: 9194}, generation=generation)
+    got = Talk(route, MetadataRequest(topics=topics), 12, _client(software)).respond(_metadata()).got(MetadataResponse)
+    assert {one.node_id: one.port for one in got.brokers} == ports
+    assert 7 not in route.active_brokers
 
 
 def test_a_topic_is_found_by_the_id_that_clients_know():
@@ -456,12 +478,6 @@ def test_heartbeats_have_the_topic_ids_of_their_receiver():
         topic_partitions=[Beaten.Assignment.TopicPartitions(topic_id=ACTIVE, partitions=[0])]
     )
     assert talk.respond(Beaten(assignment=assignment)).got(Beaten).assignment.topic_partitions[0].topic_id == SHOWN
-
-
-def _client(software):
-    client = Client("10.0.0.1")
-    client.software = software
-    return client
 
 
 def test_librdkafka_gets_a_short_interval_only_while_it_has_no_partitions():

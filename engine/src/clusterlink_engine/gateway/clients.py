@@ -13,6 +13,10 @@ _MAX_REPORT_BYTES = 256 * 1024
 _MAX_REPORTED_CLIENTS = 2_000
 MAX_NAME_LENGTH = 300
 
+# Beginnings of `Client.software`.
+JAVA = "apache-kafka-java "
+FRANZ_GO = "kgo "
+
 
 class Client:
     """Client of one connection.

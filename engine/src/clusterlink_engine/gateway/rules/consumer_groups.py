@@ -6,7 +6,7 @@ new cluster. No member joins before, because the group must stay empty for the c
 
 from typing import Any
 
-from clusterlink_engine.gateway.clients import Client
+from clusterlink_engine.gateway.clients import FRANZ_GO, JAVA, Client
 from clusterlink_engine.gateway.exchange import WAIT, Exchange, Held, Request, Send
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from clusterlink_engine.gateway.route import RouteView
@@ -16,7 +16,7 @@ _SHORT_INTERVAL_MS = 300
 _USUAL_INTERVAL_MS = 5000
 
 # Clients that are known to wait for the response to a heartbeat for longer than the interval.
-_PATIENT_SOFTWARE = ("apache-kafka-java ", "kgo ")
+_PATIENT_SOFTWARE = (JAVA, FRANZ_GO)
 
 _JOINING = 0  # The epoch of a member that joins. One that leaves has a negative epoch.
 
