@@ -39,6 +39,7 @@ def consumer(bootstrap: str, isolation: str) -> Iterator[Consumer]:
             "auto.offset.reset": "error",
             "check.crcs": True,
             "fetch.wait.max.ms": 10,
+            "fetch.queue.backoff.ms": 10,  # Otherwise the end of a large partition comes a second late.
             "fetch.message.max.bytes": 16 << 20,
             "fetch.max.bytes": 64 << 20,
             "receive.message.max.bytes": 100 << 20,

@@ -150,6 +150,7 @@ class Drill:
             printed = self.command(side)
         except AssertionError as failure:
             (printed,) = failure.args
+        assert printed.stdout, printed.stderr
         return json.loads(printed.stdout)
 
     @contextmanager

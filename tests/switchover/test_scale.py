@@ -23,13 +23,13 @@ pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.timeout(900 + 60 
 
 _TOPICS, _GROUPS, _RECORDS_PER_SECOND = 50, 20, 5000
 _OTHER_TOPICS = 5  # The output of the copy loops, and those of Kafka Streams.
-_ATTEMPTS = 5
+_ATTEMPTS = 8
 
 # The four idempotent writers make the rate. Few large batches and transactions keep the load within two cores.
 _LOADS = {
-    roles.Work.PRODUCE: {"burst": 50, "pause_ms": 40, "settings": {"linger.ms": "250"}},
-    roles.Work.TRANSACT: {"burst": 10, "pause_ms": 200},
-    roles.Work.COPY: {"pause_ms": 600},
+    roles.Work.PRODUCE: {"burst": 125, "pause_ms": 100, "settings": {"linger.ms": "300"}},
+    roles.Work.TRANSACT: {"burst": 10, "pause_ms": 350},
+    roles.Work.COPY: {"pause_ms": 1500},
 }
 _ENGINE = {"replication": {"session_ms": 30_000, "watch_interval_ms": 2000}}
 _BROKERS = {

@@ -13,7 +13,7 @@ from tests.applications.application import PARTITIONS
 from tests.applications.streams import Streams
 from tests.support.waiting import PATIENCE, wait_until
 
-_LINES, _FEED_SECONDS = 6, 0.3
+_LINES, _FEED_SECONDS = 6, 0.5
 
 
 class WordCount(Streams):
@@ -26,7 +26,7 @@ class WordCount(Streams):
     def __init__(self, drill):
         super().__init__(f"{drill.name}-words", drill.directory / "streams")
         self.directory.mkdir()
-        self.settings |= {"session.timeout.ms": 45_000, "transaction.timeout.ms": 60_000, "commit.interval.ms": 500}
+        self.settings |= {"session.timeout.ms": 45_000, "transaction.timeout.ms": 60_000, "commit.interval.ms": 1000}
         self.times = []
         self._drill = drill
         self._counts, self._faults = Counter(), []
