@@ -58,12 +58,18 @@ def _add_partitions(name="x", producer_id=OLD, epoch=3):
     )
 
 
-def _commit(member="guest"):
+def _commit(member="guest", offset=5):
     topic = group.OffsetCommitRequest.OffsetCommitRequestTopic
-    partitions = [topic.OffsetCommitRequestPartition(committed_offset=5, committed_leader_epoch=4)]
+    partitions = [topic.OffsetCommitRequestPartition(committed_offset=offset, committed_leader_epoch=4)]
     return group.OffsetCommitRequest(
         group_id="g", member_id=member, generation_id_or_member_epoch=9, topics=[topic(name="t", partitions=partitions)]
     )
+
+
+def _committed(error):
+    topic = group.OffsetCommitResponse.OffsetCommitResponseTopic
+    partitions = [topic.OffsetCommitResponsePartition(error_code=error)]
+    return group.OffsetCommitResponse(topics=[topic(name="t", partitions=partitions)])
 
 
 def _commit_in_transaction(**fields):
@@ -414,13 +420,19 @@ def test_a_classic_guest_commits_as_the_seat_and_joins_with_a_new_id():
 @pytest.mark.parametrize("error", [Code.UNKNOWN_MEMBER_ID, Code.ILLEGAL_GENERATION])
 @pytest.mark.parametrize("member", ["guest", "other"])
 def test_a_classic_guest_keeps_its_partitions_if_it_commits_after_the_seat_has_left(member, error):
-    topic = group.OffsetCommitResponse.OffsetCommitResponseTopic
-    refused = group.OffsetCommitResponse(
-        topics=[topic(partitions=[topic.OffsetCommitResponsePartition(error_code=error)])]
-    )
     route = route_with(handovers=_handover(is_complete=True))
-    got = Talk(route, _commit(member), 8).respond(refused).got(group.OffsetCommitResponse)
+    got = Talk(route, _commit(member), 8).respond(_committed(error)).got(group.OffsetCommitResponse)
     assert got.topics[0].partitions[0].error_code == (Code.REBALANCE_IN_PROGRESS if member == "guest" else error)
+
+
+@pytest.mark.parametrize(
+    ("member", "error", "sent"), [("guest", 0, 517), ("guest", Code.NOT_COORDINATOR, 515), ("other", 0, 515)]
+)
+def test_a_repeated_commit_of_a_guest_does_not_undo_a_newer_one(member, error, sent):
+    route, client = route_with("SETTLING", handovers=_handover()), Client("10.0.0.1")
+    Talk(route, _commit(member, 517), 9, client).respond(_committed(error))
+    assert Talk(route, _commit(member, 515), 9, client).sent.topics[0].partitions[0].committed_offset == sent
+    assert Talk(route, _commit(member, 518), 9, client).sent.topics[0].partitions[0].committed_offset == 518
 
 
 @pytest.mark.parametrize(("member", "sent"), [("guest", (None, -1)), ("other", ("other", 4))])

@@ -35,7 +35,9 @@ def commit(request: Request, route: RouteView, client: Client) -> Exchange:
     yield from route.holds.wait(Held.GROUP_CHANGES)
     handover = route.handover_of(message.group_id, message.member_id)
     is_classic_guest = handover is not None and not handover.uses_consumer_protocol
-    if handover is not None and not handover.is_complete:
+    is_handed_over = handover is not None and not handover.is_complete
+    if handover is not None and is_handed_over:
+        _keep_higher_offsets(client, message)
         # A group without members takes commits without a member. A classic group has the seat.
         message.member_id, message.group_instance_id = handover.seat_member_id, None
         message.generation_id_or_member_epoch = handover.seat_generation if handover.seat_member_id else -1
@@ -43,6 +45,8 @@ def commit(request: Request, route: RouteView, client: Client) -> Exchange:
     response = request.decode_response(OffsetCommitResponse, frame)
     if has_accepted(response):
         client.uses_group(message.group_id, "")
+        if is_handed_over:
+            _note_offsets(client, message, response)
     if not is_classic_guest:
         return frame
     for topic in response.topics:
@@ -51,6 +55,30 @@ def commit(request: Request, route: RouteView, client: Client) -> Exchange:
             if partition.error_code in (Code.UNKNOWN_MEMBER_ID, Code.ILLEGAL_GENERATION):
                 partition.error_code = Code.REBALANCE_IN_PROGRESS
     return request.response(response)
+
+
+def _keep_higher_offsets(client: Client, message: Any) -> None:
+    """Keep a guest from lowering an offset that it has committed on this connection.
+
+    librdkafka repeats a commit whose connection was closed, but only after a backoff. By then it may have given up its
+    partitions, with a newer commit.
+    """
+    for topic in message.topics:
+        for partition in topic.partitions:
+            last = client.guest_offsets.get((message.group_id, topic.name, partition.partition_index))
+            if last is not None and last[0] > partition.committed_offset:
+                partition.committed_offset, partition.committed_metadata = last
+
+
+def _note_offsets(client: Client, message: Any, response: Any) -> None:
+    stored = {
+        (topic.name, one.partition_index) for topic in response.topics for one in topic.partitions if not one.error_code
+    }
+    for topic in message.topics:
+        for partition in topic.partitions:
+            if (topic.name, partition.partition_index) in stored:
+                key = message.group_id, topic.name, partition.partition_index
+                client.guest_offsets[key] = partition.committed_offset, partition.committed_metadata
 
 
 def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
