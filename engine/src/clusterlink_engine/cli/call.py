@@ -67,7 +67,8 @@ def connect(options: argparse.Namespace) -> grpc.Channel:
         ConfigError: A file cannot be read.
         CredentialsError: A token or certificate is unusable.
     """
-    return open_channel(endpoint(options), token=_token(options), tls=_tls(options), options=_OPTIONS)
+    all_options = (*_OPTIONS, *getattr(options, "channel_options", ()))
+    return open_channel(endpoint(options), token=_token(options), tls=_tls(options), options=all_options)
 
 
 def endpoint(options: argparse.Namespace) -> str:

@@ -12,6 +12,15 @@ from clusterlink_engine.cli.parser import Parser, add_global_options
 from clusterlink_engine.cli.serve import EXIT_BAD_SETTINGS, EXIT_FAILURE, set_process_limits
 from clusterlink_engine.errors import ClusterlinkError
 
+# A gateway can hold writes until an engine responds. By default, gRPC waits up to two minutes between attempts to
+# connect, and keeps the connection to a lost machine for many minutes.
+_CHANNEL_OPTIONS = (
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    ("grpc.keepalive_time_ms", 5000),
+    ("grpc.keepalive_timeout_ms", 5000),
+    ("grpc.http2.ping_timeout_ms", 5000),
+)
+
 
 def add_commands(parser: Parser) -> None:
     """Add the commands below `gateway`."""
@@ -31,7 +40,7 @@ def add_commands(parser: Parser) -> None:
         help="minimum severity of printed log lines",
     )
     add_global_options(serve)
-    serve.set_defaults(run=_serve, asks_engine=True)
+    serve.set_defaults(run=_serve, asks_engine=True, channel_options=_CHANNEL_OPTIONS)
 
 
 def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
