@@ -544,12 +544,13 @@ def test_a_large_first_batch_passes():
     assert Talk(route_with(sequences=LAST), produce(batch(OLD, 3, 10) + bytes(9 << 20)), 9).sent is not None
 
 
-def test_only_the_first_offsets_of_a_connection_may_leave_its_producer_stuck():
-    route, client = route_with(), Client("10.0.0.1")
+@pytest.mark.parametrize(("software", "may_be_stuck"), [("any wrapper 1.0", True), ("apache-kafka-java 4.4.0", False)])
+def test_only_the_first_offsets_of_a_connection_may_leave_librdkafka_stuck(software, may_be_stuck):
+    route, client = route_with(), _client(software)
     adding, stuck = txn.AddOffsetsToTxnRequest(transactional_id="x", group_id="g"), []
     for _ in range(2):
         Talk(route, adding, 3, client).respond(txn.AddOffsetsToTxnResponse())
         stuck.append(client.may_be_stuck)
         Talk(route, txn.EndTxnRequest(transactional_id="x"), 3, client).respond(txn.EndTxnResponse())
         stuck.append(client.may_be_stuck)
-    assert stuck == [True, False, False, False]
+    assert stuck == [may_be_stuck, False, False, False]

@@ -51,6 +51,11 @@ class Client:
         """Whether the connection has to be closed, to limit the memory."""
         return self.names > _MAX_NAMES
 
+    @property
+    def may_be_librdkafka(self) -> bool:
+        """Whether the client needs the precautions for librdkafka, whose wrappers choose any name."""
+        return not self.software.startswith((JAVA, FRANZ_GO))
+
     def uses_group(self, group: str, member_id: str) -> None:
         """Register a group, and the member id if there is one."""
         self.members[group] = member_id or self.members.get(group, "")

@@ -6,7 +6,7 @@ new cluster. No member joins before, because the group must stay empty for the c
 
 from typing import Any
 
-from clusterlink_engine.gateway.clients import FRANZ_GO, JAVA, Client
+from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import WAIT, Exchange, Held, Request, Send
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from clusterlink_engine.gateway.route import RouteView
@@ -14,9 +14,6 @@ from clusterlink_engine.wire.error_codes import Code
 
 _SHORT_INTERVAL_MS = 300
 _USUAL_INTERVAL_MS = 5000
-
-# Clients that are known to wait for the response to a heartbeat for longer than the interval.
-_PATIENT_SOFTWARE = (JAVA, FRANZ_GO)
 
 _JOINING = 0  # The epoch of a member that joins. One that leaves has a negative epoch.
 
@@ -58,7 +55,7 @@ def _may_hurry(client: Client) -> bool:
     librdkafka takes the interval as the time limit of a heartbeat, and closes the connection when it passes. Behind a slow
     broker it would then never get its commit through, and would lose its partitions.
     """
-    return not client.has_partitions or client.software.startswith(_PATIENT_SOFTWARE)
+    return not (client.has_partitions and client.may_be_librdkafka)
 
 
 def _without_partitions(message: Any, client: Client) -> Any:

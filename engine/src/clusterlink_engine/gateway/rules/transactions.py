@@ -93,7 +93,7 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     frame = yield from _add(route, message.transactional_id, request.with_body(message))
     if not request.decode_response(AddOffsetsToTxnResponse, frame).error_code:
         _has_begun(route, client, message.transactional_id)
-        if not client.has_added_offsets:
+        if client.may_be_librdkafka and not client.has_added_offsets:
             client.has_added_offsets = client.may_be_stuck = True
     return frame
 
