@@ -9,8 +9,8 @@ from clusterlink_engine.admin.group_members import Group, Member
 from clusterlink_engine.errors import ClusterTimeoutError, Side
 from clusterlink_engine.lifecycle.routes import findings
 from clusterlink_engine.lifecycle.routes.findings import Access, Facts, Finding, TopicFacts, Usage
-from clusterlink_engine.lifecycle.routes.gateways import RouteClient
 from clusterlink_engine.model.acls import Acl, denial
+from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.producer_ids import shown_id, written_id
 from clusterlink_engine.model.route_tables import PartitionProducer, TransactionState

@@ -55,7 +55,6 @@ def test_it_is_worse_if_all_gateways_are_silent():
 
 def test_a_route_remembers_that_it_had_gateways():
     now = route_now("HOLDING")
-    assert not {b"was_served", b"ended_at"} & set(re.findall(rb"\w+", records.encode("route/apps", now.route)))
     left = records.decode("route/apps", records.encode("route/apps", route_now().route.with_gateways({})))
     assert [problem.code for problem in of_route(now._replace(route=left.changed()))] == ["NO_GATEWAY"]
 

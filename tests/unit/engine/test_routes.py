@@ -27,10 +27,11 @@ from clusterlink_engine.lifecycle.routes.clusters import RouteClusters
 from clusterlink_engine.lifecycle.routes.commands import Routes
 from clusterlink_engine.lifecycle.routes.enrollment import Enrollment
 from clusterlink_engine.lifecycle.routes.findings import Finding
-from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS, GatewayReport, Gateways
+from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS, Gateways
 from clusterlink_engine.lifecycle.routes.history import RouteHistory
 from clusterlink_engine.lifecycle.routes.launch import Launch, SwitchoverOptions
 from clusterlink_engine.model import route_rules
+from clusterlink_engine.model.gateway_reports import GatewayReport
 from clusterlink_engine.model.resources import LinkMode, Stop
 from clusterlink_engine.model.routes import (
     GroupHandover,

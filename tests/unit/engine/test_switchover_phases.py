@@ -11,8 +11,9 @@ import pytest
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.lifecycle.routes import arrival, departure, groups, producers, step, switchover
-from clusterlink_engine.lifecycle.routes.gateways import GatewayReport, Gateways, RouteClient
+from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.model import transitions
+from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.resources import Direction, Phase, SourceAtFailover, Terms
 from clusterlink_engine.model.routes import (
     GroupHandover,

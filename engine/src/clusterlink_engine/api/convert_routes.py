@@ -6,8 +6,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api.route_problems import RouteNow, of_route
 from clusterlink_engine.errors import InvalidArgumentError, Side
-from clusterlink_engine.lifecycle.routes.gateways import GatewayReport, RouteClient
 from clusterlink_engine.model import switchovers
+from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.routes import (
     DEFAULT_MAX_PAUSE_MS,
     HOLDING_WRITES,

@@ -5,9 +5,9 @@ A route shows one cluster to the clients of its gateways, and says which cluster
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import Any, NamedTuple, TypedDict, Unpack
+from typing import NamedTuple, TypedDict, Unpack
 
-from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
+from pydantic import Field
 
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Named, Stored
@@ -172,11 +172,6 @@ class Switchover(Stored):
         """Time at which the pause began."""
         return self.deadline - self.max_pause_ms if self.deadline else 0
 
-    @model_serializer(mode="wrap")
-    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Leave out the end until there is one, because earlier engines reject the field."""
-        return {name: value for name, value in dump(self).items() if value or name != "ended_at"}
-
 
 class RouteSpec(Named):
     """Attributes of a route that its user chooses."""
@@ -245,11 +240,6 @@ class Route(RouteSpec):
     tables: ProducerTables = ProducerTables()
     handovers: tuple[GroupHandover, ...] = ()
     """Groups of the last switchover that has reached SETTLING."""
-
-    @model_serializer(mode="wrap")
-    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Leave out `was_served` until it is set, because earlier engines reject the field."""
-        return {name: value for name, value in dump(self).items() if value or name != "was_served"}
 
     @property
     def is_switching(self) -> bool:

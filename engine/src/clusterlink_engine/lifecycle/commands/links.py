@@ -23,8 +23,8 @@ from clusterlink_engine.errors import (
     UnsupportedClusterError,
     WrongClusterError,
 )
-from clusterlink_engine.lifecycle.routes.gateways import RouteClient
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
+from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.recipients import new_recipient
 from clusterlink_engine.model.renaming import check_acl_sync
 from clusterlink_engine.model.resources import Link, LinkMode, LinkSpec, Phase, RemoteCluster

@@ -29,10 +29,11 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.lifecycle.routes import findings, groups, producers
 from clusterlink_engine.lifecycle.routes.findings import Access, Facts, Finding, TopicFacts, Usage
-from clusterlink_engine.lifecycle.routes.gateways import Gateways, RouteClient
+from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
+from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.route_tables import PartitionProducer
 from clusterlink_engine.model.routes import Route, other_side

@@ -5,7 +5,8 @@ from collections import deque
 from collections.abc import Collection
 
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, LimitExceededError
-from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS, GatewayReport, Gateways
+from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS, Gateways
+from clusterlink_engine.model.gateway_reports import GatewayReport
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.printable import printable, some_of

@@ -10,10 +10,10 @@ from typing import NamedTuple
 from clusterlink_engine.admin.consumer_groups import PROTOCOL_TYPE
 from clusterlink_engine.admin.group_members import Group
 from clusterlink_engine.errors import KafkaError, Side, is_retriable
-from clusterlink_engine.lifecycle.routes.gateways import RouteClient
 from clusterlink_engine.lifecycle.routes.groups import is_seat
 from clusterlink_engine.model import route_tables
 from clusterlink_engine.model.acls import Acl, denial
+from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.names import OFFSETS_TOPIC
 from clusterlink_engine.model.producer_ids import is_through_gateway
