@@ -442,6 +442,26 @@ def test_a_guest_reads_its_offsets_without_its_member_id(member, sent):
     assert (got.member_id, got.member_epoch) == sent
 
 
+def test_a_guest_does_not_join_at_the_port_of_an_id_that_the_cluster_lacks():
+    route = route_with("SETTLING", handovers=_handover())
+    route.active_brokers[1] = ("real", 9092)
+    joining = group.JoinGroupRequest(group_id="g", member_id="guest")
+    got = Talk(route, joining, 7, Client("10.0.0.1", 7)).got(group.JoinGroupResponse)
+    assert (got.error_code, got.member_id, route.arrived_guests) == (Code.NOT_COORDINATOR, "guest", set())
+    assert Talk(route, joining, 7, Client("10.0.0.1", 1)).sent is not None
+
+
+@pytest.mark.parametrize("has_gone", [False, True])
+def test_a_new_member_leaves_if_its_guest_has_not_learned_the_id(has_gone):
+    route = route_with("SETTLING", handovers=_handover())
+    talk = Talk(route, group.JoinGroupRequest(group_id="g", member_id="guest"), 7)
+    talk.respond(group.JoinGroupResponse(error_code=Code.MEMBER_ID_REQUIRED, member_id="new"))
+    talk.client.has_gone = has_gone
+    talk.respond(group.JoinGroupResponse(member_id="new"))
+    assert isinstance(talk.sent, group.LeaveGroupRequest) == has_gone
+    assert not has_gone or talk.sent.member_id == "new"
+
+
 def test_a_static_guest_arrives_only_at_its_coordinator():
     route = route_with("SETTLING", handovers=_handover())
     joining = group.JoinGroupRequest(group_id="g", member_id="guest", group_instance_id="i")

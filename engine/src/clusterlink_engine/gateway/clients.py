@@ -25,6 +25,7 @@ class Client:
         broker_id: Id of the broker that the client believes to have reached. None at the bootstrap port.
         members: Latest member id by group. It is empty for a client that only commits.
         guest_offsets: Offset and metadata that it has last committed as a guest, by group, topic and partition.
+        has_gone: Whether it has closed the connection.
         has_partitions: Whether it may have partitions as a member of a KIP-848 group.
         may_be_stuck: Whether the connection is closed unless a transaction ends soon. See `transactions.add_offsets`.
     """
@@ -39,7 +40,7 @@ class Client:
         self.guest_offsets: dict[tuple[str, str, int], tuple[int, str | None]] = {}
         self.transactional_ids: set[str] = set()
         self.uses_acks_zero = self.lacks_idempotence = self.has_added_offsets = self.may_be_stuck = False
-        self.has_partitions = True
+        self.has_gone, self.has_partitions = False, True
 
     @property
     def names(self) -> int:

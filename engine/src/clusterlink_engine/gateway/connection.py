@@ -157,6 +157,7 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - signature of asyncio
         """Carry out the received requests, as a broker would. A write stays in flight until the broker has responded."""
         self._transport = None
+        self.client.has_gone = True
         if self._is_closed:
             return
         is_held = self._exchange is not None and self._sent is None

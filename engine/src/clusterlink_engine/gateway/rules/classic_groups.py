@@ -5,6 +5,7 @@ until all guests have joined and the seat has left.
 """
 
 from collections.abc import Generator
+from typing import Any
 
 from kafka.protocol.consumer.group import (
     HeartbeatRequest,
@@ -53,6 +54,11 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
     yield from route.holds.wait(Held.GROUP_CHANGES)
     guest = message.member_id
     if route.handover_of(message.group_id, guest) is not None:
+        if client.broker_id is not None and client.broker_id not in route.active_brokers:
+            # Its port may lead to the coordinator by chance. But franz-go ends the connection when it misses the id.
+            return request.response(
+                JoinGroupResponse(error_code=Code.NOT_COORDINATOR, protocol_name="", member_id=guest)
+            )
         message.member_id = ""
         if request.version >= _MEMBER_ID_REQUIRED_SINCE and not message.group_instance_id:
             # The gateway gets the id, because librdkafka drops its partitions when it sees MEMBER_ID_REQUIRED.
@@ -68,16 +74,23 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
     # A join waits for the other members, which may be held. So it does not count as in flight.
     frame = yield Send(request.with_body(message))
     response = request.decode_response(JoinGroupResponse, frame)
-    if response.error_code in (Code.NONE, Code.MEMBER_ID_REQUIRED):
+    if client.has_gone and message.member_id not in ("", guest):
+        # The guest has not learned this id, and joins with another. The group would wait a session timeout for this one.
+        yield Send(_own(LeaveGroupRequest(version=1, group_id=message.group_id, member_id=message.member_id)).frame)
+    elif response.error_code in (Code.NONE, Code.MEMBER_ID_REQUIRED):
         client.uses_group(message.group_id, response.member_id)
     return frame
 
 
+def _own(message: Any) -> Request:
+    """Return a request of the gateway itself."""
+    message.with_header(0, None)
+    return Request(bytearray(message.encode(header=True, framed=True)), 0)
+
+
 def _coordinator_error(group: str, guest: str) -> Generator[Send, Frame, int]:
     """Return why the broker cannot serve a group now, or 0 if it can."""
-    asked = HeartbeatRequest(version=1, group_id=group, member_id=guest)
-    asked.with_header(0, None)
-    request = Request(bytearray(asked.encode(header=True, framed=True)), 0)
+    request = _own(HeartbeatRequest(version=1, group_id=group, member_id=guest))
     error: int = request.decode_response(HeartbeatResponse, (yield Send(request.frame))).error_code
     return error if error in _NO_COORDINATOR else Code.NONE
 
