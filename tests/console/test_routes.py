@@ -156,7 +156,7 @@ async def test_a_switchover_starts_only_after_its_checks(browser):
     responses = _responses(silent=["gateway-1"])
 
     def finding(text, *, refuses, is_started=False):
-        found = [v1.SwitchoverFinding(message=text, refuses=refuses)]
+        found = [v1.SwitchoverFinding(code="RISK", message=text, refuses=refuses)]
         return v1.SwitchoverResponse(route=responses["GetRoute"], findings=found, is_started=is_started)
 
     def look(web):
@@ -176,7 +176,11 @@ async def test_a_switchover_starts_only_after_its_checks(browser):
         browser.wait_for("The switchover of apps has started.")
         assert [request for request in _sent(web, "Switchover") if not request.validate_only] == [
             v1.SwitchoverRequest(
-                name="apps", to="ROUTE_SIDE_LOCAL", max_pause_ms=8000, accept_risks=True, dead_gateways=["gateway-1"]
+                name="apps",
+                to="ROUTE_SIDE_LOCAL",
+                max_pause_ms=8000,
+                accepted_codes=["RISK"],
+                dead_gateways=["gateway-1"],
             )
         ]
 

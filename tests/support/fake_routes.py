@@ -82,7 +82,9 @@ class FakeRoutes:
         route = self._route(request.name)
         if route.active == request.to or route.switchover.result == _RUNNING:
             return v1.SwitchoverResponse(route=route)
-        if request.validate_only or any(one.refuses or not request.accept_risks for one in self.findings):
+        if request.validate_only or any(
+            one.refuses or not (request.accept_risks or one.code in request.accepted_codes) for one in self.findings
+        ):
             return v1.SwitchoverResponse(route=route, findings=self.findings)
         route.phase = v1.ROUTE_PHASE_PREPARING
         route.switchover.CopyFrom(v1.Switchover(attempt=route.switchover.attempt + 1, to=request.to, result=_RUNNING))

@@ -96,6 +96,7 @@ _OPTIONS = {
     "ignore_transactions": "Open transactions may be invisible.",
     "detach_automatic_mirror_topics": "Its automatic mirror topics are detached.",
     "accept_risks": "Risks that the checks find are accepted.",
+    "accepted_codes": "Risks that the checks have shown are accepted.",
     "dead_gateways": "Gateways that were declared dead are removed.",
     "force": "Its gateways may still run.",
 }

@@ -71,7 +71,11 @@ def _management_methods(leader: Leader) -> dict[str, Method]:
 def _switchover_methods(leader: Leader) -> dict[str, Method]:
     async def switch_over(request: v1.SwitchoverRequest) -> v1.SwitchoverResponse:
         wanted = SwitchoverOptions(
-            convert_routes.side(request.to), request.max_pause_ms, request.accept_risks, tuple(request.dead_gateways)
+            convert_routes.side(request.to),
+            request.max_pause_ms,
+            request.accept_risks,
+            tuple(request.dead_gateways),
+            tuple(request.accepted_codes),
         )
         launched = await leader.launch.run(request.name, wanted, validate_only=request.validate_only)
         return v1.SwitchoverResponse(

@@ -58,7 +58,7 @@ def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         return _show_preview(options, preview)
     if preview.findings and not is_confirmed(options, _risks(preview.findings)):
         return EXIT_FAILURE
-    response = _call(channel, options, accept_risks=options.yes or bool(preview.findings))
+    response = _call(channel, options, accepted=preview.findings)
     if response.is_started:
         for finding in response.findings:
             if finding not in preview.findings:
@@ -73,14 +73,19 @@ def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _call(
-    channel: grpc.Channel, options: argparse.Namespace, *, validate_only: bool = False, accept_risks: bool = False
+    channel: grpc.Channel,
+    options: argparse.Namespace,
+    *,
+    validate_only: bool = False,
+    accepted: Iterable[v1.SwitchoverFinding] = (),
 ) -> v1.SwitchoverResponse:
     request = v1.SwitchoverRequest(
         name=options.name,
         to=_SIDES[options.to],
         max_pause_ms=options.max_pause,
         validate_only=validate_only,
-        accept_risks=accept_risks,
+        accept_risks=options.yes,
+        accepted_codes=sorted({finding.code for finding in accepted}),
         dead_gateways=options.dead_gateway,
     )
     response: v1.SwitchoverResponse = routes(channel).Switchover(request, timeout=CALL_SECONDS)

@@ -85,7 +85,10 @@ class ScriptedEngine(FakeEngine):
 
     def _switchover(self, request: v1.SwitchoverRequest) -> v1.SwitchoverResponse:
         self.requests.append(request)
-        is_blocked = any(finding.refuses or not request.accept_risks for finding in self.findings)
+        is_blocked = any(
+            finding.refuses or not (request.accept_risks or finding.code in request.accepted_codes)
+            for finding in self.findings
+        )
         starts = not (request.validate_only or is_blocked or self._is_running() or self.route.active == request.to)
         if starts:
             self.route = holding()

@@ -21,6 +21,11 @@ class SwitchoverOptions(NamedTuple):
     max_pause_ms: int = 0
     accepts_risks: bool = False
     dead_gateways: Collection[str] = ()
+    accepted_codes: Collection[str] = ()
+
+    def accepts(self, finding: Finding) -> bool:
+        """Return whether a switchover may start in spite of a finding."""
+        return not finding.refuses and (self.accepts_risks or finding.code in self.accepted_codes)
 
 
 class Launched(NamedTuple):
@@ -64,7 +69,7 @@ class Launch:
                 if route.active is wanted.to:
                     return Launched(route)
                 findings = await self._checks.findings(route, wanted.max_pause_ms, wanted.dead_gateways)
-                if any(one.refuses or not (wanted.accepts_risks or validate_only) for one in findings):
+                if any(one.refuses if validate_only else not wanted.accepts(one) for one in findings):
                     return Launched(self._state.route(name), findings)
                 if not validate_only:
                     await self._clusters.refresh(route)  # A topic or a broker may be only a moment old.

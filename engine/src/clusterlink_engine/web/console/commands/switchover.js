@@ -51,7 +51,8 @@ export function switchOver(route, done) {
       return preview(response, wanted);
     },
     run: async (values) => {
-      const response = await call(`${SERVICE}/Switchover`, { ...request(values), accept_risks: previewed.length > 0 });
+      const accepted = [...new Set(previewed.map(({ code }) => code))];
+      const response = await call(`${SERVICE}/Switchover`, { ...request(values), accepted_codes: accepted });
       done();
       if (!response.is_started) return h("div", null, refusal(response, to));
       const started = `The switchover of ${name} has started.`;

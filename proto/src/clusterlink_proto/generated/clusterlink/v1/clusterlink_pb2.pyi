@@ -4209,6 +4209,7 @@ class SwitchoverRequest(google.protobuf.message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     ACCEPT_RISKS_FIELD_NUMBER: builtins.int
     DEAD_GATEWAYS_FIELD_NUMBER: builtins.int
+    ACCEPTED_CODES_FIELD_NUMBER: builtins.int
     name: builtins.str
     to: global___RouteSide.ValueType
     """Required."""
@@ -4222,6 +4223,10 @@ class SwitchoverRequest(google.protobuf.message.Message):
     def dead_gateways(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Names of gateways that are known to be dead. They are removed from the route."""
 
+    @property
+    def accepted_codes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Like `accept_risks`, but only for the findings with these codes, such as those that a user has seen."""
+
     def __init__(
         self,
         *,
@@ -4231,14 +4236,15 @@ class SwitchoverRequest(google.protobuf.message.Message):
         validate_only: builtins.bool = ...,
         accept_risks: builtins.bool = ...,
         dead_gateways: collections.abc.Iterable[builtins.str] | None = ...,
+        accepted_codes: collections.abc.Iterable[builtins.str] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "dead_gateways", b"dead_gateways", "max_pause_ms", b"max_pause_ms", "name", b"name", "to", b"to", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "accepted_codes", b"accepted_codes", "dead_gateways", b"dead_gateways", "max_pause_ms", b"max_pause_ms", "name", b"name", "to", b"to", "validate_only", b"validate_only"]) -> None: ...
 
 global___SwitchoverRequest = SwitchoverRequest
 
 @typing.final
 class SwitchoverResponse(google.protobuf.message.Message):
-    """Nothing is started if a finding refuses, or if there are findings and `accept_risks` is not set."""
+    """Nothing is started if a finding refuses, or if one asks and is not accepted."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -4319,6 +4325,7 @@ class GatewayReport(google.protobuf.message.Message):
     HAS_MORE_CLIENTS_FIELD_NUMBER: builtins.int
     ARRIVED_GUESTS_FIELD_NUMBER: builtins.int
     PAUSE_MS_FIELD_NUMBER: builtins.int
+    TARGET_PROBLEM_FIELD_NUMBER: builtins.int
     route: builtins.str
     name: builtins.str
     """It stays the same after a restart, so that the new process replaces the old one."""
@@ -4340,6 +4347,8 @@ class GatewayReport(google.protobuf.message.Message):
     """Whether there are more clients than a report can list."""
     pause_ms: builtins.int
     """Time for which the process has held requests in the attempt of its orders. 0 until it has released them."""
+    target_problem: builtins.str
+    """Why the clients of the process could not work on the cluster that is not active. Empty if it knows no reason."""
     @property
     def clients(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RouteClient]: ...
     @property
@@ -4363,8 +4372,9 @@ class GatewayReport(google.protobuf.message.Message):
         has_more_clients: builtins.bool = ...,
         arrived_guests: collections.abc.Iterable[builtins.str] | None = ...,
         pause_ms: builtins.int = ...,
+        target_problem: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "wait_ms", b"wait_ms"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "target_problem", b"target_problem", "wait_ms", b"wait_ms"]) -> None: ...
 
 global___GatewayReport = GatewayReport
 
@@ -4406,6 +4416,8 @@ class GatewayOrders(google.protobuf.message.Message):
     TRANSACTIONAL_IDS_FIELD_NUMBER: builtins.int
     HANDOVERS_FIELD_NUMBER: builtins.int
     ACTIVE_CLUSTER_ID_FIELD_NUMBER: builtins.int
+    TARGET_BOOTSTRAP_SERVERS_FIELD_NUMBER: builtins.int
+    TARGET_CLUSTER_ID_FIELD_NUMBER: builtins.int
     revision: builtins.int
     """It grows with each change of the route."""
     phase: global___RoutePhase.ValueType
@@ -4419,6 +4431,7 @@ class GatewayOrders(google.protobuf.message.Message):
     """Cluster id that clients see."""
     active_cluster_id: builtins.str
     """Real id of the active cluster. The gateway refuses brokers of any other."""
+    target_cluster_id: builtins.str
     @property
     def broker_ports(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]: ...
     @property
@@ -4437,6 +4450,10 @@ class GatewayOrders(google.protobuf.message.Message):
     def transactional_ids(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MovedTransactionalId]: ...
     @property
     def handovers(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___GroupHandover]: ...
+    @property
+    def target_bootstrap_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """The same for the cluster that is not active. The gateway tries it before it confirms PREPARING."""
+
     def __init__(
         self,
         *,
@@ -4456,8 +4473,10 @@ class GatewayOrders(google.protobuf.message.Message):
         transactional_ids: collections.abc.Iterable[global___MovedTransactionalId] | None = ...,
         handovers: collections.abc.Iterable[global___GroupHandover] | None = ...,
         active_cluster_id: builtins.str = ...,
+        target_bootstrap_servers: collections.abc.Iterable[builtins.str] | None = ...,
+        target_cluster_id: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "generation", b"generation", "handovers", b"handovers", "phase", b"phase", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "generation", b"generation", "handovers", b"handovers", "phase", b"phase", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "target_bootstrap_servers", b"target_bootstrap_servers", "target_cluster_id", b"target_cluster_id", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
 
 global___GatewayOrders = GatewayOrders
 
