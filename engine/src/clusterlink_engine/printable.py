@@ -28,6 +28,11 @@ def printable(text: str, longest: int = LONGEST) -> str:
     return kept if len(kept) <= longest else kept[: longest - 1] + "…"
 
 
+def quoted_name(name: str) -> str:
+    """Return a name that a client has chosen, in quotes. It can neither end them, nor pass for a command in backticks."""
+    return '"' + printable(name, 250).replace('"', r"\x22").replace("`", r"\x60") + '"'
+
+
 def some_of(texts: Sequence[object], most: int = 5) -> str:
     """Return the first few texts of a list, with the number of the others, such as "a, b and 3 more"."""
     more = len(texts) - most

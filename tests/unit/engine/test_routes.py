@@ -268,7 +268,7 @@ async def test_a_gateway_that_has_left_is_not_added_by_a_late_report(engine):
 
 async def test_only_a_silent_gateway_can_be_declared_dead(engine):
     await engine.sync()
-    with pytest.raises(RequestError, match="not dead"):
+    with pytest.raises(RequestError, match="not known to be dead"):
         engine.enrollment.without_dead(engine.route, ["g"])
     engine.now += SILENT_SECONDS + 1
     assert convert_routes.route(look(engine.route, engine.gateways, engine.state.mirrors, 10**12)).gateways[0].is_silent
@@ -435,3 +435,19 @@ def test_which_errors_of_the_engine_end_a_gateway(error, ends_a_start, ends_the_
     failure = SimpleNamespace(code=lambda: code_of(error), trailing_metadata=lambda: details_of(error))
     assert is_final(failure, is_serving=False) is ends_a_start
     assert is_final(failure, is_serving=True) is ends_the_service
+
+
+async def test_a_new_leader_takes_no_gateway_for_dead_that_may_still_look_for_it(engine):
+    await engine.sync()
+    gateways = Gateways(engine.state, lambda: engine.now)
+    assert (gateways.absent(engine.route), gateways.silent(engine.route)) == (["g"], [])
+    with pytest.raises(FailedPreconditionError, match="not known to be dead"):
+        Enrollment(engine.state, gateways).without_dead(engine.route, ["g"])
+    engine.now += 11
+    assert gateways.silent(engine.route) == ["g"]
+
+
+def test_consent_covers_only_the_risks_that_were_shown():
+    wanted = SwitchoverOptions(Side.LOCAL, accepted_codes=["SHOWN"])
+    findings = Finding("SHOWN", "", refuses=False), Finding("NEW", "", refuses=False), Finding("SHOWN", "")
+    assert list(map(wanted.accepts, findings)) == [True, False, False]

@@ -359,7 +359,7 @@ async def test_a_guest_that_does_not_arrive_is_given_up_with_a_warning(scene, mo
     scene.arrived = set()
     await scene.start()
     (warning,) = (await scene.end()).warnings
-    assert 'the group "app" have not arrived within 0.1 s: member.' in warning
+    assert 'the group "app" have not arrived within 0.1 s: "member".' in warning
 
 
 async def test_a_paused_topic_is_refused_by_name(scene) -> None:

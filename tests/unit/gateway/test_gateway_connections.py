@@ -13,6 +13,7 @@ from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from clusterlink_engine.devkit.ports import free_port
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings, ListenerTls
+from clusterlink_engine.settings_errors import first_problem
 from tests.support.certificates import Authority
 from tests.support.gateway import batch, frame_of, orders, produce
 
@@ -283,6 +284,39 @@ async def test_held_writes_beyond_the_limit_close_the_client_with_the_most():
         assert await _read(large) is None
         await scene.follow()
         assert None not in [await _read(small), await _read(medium)]
+
+
+def test_unfinished_handshakes_count_as_connections(tmp_path):
+    issued = Authority("test").issue("server", "127.0.0.1")
+    (file := tmp_path / "both.pem").write_text(issued.certificate + issued.key)
+
+    async def talk():
+        async with _scene({"tls": {"certificate_file": file, "key_file": file}}, max_connections=1) as scene:
+            (first, _), (second, _) = await scene.client(), await scene.client()
+            async with asyncio.timeout(5):
+                assert await _read(second) is None
+            assert not first.at_eof()
+
+    asyncio.run(talk())
+
+
+@pytest.mark.parametrize("section", ["tls", "remote_cluster"])
+def test_a_key_in_place_of_its_path_is_not_printed(section):
+    key = Authority("test").issue("gateway").key
+    tls = {"certificate_file": "certificate.pem", "key_file": key}
+    with pytest.raises(ValueError, match="is the content of a file") as caught:
+        GatewaySettings(route="r", listen="127.0.0.1:1", **{section: tls if section == "tls" else {"tls": tls}})
+    assert key.splitlines()[1] not in first_problem(caught.value, GatewaySettings)
+
+
+@_runs
+async def test_a_route_that_was_created_again_for_other_clusters_ends_all_connections():
+    async with _scene() as scene:
+        reader, _ = await scene.client(WRITE)
+        assert await _read(reader) is not None
+        scene.gateway.route.active_brokers[1] = ("127.0.0.1", 1)
+        await scene.follow(active_cluster_id="third")
+        assert (await _read(reader), scene.gateway.route.active_brokers) == (None, {})
 
 
 def test_a_client_certificate_for_the_brokers_is_refused():

@@ -538,6 +538,7 @@ def test_a_guest_has_time_for_its_last_commit(software, first):
 def test_the_preparation_lasts_until_all_heartbeats_are_frequent():
     now = [100.0]
     route = route_with(clock=lambda: now[0])
+    route.tried_attempt = 1
 
     def interval():
         talk = Talk(route, Beat(group_id="g", member_id="m", member_epoch=1), 1, _client("apache-kafka-java 4.4.0"))

@@ -15,7 +15,9 @@ from clusterlink_engine.model.routes import (
     GroupHandover,
     Route,
     RouteSpec,
+    other_side,
 )
+from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
 
 _SIDES = {Side.REMOTE: v1.ROUTE_SIDE_REMOTE, Side.LOCAL: v1.ROUTE_SIDE_LOCAL}
@@ -113,6 +115,7 @@ def report(message: v1.GatewayReport) -> GatewayReport:
         has_more_clients=message.has_more_clients,
         arrived_guests=frozenset(message.arrived_guests),
         pause_ms=message.pause_ms,
+        target_problem=printable(message.target_problem),
     )
 
 
@@ -147,6 +150,8 @@ def orders(stored: Route, now_ms: int) -> v1.GatewayOrders:
         cluster_id=stored.cluster_id,
         active_cluster_id=stored.cluster_ids.get(stored.active, ""),
         bootstrap_servers=stored.bootstrap_servers.get(stored.active, ()),
+        target_cluster_id=stored.cluster_ids.get(other_side(stored.active), ""),
+        target_bootstrap_servers=stored.bootstrap_servers.get(other_side(stored.active), ()),
         apis=[
             v1.ApiRange(api_key=key, min_version=lowest, max_version=highest)
             for key, (lowest, highest) in sorted(stored.apis.items())

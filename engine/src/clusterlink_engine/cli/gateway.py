@@ -71,5 +71,5 @@ def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
         process.serve(loaded, channel, partial(print, flush=True))
     except ClusterlinkError as error:
         print_error(str(error))
-        return EXIT_FAILURE
+        return EXIT_BAD_SETTINGS if isinstance(error, SettingsError) else EXIT_FAILURE
     return 0

@@ -23,6 +23,7 @@ class Client:
 
     Attributes:
         broker_id: Id of the broker that the client believes to have reached. None at the bootstrap port.
+        mechanism: SASL mechanism that it has asked for. Empty without a login.
         members: Latest member id by group. It is empty for a client that only commits.
         guest_offsets: Offset and metadata that it has last committed as a guest, by group, topic and partition.
         has_gone: Whether it has closed the connection.
@@ -33,7 +34,7 @@ class Client:
     def __init__(self, host: str, broker_id: int | None = None) -> None:
         self.host = host
         self.broker_id = broker_id
-        self.client_id = self.software = ""
+        self.client_id = self.software = self.mechanism = ""
         self.written_topics: set[str] = set()
         self.read_topics: set[str] = set()
         self.members: dict[str, str] = {}

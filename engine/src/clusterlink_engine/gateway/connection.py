@@ -24,6 +24,8 @@ from clusterlink_engine.wire.framing import SIZE
 
 log = logging.getLogger(__name__)
 
+FULL = "the gateway has as many connections as limits.max_connections allows"
+
 # Requests behind the current one are read up to this size.
 _READ_AHEAD_BYTES = 64 * 1024
 
@@ -145,7 +147,7 @@ class Connection(asyncio.Protocol):
         if self._owner.admit(self):
             self._connecting = asyncio.create_task(self._connect(), name="connect to a broker")
         else:
-            self.close("the gateway has as many connections as limits.max_connections allows")
+            self.close(FULL)
 
     def data_received(self, data: bytes) -> None:
         """Start the next request when it is complete."""

@@ -7,7 +7,7 @@ returns the response for the client, or None if there is nothing more to send. A
 import struct
 from collections.abc import Generator
 from enum import Enum, auto
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from clusterlink_engine.wire import validation
 from clusterlink_engine.wire.framing import SIZE
@@ -83,8 +83,13 @@ class Request:
         self.reader = Reader(memoryview(frame), max_partitions)
         self.key, self.version, self.correlation = self.reader.fixed(_HEADER)
         self.client_id = self.reader.old_text()
-
         self._body_at = 0
+
+    @classmethod
+    def of(cls, message: Any) -> Self:
+        """Return a request of the gateway itself, from a message of kafka-python that has its version."""
+        message.with_header(0, None)
+        return cls(bytearray(message.encode(header=True, framed=True)), 0)
 
     def begin_body(self, *, is_flexible: bool) -> Reader:
         """Skip the rest of the header, and return the reader."""

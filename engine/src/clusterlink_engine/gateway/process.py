@@ -17,6 +17,7 @@ from clusterlink_engine.errors import InvalidArgumentError, LimitExceededError
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.retries import Delays
+from clusterlink_engine.settings import SettingsError
 from clusterlink_proto import rpc, v1
 
 log = logging.getLogger(__name__)
@@ -35,7 +36,8 @@ def serve(settings: GatewaySettings, channel: grpc.Channel, say: Callable[[str],
     """Run a gateway until SIGTERM or SIGINT. `say` gets one line when it is ready.
 
     Raises:
-        RpcError: The engine refuses the gateway at its start, or another process has taken its name.
+        RpcError: The engine refuses the gateway at its start.
+        SettingsError: Another process has taken its name.
         InvalidArgumentError: The gateway cannot listen.
     """
     asyncio.run(_Process(settings, channel, say).run())
@@ -72,6 +74,8 @@ class _Process:
             except grpc.RpcError as error:
                 failure: Any = error
                 if is_final(failure, is_serving=is_serving):
+                    if is_serving:  # After a restart it would replace the other process in turn.
+                        raise SettingsError(failure.details()) from error
                     raise
                 if problem != failure.code().name:
                     problem = failure.code().name

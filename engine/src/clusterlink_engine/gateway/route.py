@@ -33,12 +33,14 @@ class RouteView:
 
     Attributes:
         orders: Latest orders of the engine.
-        brokers: Real addresses by side and broker id, as the brokers have told them.
+        brokers: Real addresses by cluster id and broker id, as the brokers have told them.
         last_sequences: Last sequence numbers from before the switchover.
         continued: Those of them whose next batch the active cluster has.
         open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
         arrived_guests: See `v1.GatewayReport`.
         slow_heartbeats_until: Time by which all members of KIP-848 groups with a long interval have sent a heartbeat.
+        target_problem: See `v1.GatewayReport`.
+        tried_attempt: Latest switchover in which the target was tried.
     """
 
     def __init__(self, clock: Callable[[], float]) -> None:
@@ -48,7 +50,7 @@ class RouteView:
         self.holds = Holds()
         self.generation = 0
         self.advertised_host = ""
-        self.brokers: defaultdict[int, dict[int, Address]] = defaultdict(dict)
+        self.brokers: defaultdict[str, dict[int, Address]] = defaultdict(dict)
         self.apis: dict[int, tuple[int, int]] = {}
         self.shown_ids: dict[UUID, UUID] = {}
         self.active_ids: dict[UUID, UUID] = {}
@@ -59,11 +61,18 @@ class RouteView:
         self.handovers: dict[str, Handover] = {}
         self.arrived_guests: set[str] = set()
         self.slow_heartbeats_until = 0.0
+        self.target_problem = ""
+        self.tried_attempt = 0
         self._hurries_until = 0.0
 
+    def is_switched_by(self, orders: v1.GatewayOrders) -> bool:
+        """Return whether orders lead to another cluster. So can those of a route that was created again."""
+        return (orders.generation, orders.active_cluster_id) != (self.generation, self.orders.active_cluster_id)
+
     def follow(self, orders: v1.GatewayOrders) -> None:
-        """Apply new orders. If the generation is new, all connections must be closed before any rule continues."""
-        if orders.generation != self.generation:
+        """Apply new orders. If they switch the route, all connections must be closed before any rule continues."""
+        if self.is_switched_by(orders):
+            self.target_problem = ""
             for seen in (self.continued, self.open_transactions, self.arrived_guests):
                 seen.clear()
         if self.orders.phase == v1.ROUTE_PHASE_SETTLING or orders.generation != self.generation > 0:
@@ -94,7 +103,7 @@ class RouteView:
     @property
     def active_brokers(self) -> dict[int, Address]:
         """Real addresses of the active cluster's brokers, by id."""
-        return self.brokers[self.orders.active]
+        return self.brokers[self.orders.active_cluster_id]
 
     @property
     def hurries(self) -> bool:
@@ -105,7 +114,8 @@ class RouteView:
     def confirms(self) -> bool:
         """Whether the gateway has done what the phase demands."""
         if self.orders.phase == v1.ROUTE_PHASE_PREPARING:
-            return self.clock() >= self.slow_heartbeats_until
+            is_reachable = self.tried_attempt == self.orders.attempt and not self.target_problem
+            return is_reachable and self.clock() >= self.slow_heartbeats_until
         return self.holds.is_complete
 
     def handover_of(self, group: str, member_id: str) -> Handover | None:

@@ -10,9 +10,12 @@ from time import monotonic
 from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.gateway.clients import Client, described
-from clusterlink_engine.gateway.connection import Connection
+from clusterlink_engine.gateway.connection import FULL, Connection
+from clusterlink_engine.gateway.probe import Target
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
+from clusterlink_engine.gateway.target_watch import watch_target
+from clusterlink_engine.gateway.tls import FromClient
 from clusterlink_engine.gateway.upstream import Upstreams
 from clusterlink_proto import v1
 
@@ -24,7 +27,6 @@ _REMEMBER_SECONDS = 10.0
 # Maximum number of topics, groups and transactional ids, summed over the connections.
 _MAX_NAMES = 250_000
 
-_HANDSHAKE_SECONDS = 10.0
 _BACKLOG = 1024
 
 
@@ -49,6 +51,9 @@ class Gateway:
         self._buffered_bytes = 0
         self._release: asyncio.TimerHandle | None = None
         self._reported = (False, 0)
+        self._ordered = asyncio.Event()
+        self._watching: asyncio.Task[None] | None = None
+        self._tls_connections = 0
 
     async def follow(self, orders: v1.GatewayOrders) -> None:
         """Apply new orders.
@@ -56,7 +61,7 @@ class Gateway:
         Raises:
             InvalidArgumentError: The gateway cannot listen on a port. The orders are applied nevertheless.
         """
-        if orders.generation != self.route.generation:
+        if self.route.is_switched_by(orders):
             # Each client logs in at the new cluster by itself, and sends its held requests again.
             self._close_connections()
         if (orders.phase, orders.active) != (self.route.orders.phase, self.route.orders.active):
@@ -64,6 +69,10 @@ class Gateway:
             log.info("%s, active is %s", phase.removeprefix("ROUTE_PHASE_"), side.removeprefix("ROUTE_SIDE_"))
         self.route.follow(orders)
         self._holds_changed()
+        self._ordered.set()
+        if self._watching is None:
+            watch = watch_target(self.route, self._target, self._ordered, self.progressed)
+            self._watching = asyncio.create_task(watch, name="try the other cluster")
         advertised = parse_address(orders.advertise)[1]
         ports: dict[int | None, int] = {None: advertised}
         ports.update(orders.broker_ports.items())
@@ -89,10 +98,13 @@ class Gateway:
             has_more_clients=has_more,
             arrived_guests=sorted(self.route.arrived_guests),
             pause_ms=round(self.route.holds.pause_seconds * 1000),
+            target_problem=self.route.target_problem,
         )
 
     def close(self) -> None:
         """Close all listeners and connections."""
+        if self._watching is not None:
+            self._watching.cancel()
         for listener in self._listeners.values():
             listener.close()
         self._close_connections()
@@ -125,12 +137,7 @@ class Gateway:
         host, port = parse_address(self._settings.listen)
         try:
             return await asyncio.get_running_loop().create_server(
-                partial(Connection, self, broker_id),
-                host,
-                port + offset,
-                backlog=_BACKLOG,
-                ssl=self._tls,
-                ssl_handshake_timeout=_HANDSHAKE_SECONDS if self._tls is not None else None,
+                partial(self._accept, broker_id), host, port + offset, backlog=_BACKLOG
             )
         except (OSError, OverflowError) as error:
             use = "bootstrapping" if broker_id is None else f"broker {broker_id}"
@@ -138,6 +145,20 @@ class Gateway:
                 f"Cannot listen on {format_address(host, port + offset)} for {use}: {error}. The gateway needs the "
                 "port of `listen`, and one port after it for each broker id."
             ) from error
+
+    def _accept(self, broker_id: int | None) -> asyncio.BaseProtocol:
+        connection = Connection(self, broker_id)
+        return connection if self._tls is None else FromClient(connection, self._tls, self._count_tls)
+
+    def _count_tls(self, change: int) -> bool:
+        self._tls_connections += change
+        has_room = self._tls_connections <= self._settings.limits.max_connections
+        if change > 0 and not has_room:
+            log.warning("closed a connection before its TLS handshake: %s", FULL)
+        return has_room
+
+    def _target(self) -> Target:
+        return self.upstreams.target(one.client.mechanism for one in self._connections if one.is_logged_in)
 
     def _limit_names(self) -> None:
         """Close the connections that have used the most names, while all of them together have too many."""

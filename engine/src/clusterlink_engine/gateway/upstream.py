@@ -1,12 +1,15 @@
-"""Connections to the brokers of a route's active cluster. No address comes from a client."""
+"""Connections to the brokers of a route's clusters. No address comes from a client."""
 
 import asyncio
 import random
 import ssl
+from collections.abc import Iterable
 
 from clusterlink_engine.address import parse_address
+from clusterlink_engine.gateway.probe import Target
 from clusterlink_engine.gateway.route import Address, RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
+from clusterlink_engine.gateway.tls import ToBroker
 from clusterlink_engine.security import pem
 from clusterlink_proto import v1
 
@@ -25,8 +28,15 @@ class Upstreams:
             if one.tls is not None
         }
 
+    def target(self, mechanisms: Iterable[str]) -> Target:
+        """Return the cluster that is not active, for clients with these SASL mechanisms."""
+        orders = self._route.orders
+        side = v1.ROUTE_SIDE_LOCAL if orders.active == v1.ROUTE_SIDE_REMOTE else v1.ROUTE_SIDE_REMOTE
+        servers = tuple(map(parse_address, self._settings[side].bootstrap_servers or orders.target_bootstrap_servers))
+        return Target(servers, self._contexts.get(side), orders.target_cluster_id, frozenset(mechanisms))
+
     async def connect(self, protocol: asyncio.Protocol, broker_id: int | None) -> Address:
-        """Connect to a broker, and return its address. For an id with an unknown address, any broker is used.
+        """Connect to an active broker, and return its address. For an id with an unknown address, any broker is used.
 
         Raises:
             OSError: No broker accepts the connection.
@@ -40,8 +50,7 @@ class Upstreams:
         for host, port in [known] if known is not None else others:
             try:
                 async with asyncio.timeout(_CONNECT_SECONDS):
-                    context = self._contexts.get(orders.active)
-                    await asyncio.get_running_loop().create_connection(lambda: protocol, host, port, ssl=context)
+                    await _open(protocol, host, port, self._contexts.get(orders.active))
             except OSError as error:
                 failure = error
             else:
@@ -49,3 +58,16 @@ class Upstreams:
         if known is not None and broker_id is not None:
             brokers.pop(broker_id, None)  # The broker may have another address now.
         raise failure
+
+
+async def _open(protocol: asyncio.Protocol, host: str, port: int, context: ssl.SSLContext | None) -> None:
+    loop = asyncio.get_running_loop()
+    if context is None:
+        await loop.create_connection(lambda: protocol, host, port)
+        return
+    transport, layer = await loop.create_connection(lambda: ToBroker(protocol, context, host), host, port)
+    try:
+        await layer.handshake
+    except BaseException:
+        transport.abort()
+        raise

@@ -38,3 +38,4 @@ class GatewayReport:
     has_more_clients: bool = False
     arrived_guests: frozenset[str] = frozenset()
     pause_ms: int = 0
+    target_problem: str = ""

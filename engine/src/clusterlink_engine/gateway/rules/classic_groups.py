@@ -5,7 +5,6 @@ until all guests have joined and the seat has left.
 """
 
 from collections.abc import Generator
-from typing import Any
 
 from kafka.protocol.consumer.group import (
     HeartbeatRequest,
@@ -76,21 +75,17 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
     response = request.decode_response(JoinGroupResponse, frame)
     if client.has_gone and message.member_id not in ("", guest):
         # The guest has not learned this id, and joins with another. The group would wait a session timeout for this one.
-        yield Send(_own(LeaveGroupRequest(version=1, group_id=message.group_id, member_id=message.member_id)).frame)
+        yield Send(
+            Request.of(LeaveGroupRequest(version=1, group_id=message.group_id, member_id=message.member_id)).frame
+        )
     elif response.error_code in (Code.NONE, Code.MEMBER_ID_REQUIRED):
         client.uses_group(message.group_id, response.member_id)
     return frame
 
 
-def _own(message: Any) -> Request:
-    """Return a request of the gateway itself."""
-    message.with_header(0, None)
-    return Request(bytearray(message.encode(header=True, framed=True)), 0)
-
-
 def _coordinator_error(group: str, guest: str) -> Generator[Send, Frame, int]:
     """Return why the broker cannot serve a group now, or 0 if it can."""
-    request = _own(HeartbeatRequest(version=1, group_id=group, member_id=guest))
+    request = Request.of(HeartbeatRequest(version=1, group_id=group, member_id=guest))
     error: int = request.decode_response(HeartbeatResponse, (yield Send(request.frame))).error_code
     return error if error in _NO_COORDINATOR else Code.NONE
 

@@ -56,6 +56,11 @@ def _write(request: Request, route: RouteView, _: Client) -> Exchange:
     return None
 
 
+def _sasl_handshake(request: Request, route: RouteView, client: Client) -> Exchange:
+    client.mechanism = request.reader.old_text()[:MAX_NAME_LENGTH]
+    return _unchanged(request, route, client)
+
+
 def _api_versions(request: Request, route: RouteView, client: Client) -> Exchange:
     """Offer only what the gateway knows and both clusters support, so that it stays true after a switchover."""
     if request.version >= _SOFTWARE_SINCE:
@@ -97,7 +102,7 @@ APIS: Mapping[int, Api] = {
     14: Api(classic_groups.sync, 5),
     15: Api(_unchanged, 5),  # DescribeGroups.
     16: Api(_unchanged, 5),  # ListGroups.
-    _SASL_HANDSHAKE: Api(_unchanged, 1, lowest=1),  # After version 0, the login would not consist of requests.
+    _SASL_HANDSHAKE: Api(_sasl_handshake, 1, lowest=1),  # After version 0, the login would not consist of requests.
     _API_VERSIONS: Api(_api_versions, 4),
     19: Api(_write, 6),  # CreateTopics.
     20: Api(_write, 5),  # DeleteTopics.

@@ -15,7 +15,7 @@ from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, both, n
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.resources import Phase
 from clusterlink_engine.model.routes import GroupHandover, Route, RoutePhase, other_side
-from clusterlink_engine.printable import some_of
+from clusterlink_engine.printable import quoted_name, some_of
 
 # Longest wait for a gateway that reports, but does not confirm. The clients of all others are waiting.
 _CONFIRM_SECONDS = 15.0
@@ -156,7 +156,9 @@ class _Handovers:
                 names = {one.group for one in due}
                 await step.store(partial(switchovers.handed_over, groups=names, warnings=self._warnings(due)))
             else:
-                step.waits = f"members of these groups have not arrived: {some_of([one.group for one in waiting])}"
+                step.waits = (
+                    f"members of these groups have not arrived: {some_of([quoted_name(one.group) for one in waiting])}"
+                )
                 await step.parts.gateways.news(LOOK_SECONDS)
 
     async def _leave_seats(self) -> None:
@@ -175,8 +177,8 @@ class _Handovers:
 
     def _warnings(self, handovers: Sequence[GroupHandover]) -> list[str]:
         return [
-            f'These members of the group "{one.group}" have not arrived within {_GUEST_SECONDS:g} s: {some_of(absent, 3)}. '
-            "What they had not committed is read again."
+            f"These members of the group {quoted_name(one.group)} have not arrived within {_GUEST_SECONDS:g} s: "
+            f"{some_of(list(map(quoted_name, absent)), 3)}. What they had not committed is read again."
             for one in handovers
             if (absent := sorted(set(one.guests) - self._arrived))
         ]

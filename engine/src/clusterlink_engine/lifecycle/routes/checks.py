@@ -91,9 +91,10 @@ class Checks:
         if dead := [one for one in await all_of(_unreachable(route, cluster) for cluster in (old, target)) if one]:
             return dead
         overfull = [name for name, report in self._gateways.reports(route).items() if report.has_more_clients]
-        found = list(findings.of_gateways(route, self._gateways.silent(route), overfull))
+        found = list(findings.of_gateways(route, self._gateways.absent(route), overfull))
         # Without complete reports, each client of a gateway would seem to go past the gateways.
         has_reports = not found
+        found += findings.of_target(route, self._gateways.target_problems(route))
         found += findings.of_topics(route, self._topics(route))
         if has_reports:
             try:

@@ -62,8 +62,8 @@ class Enrollment:
         dead = route.gateways.keys() & names
         if alive := sorted(dead.difference(self._gateways.silent(route))):
             raise FailedPreconditionError(
-                f"These gateways are not dead, because they have reported in the last {SILENT_SECONDS:g} s: "
-                f"{some_of(alive)}. Stop them, or do not name them.",
+                f"These gateways are not known to be dead: {some_of(alive)}. They have reported in the last "
+                f"{SILENT_SECONDS:g} s, or the engine has only just started. Stop them, and try again.",
                 field="dead_gateways",
                 reason="GATEWAY_ALIVE",
             )

@@ -20,7 +20,7 @@ from clusterlink_engine.model.producer_ids import is_through_gateway
 from clusterlink_engine.model.route_tables import PartitionProducer, TransactionState
 from clusterlink_engine.model.routes import PreparedId, Route, other_side
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.printable import command_line, counted, duration, printable, some_of
+from clusterlink_engine.printable import command_line, counted, duration, printable, quoted_name, some_of
 from clusterlink_engine.replication.gap_strategy import fills_gaps
 
 # A partition remembers a producer for a day. After this time without a write, it counts as stopped.
@@ -180,14 +180,25 @@ def of_gateways(route: Route, silent: Collection[str], overfull: Collection[str]
     for name in silent:
         yield Finding(
             "GATEWAY_SILENT",
-            f"The gateway {_quoted(name)} does not report to the engine, so it cannot hold its clients. Restart it. If "
+            f"The gateway {quoted_name(name)} does not report to the engine, so it cannot hold its clients. Restart it. If "
             "its process has certainly ended, name it as a dead gateway.",
         )
     for name in overfull:
         yield Finding(
             "TOO_MANY_CLIENTS",
-            f"The gateway {_quoted(name)} has more clients than it can list, so they cannot be checked. Start more "
+            f"The gateway {quoted_name(name)} has more clients than it can list, so they cannot be checked. Start more "
             "gateways, or divide the clients among several routes.",
+        )
+
+
+def of_target(route: Route, problems: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield the findings about gateways whose clients could not work on the target. `problems` are by gateway."""
+    side = other_side(route.active)
+    for name, problem in problems.items():
+        yield Finding(
+            "GATEWAY_CANNOT_USE_TARGET",
+            f"The gateway {quoted_name(name)} cannot use the {side} cluster: {problem}. Correct the section {side}_cluster "
+            "of its settings, the network, or the listener of the brokers.",
         )
 
 
@@ -271,12 +282,12 @@ def _past_gateways(facts: Facts) -> Iterator[Finding]:
     for client in past_gateways(facts.usage):
         if client.groups:
             text = (
-                f"The {_client(client.client_id, client.host)} is a member of the group {_quoted(client.groups[0])} "
+                f"The {_client(client.client_id, client.host)} is a member of the group {quoted_name(client.groups[0])} "
                 f"without a gateway. {advice} If it was killed, try again after its session.timeout.ms."
             )
         else:
             who = f"id {client.producer_ids[0]}"
-            who = f"transactional id {_quoted(client.transactional_ids[0])}" if client.transactional_ids else who
+            who = f"transactional id {quoted_name(client.transactional_ids[0])}" if client.transactional_ids else who
             text = (
                 f"The producer with the {who} writes to {_names(client.written_topics)} without a gateway. {advice} If "
                 f"it has stopped, try again {duration(_RECENT_MS / 1000)} after its last write."
@@ -316,16 +327,16 @@ def _groups(facts: Facts) -> Iterator[Finding]:
     for name, kind in sorted(facts.other_groups.items()):
         yield Finding(
             "GROUP_NOT_MOVABLE",
-            f"The {kind} group {_quoted(name)} uses the topics, and such a group cannot be handed over. Stop its "
+            f"The {kind} group {quoted_name(name)} uses the topics, and such a group cannot be handed over. Stop its "
             "members for the switchover.",
         )
     for name in sorted(facts.usage.groups.keys() & set(facts.moving_groups)):
-        group, who = facts.usage.groups[name], f"group {_quoted(name)}"
+        group, who = facts.usage.groups[name], f"group {quoted_name(name)}"
         clients = _names({member.client_id for member in group.members})
         if group.protocol_type != PROTOCOL_TYPE:
             yield Finding(
                 "GROUP_NOT_MOVABLE",
-                f"The {who} of the clients {clients} has the protocol type {_quoted(group.protocol_type)}, and only "
+                f"The {who} of the clients {clients} has the protocol type {quoted_name(group.protocol_type)}, and only "
                 "groups of consumers can be handed over. Stop its members for the switchover.",
             )
         elif group.uses_consumer_protocol and (classic := {one.client_id for one in group.members if one.is_classic}):
@@ -339,14 +350,14 @@ def _groups(facts: Facts) -> Iterator[Finding]:
         if others := sorted({_client(one.client_id, one.host) for one in group.members if not is_seat(one)}):
             yield Finding(
                 "GROUP_ON_TARGET",
-                f"The group {_quoted(name)} has members on the {facts.target} cluster: {some_of(others)}. Stop them, or "
+                f"The group {quoted_name(name)} has members on the {facts.target} cluster: {some_of(others)}. Stop them, or "
                 "give them another group.id. If they were killed, try again after their session.timeout.ms.",
             )
 
 
 def _transactions(facts: Facts) -> Iterator[Finding]:
     for name, state in sorted(facts.transactions.items()):
-        who = f"transactional id {_quoted(name)}"
+        who = f"transactional id {quoted_name(name)}"
         yield from _outside(facts, who, state.topics - {OFFSETS_TOPIC})  # Offsets move with their group.
         if name in facts.target_transactions and facts.target_transactions[name].is_open:
             yield Finding(
@@ -398,7 +409,7 @@ def _access(facts: Facts) -> Iterator[Finding]:
             if user not in facts.own_users:
                 yield Finding(
                     "USER_MISSING",
-                    f"{lacks} the {mechanism} user {_quoted(user)}, so its clients could not log in. Create it there "
+                    f"{lacks} the {mechanism} user {quoted_name(user)}, so its clients could not log in. Create it there "
                     "with the same password.",
                     refuses=old.acls is None or not principals.isdisjoint({f"User:{user}", "User:*"}),
                 )
@@ -439,13 +450,8 @@ def _is_among(acl: Acl, others: Collection[Acl]) -> bool:
 
 
 def _client(client_id: str, host: str) -> str:
-    return f"client {_quoted(client_id)} at {printable(host)}"
+    return f"client {quoted_name(client_id)} at {printable(host)}"
 
 
 def _names(names: Iterable[str]) -> str:
-    return some_of([_quoted(name) for name in sorted(names)])
-
-
-def _quoted(name: str) -> str:
-    """Return a name that a client has chosen, in a form that is safe to print."""
-    return f'"{printable(name, 250)}"'
+    return some_of([quoted_name(name) for name in sorted(names)])

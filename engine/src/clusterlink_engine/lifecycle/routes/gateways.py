@@ -12,6 +12,9 @@ from clusterlink_engine.state.view import View
 
 SILENT_SECONDS = 5.0
 
+# Time in which gateways find a new engine leader.
+_FINDING_SECONDS = 2 * SILENT_SECONDS
+
 # A gateway learns of a member by its heartbeat. By default, a client reconnects and sends one within this time.
 _LEARNING_SECONDS = 8.0
 
@@ -22,6 +25,7 @@ class Gateways:
     def __init__(self, state: View, clock: Callable[[], float] = time.monotonic) -> None:
         self._state = state
         self._clock = clock
+        self._began_at = clock()
         # Report and its time, by route and gateway.
         self._latest: dict[tuple[str, str], tuple[GatewayReport, float]] = {}
         # Processes of each route, and the time at which they last changed.
@@ -50,10 +54,18 @@ class Gateways:
         """Return the latest reports by gateway. A gateway that this leader has not heard yet is missing."""
         return {name: report for name, (report, _) in self._heard(route).items()}
 
-    def silent(self, route: Route) -> list[str]:
+    def absent(self, route: Route) -> list[str]:
         """Return the gateways that have not reported for several seconds, or not to this leader."""
-        oldest = self._clock() - SILENT_SECONDS
-        return sorted(route.gateways.keys() - {name for name, (_, at) in self._heard(route).items() if at >= oldest})
+        return sorted(route.gateways.keys() - {name for name, age in self.ages(route).items() if age <= SILENT_SECONDS})
+
+    def silent(self, route: Route) -> list[str]:
+        """Return the absent gateways, except those that may still be looking for this leader."""
+        is_new, heard = self._clock() < self._began_at + _FINDING_SECONDS, self._heard(route)
+        return [name for name in self.absent(route) if name in heard or not is_new]
+
+    def target_problems(self, route: Route) -> dict[str, str]:
+        """Return why the clients of gateways could not work on the cluster that is not active, by gateway."""
+        return {report.name: report.target_problem for report in self._in_phase(route) if report.target_problem}
 
     def ages(self, route: Route) -> dict[str, float]:
         """Return the seconds since the latest report of each gateway that this leader has heard."""

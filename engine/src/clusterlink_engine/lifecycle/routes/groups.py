@@ -15,7 +15,7 @@ from clusterlink_engine.admin.group_membership import GROUP, GroupConnection
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Offsets, commit_offsets, fetch_offsets, is_in_use
 from clusterlink_engine.errors import FailedPreconditionError, KafkaError, is_retriable
 from clusterlink_engine.model.routes import GroupHandover, Seat
-from clusterlink_engine.printable import some_of
+from clusterlink_engine.printable import quoted_name, some_of
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import CLIENT_ID
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -113,7 +113,7 @@ async def take_seats(
         KafkaError: A request failed.
     """
     there = (await describe_members(target, groups)).complete()
-    if used := [f'"{name}"' for name, group in sorted(there.items()) if not all(map(is_seat, group.members))]:
+    if used := [quoted_name(name) for name, group in sorted(there.items()) if not all(map(is_seat, group.members))]:
         raise FailedPreconditionError(
             f"These groups have members on the {target.side} cluster: {some_of(used)}. Stop these consumers."
         )
@@ -144,7 +144,7 @@ async def _stable_groups(old: Cluster, groups: Collection[str], seated: Collecti
         if not groups:
             return found
         if asyncio.get_running_loop().time() > give_up_at:
-            names = some_of([f'"{name}"' for name in sorted(groups)])
+            names = some_of(list(map(quoted_name, sorted(groups))))
             raise FailedPreconditionError(
                 f"These groups have been rebalancing for {_REBALANCE_SECONDS:g} s: {names}. Try again when they are "
                 "stable. A consumer that was killed delays that by its session.timeout.ms."
@@ -292,7 +292,9 @@ async def read_guests(old: Cluster, groups: Collection[str], seats: Mapping[str,
         group = described.get(name, Group(()))
         guests = [member for member in group.members if not member.has_left and not is_seat(member)]
         if len(guests) > 1 and not group.uses_consumer_protocol and name not in seats:
-            warnings.append(f'The group "{name}" has started during the pause, so its members may read records again.')
+            warnings.append(
+                f"The group {quoted_name(name)} has started during the pause, so it may read records again."
+            )
         handovers.append(
             GroupHandover(
                 group=name,

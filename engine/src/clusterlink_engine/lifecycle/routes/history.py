@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 
 from clusterlink_engine.events.journal import Add
-from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS, Gateways
+from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.resources import Stored
 from clusterlink_engine.model.routes import Route, RoutePhase, SwitchoverResult
@@ -34,7 +34,6 @@ class RouteHistory:
 
     async def watch(self, gateways: Gateways) -> None:
         """Look for silent gateways periodically, until cancelled."""
-        await asyncio.sleep(2 * SILENT_SECONDS)  # Gateways have to find a new leader first.
         while True:
             self.look(gateways)
             await asyncio.sleep(_LOOK_SECONDS)

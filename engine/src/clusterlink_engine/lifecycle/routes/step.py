@@ -14,7 +14,7 @@ from clusterlink_engine.errors import ClusterlinkError, KafkaError, NotLeadingEr
 from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.resources import Direction, MirrorTopic, Stored
-from clusterlink_engine.model.routes import Route, Switchover, other_side
+from clusterlink_engine.model.routes import Route, RoutePhase, Switchover, other_side
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.retries import Backoff
 from clusterlink_engine.runtime.flow import ReplicationFlow
@@ -160,8 +160,10 @@ class Step:
 
     def unconfirmed(self) -> str:
         """Return which gateways have not confirmed the phase. Empty if all have."""
-        names = self.parts.gateways.unconfirmed(self.route)
-        return f"these gateways have not confirmed the phase {self.route.phase}: {some_of(names)}" if names else ""
+        route, gateways = self.route, self.parts.gateways
+        why = gateways.target_problems(route) if route.phase is RoutePhase.PREPARING else {}
+        names = [f"{name} ({why[name]})" if name in why else name for name in gateways.unconfirmed(route)]
+        return f"these gateways have not confirmed the phase {route.phase}: {some_of(names)}" if names else ""
 
     async def await_gateways(self) -> None:
         """Wait until all gateways have confirmed the phase."""

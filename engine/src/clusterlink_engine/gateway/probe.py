@@ -1,0 +1,109 @@
+"""Try the cluster that is not active, so that no switchover sends clients where a gateway cannot follow.
+
+A gateway has no login. So it goes as far as its clients would without theirs.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Collection, Sequence
+from contextlib import asynccontextmanager
+from ssl import SSLContext
+from typing import Any, NamedTuple
+
+from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
+from kafka.protocol.sasl import SaslHandshakeRequest, SaslHandshakeResponse
+
+from clusterlink_engine.address import format_address
+from clusterlink_engine.aio import all_of
+from clusterlink_engine.gateway.exchange import Request
+from clusterlink_engine.gateway.route import Address
+from clusterlink_engine.printable import printable
+from clusterlink_engine.wire.framing import SIZE
+
+NO_LOGIN = ""
+"""Stands for the SASL mechanism of a client without a login."""
+
+_BROKER_SECONDS = 5.0
+_MAX_RESPONSE_BYTES = 1024 * 1024
+
+
+class Target(NamedTuple):
+    """Cluster as a gateway reaches it, and the SASL mechanisms of the clients that would move there."""
+
+    servers: tuple[Address, ...]
+    tls: SSLContext | None
+    cluster_id: str
+    mechanisms: frozenset[str]
+
+
+class _UnusableError(Exception):
+    """Clients could not work there. The message is a clause about one broker."""
+
+
+async def problem_of(target: Target) -> str:
+    """Return why clients could not work on a cluster. Empty if nothing speaks against it."""
+    problems = await all_of(_problem_at(server, target) for server in target.servers)
+    return problems[0] if problems and all(problems) else ""
+
+
+async def _problem_at(server: Address, target: Target) -> str:
+    try:
+        await _try_logins(server, target.tls, target.mechanisms - {NO_LOGIN})
+        if NO_LOGIN in target.mechanisms:
+            await all_of(_try_logins(broker, target.tls, ()) for broker in await _brokers(server, target))
+    except _UnusableError as error:
+        return printable(str(error))
+    return ""
+
+
+async def _try_logins(broker: Address, tls: SSLContext | None, mechanisms: Collection[str]) -> None:
+    async with _Talk.at(broker, tls, "check whether it needs TLS") as talk:
+        await talk.ask(ApiVersionsRequest(version=0), ApiVersionsResponse)
+    for mechanism in sorted(mechanisms):
+        async with _Talk.at(broker, tls, "check whether its listener has SASL") as talk:
+            response = await talk.ask(SaslHandshakeRequest(version=1, mechanism=mechanism), SaslHandshakeResponse)
+        if response.error_code:
+            raise _UnusableError(f"{format_address(*broker)} does not offer the login {mechanism}, which clients use")
+
+
+async def _brokers(server: Address, target: Target) -> Sequence[Address]:
+    async with _Talk.at(server, target.tls, "it may need a login, which some clients do not have") as talk:
+        asked = MetadataRequest(version=4, topics=[], allow_auto_topic_creation=False)
+        response = await talk.ask(asked, MetadataResponse)
+    if target.cluster_id and response.cluster_id != target.cluster_id:
+        raise _UnusableError(
+            f'{format_address(*server)} belongs to the cluster "{response.cluster_id}", not to "{target.cluster_id}"'
+        )
+    return [(broker.host, broker.port) for broker in response.brokers]
+
+
+class _Talk(NamedTuple):
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+
+    @classmethod
+    @asynccontextmanager
+    async def at(cls, broker: Address, tls: SSLContext | None, hint: str) -> AsyncIterator["_Talk"]:
+        """Connect to a broker, and word all failures. `hint` is for one that ends the connection or sends nonsense."""
+        address, writer = format_address(*broker), None
+        try:
+            async with asyncio.timeout(_BROKER_SECONDS):
+                reader, writer = await asyncio.open_connection(*broker, ssl=tls)
+                yield cls(reader, writer)
+        except Exception as error:  # Any program can be at that address.
+            if writer is not None:
+                raise _UnusableError(f"{address} does not respond like a broker; {hint}") from error
+            reason = str(error) or ("the TLS handshake failed" if isinstance(error, ConnectionError) else "no response")
+            raise _UnusableError(f"there is no connection to {address}: {reason}") from error
+        finally:
+            if writer is not None:
+                writer.transport.abort()
+
+    async def ask(self, message: Any, kind: Any) -> Any:
+        request = Request.of(message)
+        self.writer.write(request.frame)
+        head = await self.reader.readexactly(SIZE.size)
+        (size,) = SIZE.unpack(head)
+        if size > _MAX_RESPONSE_BYTES:
+            raise ValueError(size)
+        return request.decode_response(kind, head + await self.reader.readexactly(size))
