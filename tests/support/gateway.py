@@ -50,8 +50,8 @@ def frame_of(message: Any, version: int) -> bytearray:
     return bytearray(message.encode(header=True, framed=True))
 
 
-def batch(producer_id: int, epoch: int = 0, sequence: int = 0) -> bytes:
-    checked = struct.pack(">hiqqqhii", 0, 0, 1, 1, producer_id, epoch, sequence, 1) + b"records"
+def batch(producer_id: int, epoch: int = 0, sequence: int = 0, count: int = 1) -> bytes:
+    checked = struct.pack(">hiqqqhii", 0, count - 1, 1, 1, producer_id, epoch, sequence, count) + b"records"
     return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
 
 

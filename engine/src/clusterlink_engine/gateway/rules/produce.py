@@ -19,11 +19,19 @@ from clusterlink_engine.model.producer_ids import written_id
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.reader import Reader
 from clusterlink_engine.wire.records.batch import crc32c
-from clusterlink_engine.wire.records.layout import ATTRIBUTES_AT, CRC, CRC_AT, HEADER_BYTES, MAGIC_AT, PRODUCER_AT
+from clusterlink_engine.wire.records.layout import (
+    ATTRIBUTES_AT,
+    CRC,
+    CRC_AT,
+    HEADER_BYTES,
+    LAST_DELTA_AT,
+    MAGIC_AT,
+    PRODUCER_AT,
+)
 
 _FLEXIBLE_SINCE = 9
 _ACKS = struct.Struct(">h4x")
-_INDEX = struct.Struct(">i")
+_INT32 = struct.Struct(">i")
 _PRODUCER = struct.Struct(">qhi")
 _SEQUENCES = 1 << 31
 
@@ -53,7 +61,7 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
         last = route.last_sequences.get(key)
         if last is not None:
             has_continued = key in route.continued
-            if error := _refusal(sequence, last, has_continued=has_continued, is_transactional=bool(name)):
+            if error := _refusal(batch, last, has_continued=has_continued, is_transactional=bool(name)):
                 refused[topic, index] = error
                 continue
             if not has_continued:
@@ -81,7 +89,7 @@ def _batches(reader: Reader, *, is_flexible: bool) -> Iterator[tuple[str, int, m
     for _ in range(array(MAX_PARTITIONS)):
         topic = text()[:MAX_NAME_LENGTH]
         for _ in range(array(MAX_PARTITIONS)):
-            (index,) = reader.fixed(_INDEX)
+            (index,) = reader.fixed(_INT32)
             batch = reader.data() if is_flexible else reader.old_data()
             if len(batch) >= HEADER_BYTES and batch[MAGIC_AT] == 2:
                 yield topic, index, batch
@@ -91,11 +99,13 @@ def _batches(reader: Reader, *, is_flexible: bool) -> Iterator[tuple[str, int, m
             reader.tags()
 
 
-def _refusal(sequence: int, last: int, *, has_continued: bool, is_transactional: bool) -> int:
+def _refusal(batch: memoryview, last: int, *, has_continued: bool, is_transactional: bool) -> int:
     """Return the error for a batch of a producer that the old cluster knew, or 0 if the batch is sent."""
+    sequence, (last_delta,) = _PRODUCER.unpack_from(batch, PRODUCER_AT)[2], _INT32.unpack_from(batch, LAST_DELTA_AT)
     # The entry of a transactional producer can last until its sequences wrap around. It has no batch in doubt then.
-    if (last - sequence) % _SEQUENCES < _MAX_IN_DOUBT and not (is_transactional and has_continued):
-        return Code.DUPLICATE_SEQUENCE_NUMBER
+    if (behind := (last - sequence) % _SEQUENCES) < _MAX_IN_DOUBT and not (is_transactional and has_continued):
+        # sarama can repeat a batch with more records. A success would lose them, so it gets the error of a broker.
+        return Code.DUPLICATE_SEQUENCE_NUMBER if last_delta <= behind else Code.OUT_OF_ORDER_SEQUENCE_NUMBER
     return Code.NONE if has_continued or sequence == (last + 1) % _SEQUENCES else Code.NOT_LEADER_OR_FOLLOWER
 
 
