@@ -10,7 +10,7 @@ from clusterlink_engine.gateway.rules.requests import APIS
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS, MAX_ROUTES, MAX_TOPICS
 from clusterlink_engine.model.route_tables import MAX_TABLE_BYTES
-from clusterlink_engine.model.routes import MAX_TABLE_ENTRIES
+from clusterlink_engine.model.routes import MAX_SERVED_IDS, MAX_TABLE_ENTRIES
 from generator.markdown import paragraph, table_head, table_row
 from generator.settings import sections
 
@@ -54,6 +54,11 @@ def page() -> tuple[str, list[str]]:
                 "producers of a route: one entry for each partition of each producer, and for each transactional id",
                 f"{MAX_TABLE_ENTRIES:,} entries, or {MAX_TABLE_BYTES // 1000} KB after compression",
                 refused,
+            ),
+            (
+                "transactional ids that have not written to the topics, and have no connection",
+                f"{MAX_SERVED_IDS:,}",
+                "Others are not moved.",
             ),
         )
     ]

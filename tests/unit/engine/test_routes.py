@@ -180,12 +180,18 @@ async def test_brokers_keep_their_ports_and_new_ones_skip_other_routes(engine):
 
 
 async def test_clients_keep_seeing_the_first_id_of_a_topic(engine):
-    await engine.state.write(engine.route.changed(active=Side.LOCAL))
+    there = engine.route.changed(active=Side.LOCAL)
+    ids = route_rules.topic_ids(there, engine.state.mirrors.values(), is_switched=True)
+    await engine.state.write(there.changed(topic_ids=ids))
     await engine.clusters.refresh(engine.route)
     assert engine.route.topic_ids == {"a": ("s", "m")}
+    mirror = engine.state.mirrors["a"]
     await engine.state.write(gone=["mirror/a"])
     await engine.clusters.refresh(engine.route)
     assert engine.route.topic_ids == {"a": ("s", "m")}
+    await engine.state.write(mirror.changed(topic_id="again"))
+    await engine.clusters.refresh(engine.route)
+    assert engine.route.topic_ids == {"a": ("again", "again")}
 
 
 async def test_an_update_changes_only_the_listed_fields(engine):

@@ -42,7 +42,7 @@ class _Scene:
         for changes in ({"route/r": _ROUTE}, *transactions):
             self.state.put(changes)
         self.unconfirmed, self.stuck = set(), set()
-        self.held_ms = 0
+        self.held_ms, self.written = 0, ("a",)
         self.abandoned, self.arrived, self.log_end = 0, {"member"}, 9
         handover = GroupHandover(group="app", guests=("member",), seat=_SEAT)
         self.kafka = Mock()
@@ -58,6 +58,7 @@ class _Scene:
             (producers, "open_transactions", []),
             (producers, "read_tables", _TABLES),
             (producers, "refreshed_tables", _TABLES),
+            (producers, "served_ids", {}),
             (departure, "is_applied", True),
             (switchover, "prepare_failback", None),
         ):
@@ -111,8 +112,8 @@ class _Scene:
         )
 
     async def gateway(self):
-        clients = (RouteClient(groups=("app",), transactional_ids=("tx",)),)
         while True:
+            clients = (RouteClient(groups=("app",), transactional_ids=("tx",), written_topics=self.written),)
             self.gateways.take(
                 GatewayReport(
                     *("r", "g", "one"),
@@ -245,6 +246,22 @@ async def test_a_gateway_that_does_not_confirm_is_named_and_no_topic_is_touched(
     assert ended.pause_ms >= 300 if phase is RoutePhase.COMMITTING else ended.pause_ms == 300
     assert not any("mirror/a" in changes for changes in scene.topic.transactions)
     _assert_rolled_back(scene)
+
+
+async def test_a_client_that_has_begun_to_write_another_topic_is_named(scene) -> None:
+    scene.written = ("a", "other")
+    await scene.start()
+    assert 'topics that do not move with the route: "other"' in (await scene.end()).message
+    _assert_rolled_back(scene)
+
+
+async def test_groups_that_were_held_for_longer_than_a_session_are_a_warning(scene, monkeypatch) -> None:
+    scene.unconfirmed = {RoutePhase.COPYING_GROUPS}
+    await scene.start()
+    await scene.reach(RoutePhase.COPYING_GROUPS)
+    monkeypatch.setattr(arrival, "now_ms", lambda: step.now_ms() + 11_000)
+    scene.unconfirmed = set()
+    assert ["The groups were held for 11 s" in warning for warning in (await scene.end()).warnings] == [True]
 
 
 async def test_an_open_transaction_is_named(scene) -> None:

@@ -333,6 +333,13 @@ def test_a_batch_that_the_old_cluster_has_is_acknowledged_and_not_written(versio
     assert _errors(talk.respond(produced({1: 0}))) == {0: Code.DUPLICATE_SEQUENCE_NUMBER, 1: 0}
 
 
+@pytest.mark.parametrize(
+    ("count", "error"), [(5, Code.DUPLICATE_SEQUENCE_NUMBER), (6, Code.OUT_OF_ORDER_SEQUENCE_NUMBER)]
+)
+def test_a_repeated_batch_with_new_records_is_not_acknowledged(count, error):
+    assert _errors(Talk(route_with(sequences=LAST), produce(batch(OLD, 3, 5, count)), 9)) == {0: error}
+
+
 @pytest.mark.parametrize("name", [None, "x"], ids=["idempotent", "transactional"])
 def test_no_batch_overtakes_the_first(name):
     route = route_with(sequences=LAST)
@@ -469,6 +476,24 @@ def test_a_static_guest_arrives_only_at_its_coordinator():
     assert (wrong.got(group.JoinGroupResponse).error_code, route.arrived_guests) == (Code.NOT_COORDINATOR, set())
     join = Talk(route, joining, 7).respond(group.HeartbeatResponse(error_code=Code.UNKNOWN_MEMBER_ID))
     assert (join.sent.member_id, route.arrived_guests) == ("", {"guest"})
+
+
+def test_a_static_guest_that_was_restarted_arrives_with_its_instance_id():
+    route = route_with("SETTLING", handovers=_handover(instances={"i": "guest"}))
+    joining = group.JoinGroupRequest(group_id="g", member_id="", group_instance_id="i")
+    join = Talk(route, joining, 7).respond(group.HeartbeatResponse(error_code=Code.UNKNOWN_MEMBER_ID))
+    assert (join.sent.member_id, route.arrived_guests) == ("", {"guest"})
+    route = route_with("SETTLING", handovers=_handover(instances={"i": "guest"}, uses_consumer_protocol=True))
+    assert Talk(route, Beat(group_id="g", member_id="new", member_epoch=0, instance_id="i"), 1).is_held
+    assert route.arrived_guests == {"guest"}
+
+
+def test_members_that_leave_just_before_the_switch_are_not_waited_for():
+    route = route_with("COPYING_GROUPS")
+    Talk(route, group.LeaveGroupRequest(group_id="g", member_id="classic"), 1)
+    Talk(route, Beat(group_id="h", member_id="newer", member_epoch=-1), 1)
+    route.follow(orders("SETTLING", generation=3))
+    assert route.arrived_guests == {"classic", "newer"}
 
 
 @pytest.mark.parametrize("version", [1, 5])

@@ -181,4 +181,5 @@ def _handover(stored: GroupHandover) -> v1.GroupHandover:
         seat_member_id=stored.seat.member_id if stored.seat else "",
         seat_generation=stored.seat.generation if stored.seat else 0,
         is_complete=stored.is_complete,
+        instances=stored.instances,
     )

@@ -1,11 +1,13 @@
 """What a gateway knows of its route: the engine's orders, indexed for the rules, and what it has seen itself. No I/O."""
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from uuid import UUID
 
 from clusterlink_engine.address import parse_address
+from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH
 from clusterlink_engine.gateway.holds import Holds
 from clusterlink_proto import v1
 
@@ -15,6 +17,9 @@ SequenceKey = tuple[str, int, int, int]
 
 # Members of KIP-848 groups learn of assignments only by heartbeats. So these stay frequent after a switchover.
 _HURRY_SECONDS = 8.0
+
+# Members that leave within a moment are few, and their ids are part of each report.
+_MAX_LEFT = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +31,7 @@ class Handover:
     seat_member_id: str
     seat_generation: int
     is_complete: bool
+    instances: Mapping[str, str]
 
 
 class RouteView:
@@ -64,6 +70,7 @@ class RouteView:
         self.target_problem = ""
         self.tried_attempt = 0
         self._hurries_until = 0.0
+        self._left: set[str] = set()
 
     def is_switched_by(self, orders: v1.GatewayOrders) -> bool:
         """Return whether orders lead to another cluster. So can those of a route that was created again."""
@@ -73,8 +80,8 @@ class RouteView:
         """Apply new orders. If they switch the route, all connections must be closed before any rule continues."""
         if self.is_switched_by(orders):
             self.target_problem = ""
-            for seen in (self.continued, self.open_transactions, self.arrived_guests):
-                seen.clear()
+            self.continued, self.open_transactions = set(), set()
+            self.arrived_guests, self._left = self._left, set()
         if self.orders.phase == v1.ROUTE_PHASE_SETTLING or orders.generation != self.generation > 0:
             self._hurries_until = self.clock() + _HURRY_SECONDS
         self.orders, self.generation = orders, orders.generation
@@ -96,6 +103,7 @@ class RouteView:
                 one.seat_member_id,
                 one.seat_generation,
                 one.is_complete,
+                dict(one.instances),
             )
             for one in orders.handovers
         }
@@ -122,3 +130,13 @@ class RouteView:
         """Return the handover of a group if the member is one of its guests."""
         handover = self.handovers.get(group)
         return handover if handover is not None and member_id in handover.guests else None
+
+    def restarted_guest(self, group: str, instance_id: str | None) -> str:
+        """Return the member id of the static guest that a new member replaces. Empty if there is none."""
+        handover = self.handovers.get(group)
+        return "" if handover is None or handover.is_complete else handover.instances.get(instance_id or "", "")
+
+    def leaves(self, member_ids: Iterable[str]) -> None:
+        """Note members that leave just before the switch. The engine may have listed them as guests already."""
+        if self.orders.phase == v1.ROUTE_PHASE_COPYING_GROUPS and len(self._left) < _MAX_LEFT:
+            self._left.update(member_id[:MAX_NAME_LENGTH] for member_id in islice(member_ids, _MAX_LEFT))

@@ -150,14 +150,19 @@ def common_apis(one: Versions, other: Versions) -> dict[int, tuple[int, int]]:
     return {key: (lowest, highest) for key, (lowest, highest) in ranges.items() if lowest <= highest}
 
 
-def topic_ids(route: Route, mirrors: Iterable[MirrorTopic]) -> dict[str, TopicIds]:
-    """Return the ids of a route's topics. A topic that has left the route stays while clients know it by another id."""
+def topic_ids(route: Route, mirrors: Iterable[MirrorTopic], *, is_switched: bool = False) -> dict[str, TopicIds]:
+    """Return the ids of a route's topics. A topic that has left the route stays while clients know it by another id.
+
+    A topic keeps its shown id when the route `is_switched`. At other times a new id belongs to a new topic, which clients
+    have seen with that id.
+    """
     found = {name: ids for name, ids in route.topic_ids.items() if ids.shown_id != ids.active_id}
     for mirror in route.mirrors_among(mirrors):
         active = mirror.source_topic_id if source_side(mirror.direction) is route.active else mirror.topic_id
         known = route.topic_ids.get(mirror.name)
         if active and (known or len(found) < MAX_TOPICS):
-            found[mirror.name] = TopicIds(known.shown_id if known else active, active)
+            shown = known.shown_id if known and (is_switched or known.active_id == active) else active
+            found[mirror.name] = TopicIds(shown, active)
     return found
 
 

@@ -16,6 +16,7 @@ DEFAULT_MAX_PAUSE_MS = 5000
 
 # The record of a route is stored several times while writes are held, so each entry lengthens the pause.
 MAX_TABLE_ENTRIES = 10_000
+MAX_SERVED_IDS = 2000
 
 
 class RoutePhase(StrEnum):
@@ -105,7 +106,7 @@ class ProducerTables(Stored):
 
 
 class PreparedId(NamedTuple):
-    """Producer id and epoch that the target has issued for a transactional id."""
+    """Producer id and epoch that a cluster has issued for a transactional id."""
 
     producer_id: int
     epoch: int
@@ -127,7 +128,8 @@ class GroupHandover(Stored):
     """Member ids."""
     idle_guests: tuple[str, ...] = ()
     """Those that have no partitions to give up, so that they count as arrived."""
-    has_static_members: bool = False
+    instances: dict[str, str] = Field(default_factory=dict)
+    """Member ids of the static guests, by instance id."""
     seat: Seat | None = None
     is_complete: bool = False
     """Whether all guests have arrived, or were given up."""
@@ -152,6 +154,8 @@ class Switchover(Stored):
     ended_at: int = 0
     deadline: int = 0
     """End of `max_pause_ms`. Set with the phase DRAINING."""
+    groups_held_at: int = 0
+    """Start of the phase COPYING_GROUPS."""
     pause_ms: int = 0
     """Time for which writes were held."""
     cohort_id: str = ""
@@ -207,6 +211,7 @@ class RouteChanges(TypedDict, total=False):
     gateways: dict[str, str]
     switchover: Switchover
     tables: ProducerTables
+    served_ids: dict[str, PreparedId]
     handovers: tuple[GroupHandover, ...]
 
 
@@ -238,6 +243,8 @@ class Route(RouteSpec):
     """Whether an earlier revision had gateways."""
     switchover: Switchover | None = None
     tables: ProducerTables = ProducerTables()
+    served_ids: dict[str, PreparedId] = Field(default_factory=dict)
+    """Transactional ids that gateways have reported in this generation. An idle producer has no connection that shows it."""
     handovers: tuple[GroupHandover, ...] = ()
     """Groups of the last switchover that has reached SETTLING."""
 

@@ -24,12 +24,15 @@ from clusterlink_engine.model.routes import (
     SwitchoverResult,
     source_side,
 )
-from clusterlink_engine.printable import some_of
+from clusterlink_engine.printable import duration, some_of
 
 PREPARATION_MS = 60_000
 """Time limit for the phase PREPARING, in which clients work."""
 
 _MAX_WARNINGS = 50
+
+# Shortest default of `session.timeout.ms` among the clients. A held commit delays the heartbeats behind it.
+_SESSION_MS = 10_000
 
 _HELD = Terms(is_held=True, ignores_groups=True)
 
@@ -45,6 +48,7 @@ class SwitchoverChanges(TypedDict, total=False):
     message: str
     ended_at: int
     deadline: int
+    groups_held_at: int
     pause_ms: int
     cohort_id: str
     rollback_reason: str
@@ -277,8 +281,17 @@ def switched(
     switchover = of(route)
     there = route.changed(active=switchover.to, generation=route.generation + 1)
     there = there.changed(
-        topic_ids=route_rules.topic_ids(there, mirrors.values()), tables=switchover.pending, handovers=tuple(handovers)
+        topic_ids=route_rules.topic_ids(there, mirrors.values(), is_switched=True),
+        served_ids={},
+        tables=switchover.pending,
+        handovers=tuple(handovers),
     )
+    if handovers and (held_ms := now - switchover.groups_held_at) > _SESSION_MS:
+        late = (
+            f"The groups were held for {duration(held_ms / 1000)}. Members with a shorter session.timeout.ms were not handed "
+            "over, and read again what they had not committed."
+        )
+        warnings = [*warnings, late]
     pause = pause_ms(route, now)
     return advanced(there, RoutePhase.SETTLING, warnings, pause_ms=pause, prepared_ids={}, pending=ProducerTables())
 

@@ -51,12 +51,13 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
     """Let a guest join as a new member."""
     message = request.decode(JoinGroupRequest)
     yield from route.holds.wait(Held.GROUP_CHANGES)
-    guest = message.member_id
+    known_id = message.member_id
+    guest = known_id or route.restarted_guest(message.group_id, message.group_instance_id)
     if route.handover_of(message.group_id, guest) is not None:
         if client.broker_id is not None and client.broker_id not in route.active_brokers:
             # Its port may lead to the coordinator by chance. But franz-go ends the connection when it misses the id.
             return request.response(
-                JoinGroupResponse(error_code=Code.NOT_COORDINATOR, protocol_name="", member_id=guest)
+                JoinGroupResponse(error_code=Code.NOT_COORDINATOR, protocol_name="", member_id=known_id)
             )
         message.member_id = ""
         if request.version >= _MEMBER_ID_REQUIRED_SINCE and not message.group_instance_id:
@@ -68,7 +69,7 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
             message.member_id = response.member_id
         elif error := (yield from _coordinator_error(message.group_id, guest)):
             # This join gets no response before the seat leaves. So it must not count as arrived if it cannot succeed.
-            return request.response(JoinGroupResponse(error_code=error, protocol_name="", member_id=guest))
+            return request.response(JoinGroupResponse(error_code=error, protocol_name="", member_id=known_id))
         route.arrived_guests.add(guest)
     # A join waits for the other members, which may be held. So it does not count as in flight.
     frame = yield Send(request.with_body(message))
@@ -96,6 +97,7 @@ def leave(request: Request, route: RouteView, client: Client) -> Exchange:
     members = message.members if request.version >= _SEVERAL_LEAVE_SINCE else [message]
     guests = [one.member_id for one in members if route.handover_of(message.group_id, one.member_id) is not None]
     route.arrived_guests.update(guests)
+    route.leaves(one.member_id for one in members)
     client.members.pop(message.group_id, None)
     if guests and len(guests) == len(members):
         left = [

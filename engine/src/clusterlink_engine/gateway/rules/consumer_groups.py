@@ -21,7 +21,11 @@ _JOINING = 0  # The epoch of a member that joins. One that leaves has a negative
 def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate ConsumerGroupHeartbeat, or respond to a guest."""
     message = request.decode(ConsumerGroupHeartbeatRequest)
+    if message.member_epoch < _JOINING:
+        route.leaves([message.member_id])
     yield from route.holds.wait(Held.GROUP_CHANGES)
+    if message.member_epoch == _JOINING and (guest := route.restarted_guest(message.group_id, message.instance_id)):
+        route.arrived_guests.add(guest)
     handover = route.handover_of(message.group_id, message.member_id)
     if handover is not None and not handover.is_complete:
         if message.member_epoch <= _JOINING or message.topic_partitions == []:  # None means that nothing has changed.
@@ -31,6 +35,10 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
             return request.response(_without_partitions(message, client))
     while (joined := route.handovers.get(message.group_id)) is not None and not joined.is_complete:
         yield WAIT
+    return (yield from _forward(request, route, client, message))
+
+
+def _forward(request: Request, route: RouteView, client: Client, message: Any) -> Exchange:
     for topic in message.topic_partitions or ():
         topic.topic_id = route.active_ids.get(topic.topic_id, topic.topic_id)
     frame = yield Send(request.with_body(message), Held.GROUP_CHANGES)

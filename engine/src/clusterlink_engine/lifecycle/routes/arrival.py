@@ -33,7 +33,9 @@ async def reverse(step: Step) -> None:
         lambda: switchovers.unwritable(step.route, step.parts.state.mirrors), "it is being made writable"
     )
     names = tuple(sorted({*step.switchover.groups, *reported_groups(step)}))
-    await step.store(lambda route: switchovers.advanced(route, RoutePhase.COPYING_GROUPS, groups=names))
+    await step.store(
+        lambda route: switchovers.advanced(route, RoutePhase.COPYING_GROUPS, groups=names, groups_held_at=now_ms())
+    )
 
 
 async def copy_groups(step: Step) -> None:
@@ -172,7 +174,7 @@ class _Handovers:
         now = self._clock()
         if not self._arrived.issuperset(handover.guests):
             return now > self._give_up_at
-        is_delayed = handover.has_static_members and not handover.uses_consumer_protocol
+        is_delayed = handover.instances and not handover.uses_consumer_protocol
         return now >= self._full_at.setdefault(handover.group, now) + (_STATIC_SECONDS if is_delayed else 0.0)
 
     def _warnings(self, handovers: Sequence[GroupHandover]) -> list[str]:

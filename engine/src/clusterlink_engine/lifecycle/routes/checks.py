@@ -167,7 +167,7 @@ class Checks:
             self._usage(route, old, listed), _access(old), _access(target)
         )
         moving = await groups.find_groups(old, target, usage.topics, usage.seen_groups)
-        names = producers.ids_to_move(route, usage.seen_ids, usage.owners)
+        names = await producers.ids_to_move(old, route, usage.seen_ids, usage.owners)
         securities = (self._local_security, self._state.link(route.link).remote.security)
         facts = Facts(
             route,

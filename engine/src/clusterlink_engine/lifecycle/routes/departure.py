@@ -10,7 +10,7 @@ from uuid import uuid4
 from clusterlink_engine.admin.open_transactions import described
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.lifecycle.routes import groups, producers
+from clusterlink_engine.lifecycle.routes import findings, groups, producers
 from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, both, now_ms
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.promotion import missing_offsets
@@ -58,14 +58,16 @@ async def prepare(step: Step) -> None:
 async def drain(step: Step) -> None:
     """Wait until no transaction is open: the step of the phase DRAINING."""
     await step.await_gateways()
-    known = producers.ids_to_move(step.route, _reported_ids(step), {})
-    await _await_transactions(step, known | step.switchover.prepared_ids.keys())
+    await _await_transactions(step, {*reported_ids(step), *step.switchover.prepared_ids})
     await step.store(lambda route: switchovers.advanced(route, RoutePhase.HOLDING))
 
 
 async def hold(step: Step) -> None:
     """Wait until the mirrors have everything, and read the tables: the step of the phase HOLDING."""
     await step.await_gateways()
+    # A client may have begun since the checks. What it has written to another topic would stay behind.
+    for finding in findings.of_other_topics(step.switchover.topics, step.parts.gateways.clients(step.route)):
+        raise FailedPreconditionError(finding.message)
     step.waits = f"new groups and transactional ids are being prepared on the {step.switchover.to} cluster"
     await _claim_groups(step, reported_groups(step))
     seats, prepared = await both(_take_seats(step), _prepare_ids(step))
@@ -165,12 +167,13 @@ async def _take_seats(step: Step) -> dict[str, Seat]:
 # Transactions.
 
 
-def _reported_ids(step: Step) -> list[str]:
+def reported_ids(step: Step) -> list[str]:
+    """Return the transactional ids that the gateways have seen."""
     return [name for client in step.parts.gateways.clients(step.route) for name in client.transactional_ids]
 
 
 async def _prepare_ids(step: Step) -> dict[str, PreparedId]:
-    names = await producers.find_transactional_ids(step.old, step.route, step.switchover.topics, _reported_ids(step))
+    names = await producers.find_transactional_ids(step.old, step.route, step.switchover.topics, reported_ids(step))
     return await producers.prepare_ids(step.old, step.target, names, step.switchover.prepared_ids)
 
 

@@ -295,10 +295,18 @@ def _past_gateways(facts: Facts) -> Iterator[Finding]:
         yield Finding("CLIENT_PAST_GATEWAY", text)
 
 
+def of_other_topics(moving: Collection[str], clients: Iterable[RouteClient]) -> Iterator[Finding]:
+    """Yield the findings about clients of the gateways that use other topics than those that move."""
+    for client in clients:
+        yield from _outside(
+            moving, _client(client.client_id, client.host), {*client.written_topics, *client.read_topics}
+        )
+
+
 def _gateway_clients(facts: Facts) -> Iterator[Finding]:
+    yield from of_other_topics(facts.usage.topics, facts.usage.clients)
     for client in facts.usage.clients:
         who = _client(client.client_id, client.host)
-        yield from _outside(facts, who, {*client.written_topics, *client.read_topics})
         if client.uses_acks_zero:
             yield Finding(
                 "ACKS_ZERO",
@@ -314,8 +322,8 @@ def _gateway_clients(facts: Facts) -> Iterator[Finding]:
             )
 
 
-def _outside(facts: Facts, who: str, topics: Iterable[str]) -> Iterator[Finding]:
-    if outside := set(topics) - facts.usage.topics:
+def _outside(moving: Collection[str], who: str, topics: Iterable[str]) -> Iterator[Finding]:
+    if outside := set(topics).difference(moving):
         yield Finding(
             "TOPIC_OUTSIDE_ROUTE",
             f"The {who} uses topics that do not move with the route: {_names(outside)}. Mirror them and add them to the "
@@ -345,7 +353,7 @@ def _groups(facts: Facts) -> Iterator[Finding]:
                 f"The {who} uses the protocol of KIP-848, but has classic members: {_names(classic)}. Give all its "
                 "members the same group.protocol.",
             )
-        yield from _outside(facts, who, (topic for member in group.members for topic in member.topics))
+        yield from _outside(facts.usage.topics, who, (topic for member in group.members for topic in member.topics))
     for name, group in sorted(facts.target_groups.items()):
         if others := sorted({_client(one.client_id, one.host) for one in group.members if not is_seat(one)}):
             yield Finding(
@@ -358,7 +366,7 @@ def _groups(facts: Facts) -> Iterator[Finding]:
 def _transactions(facts: Facts) -> Iterator[Finding]:
     for name, state in sorted(facts.transactions.items()):
         who = f"transactional id {quoted_name(name)}"
-        yield from _outside(facts, who, state.topics - {OFFSETS_TOPIC})  # Offsets move with their group.
+        yield from _outside(facts.usage.topics, who, state.topics - {OFFSETS_TOPIC})  # Offsets move with their group.
         if name in facts.target_transactions and facts.target_transactions[name].is_open:
             yield Finding(
                 "TRANSACTION_ON_TARGET",

@@ -300,7 +300,7 @@ async def read_guests(old: Cluster, groups: Collection[str], seats: Mapping[str,
                 group=name,
                 uses_consumer_protocol=group.uses_consumer_protocol,
                 guests=tuple(sorted(guest.member_id for guest in guests)),
-                has_static_members=any(guest.instance_id for guest in guests),
+                instances={guest.instance_id: guest.member_id for guest in guests if guest.instance_id},
                 seat=seats.get(name),
             )
         )

@@ -14,11 +14,11 @@ from clusterlink_engine.admin.producers import (
     transactional_ids_of,
 )
 from clusterlink_engine.admin.transactions import claim_at
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError
 from clusterlink_engine.model import route_tables
 from clusterlink_engine.model.producer_ids import is_through_gateway
 from clusterlink_engine.model.route_tables import PartitionProducer
-from clusterlink_engine.model.routes import PreparedId, ProducerTables, Route
+from clusterlink_engine.model.routes import MAX_SERVED_IDS, PreparedId, ProducerTables, Route
 from clusterlink_engine.replication.gap_strategy import fills_gaps
 from clusterlink_engine.wire.cluster import Cluster
 
@@ -42,10 +42,39 @@ async def owners_of(cluster: Cluster, producers: Iterable[PartitionProducer]) ->
     return await transactional_ids_of(cluster, issued)
 
 
-def ids_to_move(route: Route, reported: Iterable[str], owners: Mapping[int, str]) -> set[str]:
-    """Return the transactional ids of a route: those of the gateways' reports, of its table and of its topics."""
-    names = {*reported, *owners.values(), *(moved.name for moved in route.tables.transactional_ids)}
+async def ids_to_move(old: Cluster, route: Route, reported: Iterable[str], owners: Mapping[int, str]) -> set[str]:
+    """Return the transactional ids of a route: those of the gateways' reports and of its topics, and the quiet ones.
+
+    A quiet one has used the gateways earlier. If it has another producer id or epoch by now, it has left the route, and
+    must not be fenced.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    names = {*reported, *owners.values()}
+    quiet = {one.name: PreparedId(one.active_id, one.active_epoch) for one in route.tables.transactional_ids}
+    quiet |= route.served_ids
+    names |= {name for name, pair in (await _pairs(old, quiet.keys() - names)).items() if pair == quiet[name]}
     return {name for name in names if name and not fills_gaps(name)}
+
+
+async def served_ids(active: Cluster, route: Route, reported: Collection[str]) -> dict[str, PreparedId]:
+    """Return `Route.served_ids` with the ids that the gateways report now.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    try:
+        found = await _pairs(active, set(reported))
+    except BrokerRefusedError:  # The checks name a missing permission.
+        return route.served_ids
+    earlier = [(name, pair) for name, pair in route.served_ids.items() if name not in found]
+    return dict([*sorted(found.items()), *earlier][:MAX_SERVED_IDS])
+
+
+async def _pairs(cluster: Cluster, names: Collection[str]) -> dict[str, PreparedId]:
+    states = await describe_transactions(cluster, names)
+    return {name: PreparedId(state.producer_id, state.epoch) for name, state in states.items()}
 
 
 async def find_transactional_ids(
@@ -56,7 +85,7 @@ async def find_transactional_ids(
     Raises:
         KafkaError: A request failed.
     """
-    return ids_to_move(route, reported, await owners_of(old, await producers_of(old, topics)))
+    return await ids_to_move(old, route, reported, await owners_of(old, await producers_of(old, topics)))
 
 
 async def prepare_ids(

@@ -167,7 +167,7 @@ class Switchovers:
 
 
 async def _keep_tables(step: Step) -> None:
-    """Note the producers that have continued on the active cluster, and drop the entries that have expired."""
+    """Note new transactional ids and the producers that have continued, and drop the entries that have expired."""
     if (seconds := _TABLES_SECONDS.get(step.route.phase)) is None:
         return
     backoff = Backoff(seconds, activity=f'reading the producers of the route "{step.route.name}"')
@@ -176,8 +176,10 @@ async def _keep_tables(step: Step) -> None:
         route = step.route
         try:
             active = step.parts.flow_from(route, route.active).source.cluster
-            if (tables := await producers.refreshed_tables(active, route, now_ms())) != route.tables:
-                await step.store(partial(Route.changed, tables=tables))
+            tables = await producers.refreshed_tables(active, route, now_ms())
+            served = await producers.served_ids(active, route, departure.reported_ids(step))
+            if (tables, served) != (route.tables, route.served_ids):
+                await step.store(partial(Route.changed, tables=tables, served_ids=served))
         except Exception:  # Whatever a cluster sends, the step of the phase has to go on.
             await backoff.wait()
         else:

@@ -95,12 +95,15 @@ class ProducerBlocks:
 async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool, only_led: bool = False) -> bool:
     """Wait a moment until all partition leaders of a topic block producers, or none does, and return whether they do.
 
-    With `only_led`, partitions without a leader do not count. Their next leader gets the current settings.
+    With `only_led`, partitions without a leader do not count, and neither does a deleted topic. A later leader gets the
+    current settings.
 
     Raises:
         KafkaError: The cluster does not respond, or rejects a request.
     """
     found = await end.topics.find(topic)
+    if found is None and only_led:
+        return True
     if found is None:
         raise NotLeadingError(f'The topic "{topic}" does not exist any more.')
     if only_led:

@@ -4598,12 +4598,29 @@ class GroupHandover(google.protobuf.message.Message):
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
+    @typing.final
+    class InstancesEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.str
+        value: builtins.str
+        def __init__(
+            self,
+            *,
+            key: builtins.str = ...,
+            value: builtins.str = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
     GROUP_FIELD_NUMBER: builtins.int
     USES_CONSUMER_PROTOCOL_FIELD_NUMBER: builtins.int
     GUESTS_FIELD_NUMBER: builtins.int
     SEAT_MEMBER_ID_FIELD_NUMBER: builtins.int
     SEAT_GENERATION_FIELD_NUMBER: builtins.int
     IS_COMPLETE_FIELD_NUMBER: builtins.int
+    INSTANCES_FIELD_NUMBER: builtins.int
     group: builtins.str
     uses_consumer_protocol: builtins.bool
     """Whether the group uses the consumer protocol of KIP-848. Otherwise it is a classic group."""
@@ -4614,6 +4631,10 @@ class GroupHandover(google.protobuf.message.Message):
     """Whether all guests have arrived, or were given up."""
     @property
     def guests(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def instances(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
+        """Member ids of the static guests, by instance id."""
+
     def __init__(
         self,
         *,
@@ -4623,7 +4644,8 @@ class GroupHandover(google.protobuf.message.Message):
         seat_member_id: builtins.str = ...,
         seat_generation: builtins.int = ...,
         is_complete: builtins.bool = ...,
+        instances: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["group", b"group", "guests", b"guests", "is_complete", b"is_complete", "seat_generation", b"seat_generation", "seat_member_id", b"seat_member_id", "uses_consumer_protocol", b"uses_consumer_protocol"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["group", b"group", "guests", b"guests", "instances", b"instances", "is_complete", b"is_complete", "seat_generation", b"seat_generation", "seat_member_id", b"seat_member_id", "uses_consumer_protocol", b"uses_consumer_protocol"]) -> None: ...
 
 global___GroupHandover = GroupHandover
