@@ -71,7 +71,7 @@ def _working(clusters: ClusterPair, count: int) -> Iterator[Drill]:
         yield drill
 
 
-def _measure(drill: Drill, column: str) -> Rows:
+def _measure(drill: Drill, size: str) -> Rows:
     with drill.measuring():
         time.sleep(_QUIET_SECONDS)
     with drill.measuring():
@@ -84,7 +84,7 @@ def _measure(drill: Drill, column: str) -> Rows:
         **moved,
         "any client without a switchover": max(quiet.values()),
     }
-    return {row: {column: value} for row, value in figures.items()}
+    return {f"{size}, {row}": {"figure": value} for row, value in figures.items()}
 
 
 def _pauses(drill: Drill, period: tuple[int, int]) -> dict[str, float]:

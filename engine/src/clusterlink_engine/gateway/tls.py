@@ -4,12 +4,21 @@ import asyncio
 from asyncio.sslproto import SSLProtocol
 from collections.abc import Callable
 from ssl import SSLContext
+from typing import Any
 
 _HANDSHAKE_SECONDS = 10
+_RECORD_BYTES = 16 * 1024
+
+# All connections receive into this. asyncio copies the data out before it reads from the next socket.
+_SHARED = bytearray(128 * 1024)
 
 
 class _Layer(SSLProtocol):
-    max_size = 17 * 1024  # One TLS record.
+    max_size = 0  # Size of the buffer that the base class allocates.
+
+    def __init__(self, protocol: asyncio.Protocol, context: SSLContext, waiter: Any, **options: Any) -> None:
+        super().__init__(asyncio.get_running_loop(), protocol, context, waiter, **options)
+        self._ssl_buffer, self._ssl_buffer_view, self.max_size = _SHARED, memoryview(_SHARED), _RECORD_BYTES
 
 
 class ToBroker(_Layer):
@@ -20,19 +29,17 @@ class ToBroker(_Layer):
     """
 
     def __init__(self, protocol: asyncio.Protocol, context: SSLContext, host: str) -> None:
-        loop = asyncio.get_running_loop()
-        self.handshake = loop.create_future()
+        self.handshake = asyncio.get_running_loop().create_future()
         # If the connecting is cancelled, no one asks for its error.
         self.handshake.add_done_callback(lambda done: done.cancelled() or done.exception())
-        super().__init__(loop, protocol, context, self.handshake, server_hostname=host)
+        super().__init__(protocol, context, self.handshake, server_hostname=host)
 
 
 class FromClient(_Layer):
     """TLS from a client. `count` gets 1 when it connects, -1 when it has gone, and returns whether there is room."""
 
     def __init__(self, protocol: asyncio.Protocol, context: SSLContext, count: Callable[[int], bool]) -> None:
-        loop = asyncio.get_running_loop()
-        super().__init__(loop, protocol, context, None, server_side=True, ssl_handshake_timeout=_HANDSHAKE_SECONDS)
+        super().__init__(protocol, context, None, server_side=True, ssl_handshake_timeout=_HANDSHAKE_SECONDS)
         self._count = count
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
