@@ -21,6 +21,13 @@ _CLIENT_CERTIFICATE = re.compile(
 _KIB = 1024
 
 
+def _settings() -> list[str]:
+    """Return the tables of the settings, with the required keys first, and one table for both clusters."""
+    text = "\n".join(line for line in sections(GatewaySettings) if not _CLIENT_CERTIFICATE.match(line))
+    cluster, _, limits, top = re.split(r"\n(?=## )", text.replace("the engine's machine", "the gateway's machine"))
+    return [top, "", cluster.replace("`[remote_cluster]`", "`[remote_cluster]` and `[local_cluster]`"), limits]
+
+
 def page() -> tuple[str, list[str]]:
     """Return the title and the lines of the page."""
     lines = paragraph(
@@ -32,7 +39,7 @@ def page() -> tuple[str, list[str]]:
         describes how to use it.
         """
     )
-    lines += [line for line in sections(GatewaySettings) if not _CLIENT_CERTIFICATE.match(line)]
+    lines += _settings()
     lines += ["", "## Fixed limits", "", *table_head("what", "limit", "beyond it")]
     closed, refused = "The connection is closed.", "A switchover is refused."
     lines += [
