@@ -72,7 +72,7 @@ class Owner(Protocol):
 
 
 class _MisplacedError(RefusalError):
-    """The client believes to have reached another broker. Its next connection will."""
+    """The connection leads to another broker than its port stands for. The next connection will reach the right one."""
 
 
 class _BrokerSide(asyncio.Protocol):

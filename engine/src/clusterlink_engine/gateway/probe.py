@@ -1,6 +1,7 @@
 """Try the cluster that is not active, so that no switchover sends clients where a gateway cannot follow.
 
-A gateway has no login. So it goes as far as its clients would without theirs.
+A gateway has no login, so it checks only the connection and the offered SASL mechanisms. If some clients have no login
+either, it also checks the cluster id and every broker.
 """
 
 import asyncio
@@ -84,7 +85,7 @@ class _Talk(NamedTuple):
     @classmethod
     @asynccontextmanager
     async def at(cls, broker: Address, tls: SSLContext | None, hint: str) -> AsyncIterator["_Talk"]:
-        """Connect to a broker, and word all failures. `hint` is for one that ends the connection or sends nonsense."""
+        """Connect to a broker, and describe each failure. `hint` is for one that ends the connection or sends nonsense."""
         address, writer = format_address(*broker), None
         try:
             async with asyncio.timeout(_BROKER_SECONDS):

@@ -73,7 +73,7 @@ class RouteView:
         self._left: set[str] = set()
 
     def is_switched_by(self, orders: v1.GatewayOrders) -> bool:
-        """Return whether orders lead to another cluster. So can those of a route that was created again."""
+        """Return whether orders lead to another cluster, after a switchover or because the route was re-created."""
         return (orders.generation, orders.active_cluster_id) != (self.generation, self.orders.active_cluster_id)
 
     def follow(self, orders: v1.GatewayOrders) -> None:

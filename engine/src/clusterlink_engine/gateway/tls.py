@@ -1,4 +1,4 @@
-"""TLS for thousands of connections. asyncio's own way gives each of them a buffer of 256 KiB."""
+"""TLS for thousands of connections. By default, asyncio gives each of them a buffer of 256 KiB."""
 
 import asyncio
 from asyncio.sslproto import SSLProtocol

@@ -153,8 +153,8 @@ def common_apis(one: Versions, other: Versions) -> dict[int, tuple[int, int]]:
 def topic_ids(route: Route, mirrors: Iterable[MirrorTopic], *, is_switched: bool = False) -> dict[str, TopicIds]:
     """Return the ids of a route's topics. A topic that has left the route stays while clients know it by another id.
 
-    A topic keeps its shown id when the route `is_switched`. At other times a new id belongs to a new topic, which clients
-    have seen with that id.
+    In a switchover (`is_switched`), a topic gets a new active id and keeps its shown id. At other times a new active id
+    means that the topic was re-created, so clients see the new id.
     """
     found = {name: ids for name, ids in route.topic_ids.items() if ids.shown_id != ids.active_id}
     for mirror in route.mirrors_among(mirrors):

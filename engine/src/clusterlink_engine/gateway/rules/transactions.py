@@ -1,8 +1,8 @@
 """Producer ids and transactions. See `model.producer_ids`.
 
 Transactions end before a switchover: at first only the request that begins one is held. Afterwards a client keeps its
-producer id and epoch, and exactly this pair stands for the one that the engine got from the new cluster. A zombie has
-another pair, so it stays fenced.
+producer id and epoch. The gateway replaces exactly this pair with the one that the engine got from the new cluster. A
+zombie has another pair, so it stays fenced.
 """
 
 from collections.abc import Generator

@@ -228,7 +228,7 @@ async def _other_groups(
 
 
 async def _denied(cluster: Cluster, group_names: Collection[str], transactional_ids: Collection[str]) -> list[str]:
-    """Return the missing permissions. Both clusters need the same ones, because of the failback. Both imply DESCRIBE."""
+    """Return the missing permissions. Both clusters need the same, for the failback. READ and WRITE imply DESCRIBE."""
     found = []
     for kind, operation, noun, names in (
         (AclResourceType.GROUP, AclOperation.READ, "groups", group_names),

@@ -264,16 +264,16 @@ async def _read_offsets(
 
 
 def raise_passing(errors: Iterable[KafkaError]) -> None:
-    """Raise the first error that a later try may not have."""
+    """Raise the first retriable error, if there is one."""
     for error in filter(is_retriable, errors):
         raise error
 
 
 def _warnings(errors: Mapping[str, KafkaError], advice: str) -> list[str]:
-    """Return a warning for each group that is refused for good, because it must not hold up the others.
+    """Return a warning for each group with a permanent error, because it must not block the others.
 
     Raises:
-        KafkaError: An error may pass.
+        KafkaError: One of the errors is retriable.
     """
     raise_passing(errors.values())
     return [f"{error} {advice}" for _, error in sorted(errors.items())]

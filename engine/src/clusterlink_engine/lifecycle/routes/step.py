@@ -172,9 +172,9 @@ class Step:
             await self.parts.gateways.news(LOOK_SECONDS)
 
     async def await_mirrors(self, late: Callable[[], Sequence[str]], what: str) -> None:
-        """Wait until the steps of mirror topics have got so far that a function names none of them.
+        """Wait until `late` returns no mirror topic.
 
-        `what` is said about such a topic if its own step does not tell more.
+        `what` is the reported reason for the wait, unless the step of the first such topic has its own.
         """
         changed = asyncio.Event()
 
@@ -193,7 +193,7 @@ class Step:
     # Errors.
 
     async def persist(self, work: Callable[[], Awaitable[Result]]) -> Result:
-        """Repeat work until it succeeds. Before the point of no return, an error that lasts rolls the switchover back."""
+        """Repeat work until it succeeds. Before the point of no return, a permanent error rolls the switchover back."""
         backoff = Backoff(0.03, _ERROR_SECONDS)
         while True:
             try:
