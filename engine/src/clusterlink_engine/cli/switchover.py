@@ -106,7 +106,7 @@ def _cancel(channel: grpc.Channel, options: argparse.Namespace) -> int:
 def _refuse(options: argparse.Namespace, response: v1.SwitchoverResponse) -> int:
     _show_findings(options, response)
     if any(finding.refuses for finding in response.findings):
-        print_error("the switchover is refused; nothing was changed.")
+        print_error("the switchover is refused; no client was moved.")
     else:
         print_error("these risks have just appeared, so no client was moved; run the command again to confirm them.")
     return EXIT_FAILURE
