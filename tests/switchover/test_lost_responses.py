@@ -1,4 +1,4 @@
-"""Rules 7a and 7b on real brokers: acknowledgements are lost before a switchover, and the first batch after it is refused.
+"""Acknowledgements are lost before a switchover, and the first batch after it is refused.
 
 A killed gateway loses an acknowledgement only by chance, so a proxy in front of the gateway does it on purpose.
 """
@@ -110,11 +110,11 @@ def test_batches_in_doubt_and_a_refused_first_batch_are_written_once_and_in_orde
             drill.command(new)
             assert producer.flush(60) == 0
             assert saboteur.faults >= 3
-            assert [record.value for record in drill.log(new, topic)] == sent, "rule 7a"
+            assert [record.value for record in drill.log(new, topic)] == sent, "a repeated batch is a duplicate"
 
             saboteur.faults, saboteur.refuses = 0, f"<record {len(sent)}>".encode()
             send(4)
             assert producer.flush(60) == 0
             assert saboteur.faults == 1
-            assert [record.value for record in drill.log(new, topic)] == sent, "rule 7b"
+            assert [record.value for record in drill.log(new, topic)] == sent, "no batch overtakes the first"
     assert errors == [None] * len(sent)

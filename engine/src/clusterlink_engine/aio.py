@@ -16,6 +16,7 @@ log = logging.getLogger(__name__)
 _TURN_SECONDS = 0.01
 
 Result = TypeVar("Result")
+Other = TypeVar("Other")
 
 FatalHandler = Callable[[BaseException], None]
 
@@ -179,3 +180,14 @@ class CallerTurns:
         loop = asyncio.get_running_loop()
         await asyncio.sleep(max(self._rests_until - loop.time(), 0))
         self._began = loop.time()
+
+
+async def both(one: Coroutine[Any, Any, Result], other: Coroutine[Any, Any, Other]) -> tuple[Result, Other]:
+    """Run two coroutines concurrently. If one fails, cancel the other, so that it has no later effect."""
+    first, second = asyncio.create_task(one), asyncio.create_task(other)
+    try:
+        await asyncio.gather(first, second)
+    finally:
+        first.cancel()
+        second.cancel()
+    return first.result(), second.result()

@@ -1,5 +1,7 @@
 """Each protocol rule of the gateway, as a conversation between a client, the rules and a broker."""
 
+from itertools import islice
+
 import pytest
 from kafka.protocol.admin import CreateTopicsRequest
 from kafka.protocol.admin.cluster import DescribeClusterRequest, DescribeClusterResponse
@@ -16,6 +18,7 @@ from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest as
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatResponse as Beaten
 from clusterlink_engine.gateway.rules.requests import APIS, exchange_of
 from clusterlink_engine.model.producer_ids import shown_id, writer_of
+from clusterlink_engine.model.routes import HOLDING_WRITES, SELF_RELEASING, RoutePhase
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
 from tests.support.gateway import ACTIVE, SHOWN, Talk, batch, orders, produce, produced, producer_of, route_with
@@ -269,6 +272,13 @@ def test_a_transaction_is_open_from_its_first_accepted_request_to_its_end():
     assert route.open_transactions == {"x"}
     Talk(route, txn.EndTxnRequest(transactional_id="x"), 3).respond(txn.EndTxnResponse())
     assert not route.open_transactions
+
+
+@pytest.mark.parametrize("phase", RoutePhase)
+def test_gateways_and_the_engine_agree_in_which_phases_writes_are_held_and_released(phase):
+    holds = route_with(phase).holds
+    assert bool(list(islice(holds.wait(Held.NEW_TRANSACTIONS), 1))) is (phase in HOLDING_WRITES)
+    assert (holds.release_at < float("inf")) is (phase in SELF_RELEASING)
 
 
 def test_a_hold_is_confirmed_only_without_writes_in_flight():

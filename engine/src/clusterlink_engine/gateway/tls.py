@@ -7,18 +7,17 @@ from ssl import SSLContext
 from typing import Any
 
 _HANDSHAKE_SECONDS = 10
-_RECORD_BYTES = 16 * 1024
 
 # All connections receive into this. asyncio copies the data out before it reads from the next socket.
 _SHARED = bytearray(128 * 1024)
 
 
 class _Layer(SSLProtocol):
-    max_size = 0  # Size of the buffer that the base class allocates.
+    max_size = 16 * 1024  # One TLS record.
 
     def __init__(self, protocol: asyncio.Protocol, context: SSLContext, waiter: Any, **options: Any) -> None:
         super().__init__(asyncio.get_running_loop(), protocol, context, waiter, **options)
-        self._ssl_buffer, self._ssl_buffer_view, self.max_size = _SHARED, memoryview(_SHARED), _RECORD_BYTES
+        self._ssl_buffer, self._ssl_buffer_view = _SHARED, memoryview(_SHARED)
 
 
 class ToBroker(_Layer):

@@ -35,9 +35,9 @@ class RoutePhase(StrEnum):
 
 NEXT_PHASES: Mapping[RoutePhase, frozenset[RoutePhase]] = {
     RoutePhase.READY: frozenset({RoutePhase.PREPARING}),
-    RoutePhase.PREPARING: frozenset({RoutePhase.DRAINING, RoutePhase.ROLLING_BACK, RoutePhase.READY}),
-    RoutePhase.DRAINING: frozenset({RoutePhase.HOLDING, RoutePhase.ROLLING_BACK, RoutePhase.READY}),
-    RoutePhase.HOLDING: frozenset({RoutePhase.COMMITTING, RoutePhase.ROLLING_BACK, RoutePhase.READY}),
+    RoutePhase.PREPARING: frozenset({RoutePhase.DRAINING, RoutePhase.READY}),
+    RoutePhase.DRAINING: frozenset({RoutePhase.HOLDING, RoutePhase.READY}),
+    RoutePhase.HOLDING: frozenset({RoutePhase.COMMITTING, RoutePhase.READY}),
     RoutePhase.COMMITTING: frozenset({RoutePhase.REVERSING, RoutePhase.ROLLING_BACK}),
     RoutePhase.ROLLING_BACK: frozenset({RoutePhase.READY}),
     RoutePhase.REVERSING: frozenset({RoutePhase.COPYING_GROUPS}),

@@ -7,11 +7,11 @@ import asyncio
 from collections.abc import Sequence
 from functools import partial
 
-from clusterlink_engine.aio import run_all
+from clusterlink_engine.aio import both, run_all
 from clusterlink_engine.lifecycle.routes import groups
-from clusterlink_engine.lifecycle.routes.departure import reported_groups, return_groups
+from clusterlink_engine.lifecycle.routes.departure import return_groups
 from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS
-from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, both, now_ms
+from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, now_ms
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.resources import Phase
 from clusterlink_engine.model.routes import GroupHandover, Route, RoutePhase, other_side
@@ -32,7 +32,7 @@ async def reverse(step: Step) -> None:
     await step.await_mirrors(
         lambda: switchovers.unwritable(step.route, step.parts.state.mirrors), "it is being made writable"
     )
-    names = tuple(sorted({*step.switchover.groups, *reported_groups(step)}))
+    names = tuple(sorted({*step.switchover.groups, *step.reported_groups}))
     await step.store(
         lambda route: switchovers.advanced(route, RoutePhase.COPYING_GROUPS, groups=names, groups_held_at=now_ms())
     )
@@ -42,7 +42,7 @@ async def copy_groups(step: Step) -> None:
     """Copy the offsets and read the members, while the gateways hold the groups: the step of the phase COPYING_GROUPS."""
     warnings = await _await_most_gateways(step)
     switchover, old = step.switchover, step.route.active
-    names = tuple(sorted({*switchover.groups, *reported_groups(step)}))
+    names = tuple(sorted({*switchover.groups, *step.reported_groups}))
     step.waits = (
         f"the groups are being copied; if the {old} cluster is lost, go on with `clusterlink mirror failover` for the "
         "topics of the route"

@@ -1,7 +1,6 @@
 """Gather the facts for the checks of a switchover, and find the clients that go past the gateways. Nothing is changed."""
 
 import asyncio
-import time
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
@@ -30,6 +29,7 @@ from clusterlink_engine.errors import (
 from clusterlink_engine.lifecycle.routes import findings, groups, producers
 from clusterlink_engine.lifecycle.routes.findings import Access, Facts, Finding, TopicFacts, Usage
 from clusterlink_engine.lifecycle.routes.gateways import Gateways
+from clusterlink_engine.lifecycle.routes.step import now_ms
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
@@ -132,7 +132,7 @@ class Checks:
                 # Records behind an open transaction are no backlog, and the transaction has a finding of its own.
                 held = {index for index, status in statuses.items() if status.is_held}
                 lags = [lag for index, lag in self._lags.of(mirror, statuses).items() if index not in held]
-                found[mirror.name] = TopicFacts(entered.state, total(lags, _now()))
+                found[mirror.name] = TopicFacts(entered.state, total(lags, now_ms()))
         return found
 
     async def _usage(self, route: Route, active: Cluster, listed: Sequence[ListedGroup]) -> Usage:
@@ -147,14 +147,14 @@ class Checks:
         described, found = await asyncio.gather(describe_members(active, names), writers())
         groups.raise_passing(described.errors.values())
         owners = await producers.owners_of(active, found)
-        usage = Usage(_now(), topics, self._gateways.clients(route), described.results, found, owners=owners)
+        usage = Usage(now_ms(), topics, self._gateways.clients(route), described.results, found, owners=owners)
         if not findings.unseen_producers(usage) and not findings.past_gateways(usage):
             return usage
         await asyncio.sleep(_SECOND_LOOK_SECONDS)
         # A producer that has begun since is left out, because its gateway may not have reported it yet.
         known = {one.producer_id for one in found}
         changed = {one.producer_id for one in set(await writers()) - set(found)} & known
-        usage = replace(usage, now=_now(), changed=frozenset(changed))
+        usage = replace(usage, now=now_ms(), changed=frozenset(changed))
         while True:
             latest = replace(usage, clients=[*usage.clients, *self._gateways.clients(route)])
             if not (self._gateways.is_learning(route) and findings.past_gateways(latest)):
@@ -191,10 +191,6 @@ class Checks:
             transactions=transactions,
             target_transactions=target_transactions,
         )
-
-
-def _now() -> int:
-    return time.time_ns() // 1_000_000
 
 
 async def _in_time(cluster: Cluster, work: Awaitable[Value], seconds: float = _CHECK_SECONDS) -> Value:

@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from uuid import uuid4
 
 from clusterlink_engine.admin.open_transactions import described
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.aio import all_of, both
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.routes import findings, groups, producers
-from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, both, now_ms
+from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, now_ms
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.promotion import missing_offsets
 from clusterlink_engine.model import switchovers
@@ -32,7 +32,7 @@ async def prepare(step: Step) -> None:
     """Do everything that can be done while clients work: the step of the phase PREPARING."""
     topics = step.switchover.topics
     step.waits = "the consumer groups are being read"
-    await _claim_groups(step, await groups.find_groups(step.old, step.target, topics, reported_groups(step)))
+    await _claim_groups(step, await groups.find_groups(step.old, step.target, topics, step.reported_groups))
     step.waits = f"groups and transactional ids are being prepared on the {step.switchover.to} cluster"
     await step.flow.offset_sync.settle()
     seats, prepared = await _take_seats(step), await _prepare_ids(step)
@@ -58,7 +58,7 @@ async def prepare(step: Step) -> None:
 async def drain(step: Step) -> None:
     """Wait until no transaction is open: the step of the phase DRAINING."""
     await step.await_gateways()
-    await _await_transactions(step, {*reported_ids(step), *step.switchover.prepared_ids})
+    await _await_transactions(step, {*step.reported_ids, *step.switchover.prepared_ids})
     await step.store(lambda route: switchovers.advanced(route, RoutePhase.HOLDING))
 
 
@@ -69,7 +69,7 @@ async def hold(step: Step) -> None:
     for finding in findings.of_other_topics(step.switchover.topics, step.parts.gateways.clients(step.route)):
         raise FailedPreconditionError(finding.message)
     step.waits = f"new groups and transactional ids are being prepared on the {step.switchover.to} cluster"
-    await _claim_groups(step, reported_groups(step))
+    await _claim_groups(step, step.reported_groups)
     seats, prepared = await both(_take_seats(step), _prepare_ids(step))
     await _await_transactions(step, set(prepared))
     step.waits = f"the producers are being read from the {step.route.active} cluster"
@@ -140,11 +140,6 @@ async def tidy_up(step: Step) -> None:
 # Groups.
 
 
-def reported_groups(step: Step) -> list[str]:
-    """Return the groups that the gateways have seen."""
-    return [group for client in step.parts.gateways.clients(step.route) for group in client.groups if group]
-
-
 async def return_groups(step: Step) -> None:
     """Let the offset sync replace the offsets that the groups have on the cluster that is not active."""
     route = step.route
@@ -167,13 +162,8 @@ async def _take_seats(step: Step) -> dict[str, Seat]:
 # Transactions.
 
 
-def reported_ids(step: Step) -> list[str]:
-    """Return the transactional ids that the gateways have seen."""
-    return [name for client in step.parts.gateways.clients(step.route) for name in client.transactional_ids]
-
-
 async def _prepare_ids(step: Step) -> dict[str, PreparedId]:
-    names = await producers.find_transactional_ids(step.old, step.route, step.switchover.topics, reported_ids(step))
+    names = await producers.find_transactional_ids(step.old, step.route, step.switchover.topics, step.reported_ids)
     return await producers.prepare_ids(step.old, step.target, names, step.switchover.prepared_ids)
 
 

@@ -25,7 +25,6 @@ from clusterlink_engine.wire.cluster import Cluster
 log = logging.getLogger(__name__)
 
 Result = TypeVar("Result")
-Other = TypeVar("Other")
 
 Change = Callable[[Route], Route | tuple[Route, Sequence[MirrorTopic]] | None]
 """Returns the next record of a route, maybe with changed mirror topics. None to store nothing."""
@@ -43,17 +42,6 @@ _LOST_SECONDS = 3.0
 def now_ms() -> int:
     """Return the time in milliseconds since 1970. Deadlines have to outlast a process."""
     return time.time_ns() // 1_000_000
-
-
-async def both(one: Coroutine[Any, Any, Result], other: Coroutine[Any, Any, Other]) -> tuple[Result, Other]:
-    """Run two coroutines concurrently. If one fails, cancel the other, so that it has no effect after a rollback."""
-    first, second = asyncio.create_task(one), asyncio.create_task(other)
-    try:
-        await asyncio.gather(first, second)
-    finally:
-        first.cancel()
-        second.cancel()
-    return first.result(), second.result()
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +130,16 @@ class Step:
     def target(self) -> Cluster:
         """Cluster to which the clients move."""
         return self.flow.destination.cluster
+
+    @property
+    def reported_groups(self) -> list[str]:
+        """Groups that the gateways have seen."""
+        return [group for client in self.parts.gateways.clients(self.route) for group in client.groups if group]
+
+    @property
+    def reported_ids(self) -> list[str]:
+        """Transactional ids that the gateways have seen."""
+        return [name for client in self.parts.gateways.clients(self.route) for name in client.transactional_ids]
 
     @property
     def obstacle(self) -> str:

@@ -15,13 +15,13 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError, Side
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
-from clusterlink_engine.lifecycle.routes import arrival, departure, producers
+from clusterlink_engine.lifecycle.routes import arrival, departure
 from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Parts, Step, now_ms
+from clusterlink_engine.lifecycle.routes.table_upkeep import keep_tables
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.resources import MirrorTopic, Stored
 from clusterlink_engine.model.routes import Route, RoutePhase
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
@@ -40,9 +40,6 @@ _STEPS: Mapping[RoutePhase, Callable[[Step], Awaitable[None]]] = {
 
 # Time between two changes of the stored message. Shorter phases pay no write for it.
 _MESSAGE_SECONDS = 1.0
-
-# Time between two looks at the producers of the tables. None is taken while writes are held.
-_TABLES_SECONDS = {RoutePhase.SETTLING: 0.3, RoutePhase.READY: 3.0, RoutePhase.PREPARING: 3.0}
 
 # Longest wait of a route at rest. Any change of a route ends it.
 _IDLE_SECONDS = 1.0
@@ -137,7 +134,7 @@ class Switchovers:
         """Take the step of each phase, for as long as the route exists."""
         while (route := self._state.routes.get(name)) is not None:
             step = Step(self._parts, route)
-            work = asyncio.create_task(run_all([step.persist(partial(_STEPS[route.phase], step)), _keep_tables(step)]))
+            work = asyncio.create_task(run_all([step.persist(partial(_STEPS[route.phase], step)), keep_tables(step)]))
             try:
                 await self._watch(step)
             finally:
@@ -164,23 +161,3 @@ class Switchovers:
                 said_at = clock()
             else:
                 await gateways.news(LOOK_SECONDS)
-
-
-async def _keep_tables(step: Step) -> None:
-    """Note new transactional ids and the producers that have continued, and drop the entries that have expired."""
-    if (seconds := _TABLES_SECONDS.get(step.route.phase)) is None:
-        return
-    backoff = Backoff(seconds, activity=f'reading the producers of the route "{step.route.name}"')
-    while True:
-        await asyncio.sleep(seconds)
-        route = step.route
-        try:
-            active = step.parts.flow_from(route, route.active).source.cluster
-            tables = await producers.refreshed_tables(active, route, now_ms())
-            served = await producers.served_ids(active, route, departure.reported_ids(step))
-            if (tables, served) != (route.tables, route.served_ids):
-                await step.store(partial(Route.changed, tables=tables, served_ids=served))
-        except Exception:  # Whatever a cluster sends, the step of the phase has to go on.
-            await backoff.wait()
-        else:
-            backoff.reset()
