@@ -96,9 +96,11 @@ def _broker(drill, phase, old, *, is_old):
         node.kill()
         drill.engine.go_on()
 
-    yield kill
-    node.start()
-    wait_until(partial(_is_in_sync, cluster), 120, "all replicas to be in sync", 0.5)
+    try:
+        yield kill
+    finally:
+        node.start()
+        wait_until(partial(_is_in_sync, cluster), 120, "all replicas to be in sync", 0.5)
 
 
 def _needed_broker(drill, cluster, phase):
@@ -124,7 +126,7 @@ def _is_in_sync(cluster):
 def _switch_until(drill, phase, old):
     """Start a switchover, and wait until the engine has suspended itself in a phase."""
     drill.engine.stop_in(phase)
-    # A new gateway knows a member of a group only after its next heartbeat, and the checks refuse until then.
+    # The checks refuse until the last victim is fully back.
     wait_until(lambda: drill.command(_OTHER[old], "--no-wait"), 60, "the checks to pass", 0.5)
     if phase is not RoutePhase.ROLLING_BACK:
         drill.engine.wait_until_stopped()
