@@ -219,6 +219,8 @@ class TopicWriter:
                 "transactional.id": f"clusterlink-{self._topic}",
                 "transaction.timeout.ms": int(TRANSACTION_SECONDS * 1000),
                 "topic.metadata.propagation.max.ms": _UNKNOWN_MS,
+                # The backoff from a dead coordinator also delays the connection to the next one, by default for up to 10 s.
+                "reconnect.backoff.max.ms": 1000,
                 "queue.buffering.max.messages": 0,  # All records must be in one transaction.
                 # All ACLs of a link are in one record. Brokers only limit its compressed size, usually to 1 MiB.
                 "compression.type": "gzip",
