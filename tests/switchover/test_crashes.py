@@ -1,7 +1,7 @@
 """The engine, a gateway or a broker is killed in each phase. The switchover completes or rolls back, and no record is lost.
 
 The same applications live through all crashes of a test, so each switchover also shows that the crash before it has left
-nothing in the way. `-s` shows the results and the pauses.
+nothing in the way. `-s` shows the results and the pauses. CLUSTERLINK_TEST_PHASES selects phases, separated by spaces.
 """
 # ruff: noqa: T201 - the figures are printed
 
