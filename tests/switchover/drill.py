@@ -7,13 +7,14 @@ import random
 import subprocess
 import sys
 import time
+from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
-from itertools import zip_longest
+from hashlib import sha256
 from pathlib import Path
 
-from confluent_kafka import KafkaException
+from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.cimpl import NewTopic
 
 from clusterlink_engine.devkit import ports
@@ -33,6 +34,7 @@ SWITCHOVERS = int(os.environ.get("CLUSTERLINK_TEST_SWITCHOVERS", "4"))
 # Records that each role must handle before the drill goes on. Several transactions are among them.
 _PROGRESS = 12
 _SHOWN_PAUSES = 12
+_LUMP = 20_000  # Records that are read at a time.
 _AT_ONCE = 8  # Mirror topics that are being created.
 
 
@@ -173,16 +175,26 @@ class Drill:
 
     def log(self, side, topic):
         """Return the committed records of a topic."""
-        return list(map(judge.Record._make, self.records(side, [topic])))
+        return sorted(map(judge.Record._make, self.records(side, [topic])))
 
     def records(self, side, names):
-        """Yield the committed records of topics as tuples, one partition after the other."""
-        bootstrap = self.clusters[side].bootstrap_servers
-        with reading.consumer(bootstrap, "read_committed") as reader:
-            for topic in names:
-                for index, end in topics.log_ends(bootstrap, topic).items():
-                    for offset, content in reading.records(reader, topic, index, 0, end):
-                        yield topic, index, offset, content[1].decode()
+        """Yield the committed records of topics as tuples. Only those of one partition are in order."""
+        with reading.consumer(self.clusters[side].bootstrap_servers, "read_committed") as reader:
+            found = reader.list_topics(timeout=PATIENCE).topics
+            unread = {(topic, index) for topic in names for index in found[topic].partitions}
+            # All at once, because each assignment takes half a second.
+            reader.assign([TopicPartition(*place, OFFSET_BEGINNING) for place in unread])
+            deadline = time.monotonic() + PATIENCE
+            while unread:
+                if lump := reader.consume(_LUMP, 0.05):
+                    deadline = time.monotonic() + PATIENCE
+                assert time.monotonic() < deadline, f"nothing comes from {unread}"
+                for message in lump:
+                    if (error := message.error()) is None:
+                        yield message.topic(), message.partition(), message.offset(), message.value().decode()
+                    else:
+                        assert error.code() == KafkaError._PARTITION_EOF, error
+                        unread.discard((message.topic(), message.partition()))
 
     def finish(self, side, *, allows_errors=False):
         """Stop the writers, print the pauses, and assert that each role has handled each record once.
@@ -221,8 +233,8 @@ class Drill:
             each.kill()
         for topic in names:
             wait_until(lambda topic=topic: caught_up(*self.clusters.values(), topic), 60, f"the mirror of {topic}")
-        pairs = zip_longest(*(self.records(side, names) for side in self.clusters))
-        assert next((pair for pair in pairs if pair[0] != pair[1]), None) is None
+        remote, local = (_digests(self.records(side, names)) for side in self.clusters)
+        assert remote == local
 
     def stop_writers(self):
         self._switch.unlink(missing_ok=True)
@@ -251,6 +263,13 @@ class Drill:
 
         wait_until(is_over, 60, f"the applications to {what}", 0.2)
         assert not faults, "\n".join(faults)
+
+
+def _digests(records):
+    hashes = defaultdict(sha256)
+    for topic, partition, offset, value in records:
+        hashes[topic, partition].update(f"{offset} {value}\n".encode())
+    return {place: one.hexdigest() for place, one in hashes.items()}
 
 
 def _delete(cluster, names):

@@ -29,7 +29,7 @@ _ATTEMPTS = 8
 _LOADS = {
     roles.Work.PRODUCE: {"burst": 125, "pause_ms": 100, "settings": {"linger.ms": "300"}},
     roles.Work.TRANSACT: {"burst": 10, "pause_ms": 350},
-    roles.Work.COPY: {"pause_ms": 1500},
+    roles.Work.COPY: {"pause_ms": 1500, "java": {"max.poll.records": "10000"}},
 }
 _ENGINE = {"replication": {"session_ms": 30_000, "watch_interval_ms": 2000}}
 _BROKERS = {
