@@ -11,7 +11,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 _ABORTS_EVERY = 5
 _BURSTS_IN_TRANSACTION = 3
-_MOST_COPIES = 10_000  # In one transaction.
+_MAX_COPIES = 10_000  # In one transaction.
 _PRINT_SECONDS = 0.05
 
 
@@ -119,7 +119,7 @@ class Member:
         producer = self._transactional()
         consumer = self._subscribed({"enable.auto.commit": False})
         while True:
-            messages = [message for message in consumer.consume(_MOST_COPIES, 0.1) if self._is_record(message)]
+            messages = [message for message in consumer.consume(_MAX_COPIES, 0.1) if self._is_record(message)]
             if not messages:
                 continue
             try:
