@@ -98,18 +98,11 @@ def test_metadata_show_the_gateway_the_first_ids_and_no_epoch(version):
     assert route.active_brokers[1] == ("real", 9092)
 
 
-@pytest.mark.parametrize(
-    ("software", "topics", "generation", "ports"),
-    [
-        ("apache-kafka-java 4.1.2", [], 2, {1: 9193, 7: 9194}),
-        ("apache-kafka-java 4.1.2", None, 2, {1: 9193}),
-        ("apache-kafka-java 4.1.2", [], 1, {1: 9193}),
-        ("librdkafka 2.16.0", [], 2, {1: 9193}),
-    ],
-)
-def test_an_admin_client_of_java_still_finds_a_leader_of_the_other_cluster(software, topics, generation, ports):
+@pytest.mark.parametrize("version", [0, 12])
+@pytest.mark.parametrize(("generation", "ports"), [(1, {1: 9193}), (2, {1: 9193, 7: 9194})])
+def test_no_broker_id_vanishes_in_a_switchover(version, generation, ports):
     route = route_with(broker_ports={1: 9193, 7: 9194}, generation=generation)
-    got = Talk(route, MetadataRequest(topics=topics), 12, _client(software)).respond(_metadata()).got(MetadataResponse)
+    got = Talk(route, MetadataRequest(topics=[]), version).respond(_metadata()).got(MetadataResponse)
     assert {one.node_id: one.port for one in got.brokers} == ports
     assert 7 not in route.active_brokers
 
@@ -457,15 +450,6 @@ def test_a_guest_reads_its_offsets_without_its_member_id(member, sent):
     asked = group.OffsetFetchRequest.OffsetFetchRequestGroup(group_id="g", member_id=member, member_epoch=4)
     (got,) = Talk(route_with(handovers=_handover()), group.OffsetFetchRequest(groups=[asked]), 9).sent.groups
     assert (got.member_id, got.member_epoch) == sent
-
-
-def test_a_guest_does_not_join_at_the_port_of_an_id_that_the_cluster_lacks():
-    route = route_with("SETTLING", handovers=_handover())
-    route.active_brokers[1] = ("real", 9092)
-    joining = group.JoinGroupRequest(group_id="g", member_id="guest")
-    got = Talk(route, joining, 7, Client("10.0.0.1", 7)).got(group.JoinGroupResponse)
-    assert (got.error_code, got.member_id, route.arrived_guests) == (Code.NOT_COORDINATOR, "guest", set())
-    assert Talk(route, joining, 7, Client("10.0.0.1", 1)).sent is not None
 
 
 @pytest.mark.parametrize("has_gone", [False, True])

@@ -14,8 +14,7 @@ _MAX_REPORTED_CLIENTS = 2_000
 MAX_NAME_LENGTH = 300
 
 # Beginnings of `Client.software`.
-JAVA = "apache-kafka-java "
-FRANZ_GO = "kgo "
+_JAVA, _FRANZ_GO = "apache-kafka-java ", "kgo "
 
 
 class Client:
@@ -56,7 +55,7 @@ class Client:
     @property
     def may_be_librdkafka(self) -> bool:
         """Whether the client needs the precautions for librdkafka, whose wrappers choose any name."""
-        return not self.software.startswith((JAVA, FRANZ_GO))
+        return not self.software.startswith((_JAVA, _FRANZ_GO))
 
     def uses_group(self, group: str, member_id: str) -> None:
         """Register a group, and the member id if there is one."""

@@ -12,7 +12,7 @@ from kafka.protocol.admin.cluster import DescribeClusterResponse
 from kafka.protocol.metadata.find_coordinator import FindCoordinatorResponse
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 
-from clusterlink_engine.gateway.clients import JAVA, Client
+from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Frame, RefusalError, Request, Send
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.printable import printable
@@ -56,20 +56,18 @@ def _shown(route: RouteView, broker_id: int, entry: Any) -> bool:
     return port is not None
 
 
-def metadata(request: Request, route: RouteView, client: Client) -> Exchange:
+def metadata(request: Request, route: RouteView, _: Client) -> Exchange:
     """Translate Metadata."""
     frame: Frame = request.frame
-    wants_only_brokers = False
     if request.version >= _TOPIC_IDS_SINCE:
         asked = request.decode(MetadataRequest)
-        wants_only_brokers = asked.topics == []  # None means all topics.
         for topic in asked.topics or ():
             topic.topic_id = route.active_ids.get(topic.topic_id, topic.topic_id)
         frame = request.with_body(asked)
     response = request.decode_response(MetadataResponse, (yield Send(frame)))
     if request.version >= _CLUSTER_ID_SINCE:
         _learn(route, response.cluster_id, response.brokers)
-    if wants_only_brokers and route.generation > 1 and client.software.startswith(JAVA):
+    if route.generation > 1:
         _add_former_brokers(route, response)
     response.brokers = [broker for broker in response.brokers if _shown(route, broker.node_id, broker)]
     response.cluster_id = route.orders.cluster_id
@@ -83,8 +81,8 @@ def metadata(request: Request, route: RouteView, client: Client) -> Exchange:
 def _add_former_brokers(route: RouteView, response: Any) -> None:
     """List the ids that the active cluster lacks. Their ports lead to any broker, which says that it is not the leader.
 
-    Java's admin client remembers leaders, and waits for one that is not listed until its time limit (KAFKA-20673). Kafka
-    Streams would then stand still for a minute in each rebalance.
+    Clients cope badly with an id that vanishes. librdkafka fails the transaction that uses it, and can hang in the abort.
+    Java's admin client waits for it (KAFKA-20673), so Kafka Streams stands still. franz-go interrupts its join.
     """
     missing = set(route.orders.broker_ports) - {broker.node_id for broker in response.brokers}
     response.brokers = [

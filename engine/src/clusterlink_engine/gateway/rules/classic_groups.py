@@ -54,11 +54,6 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
     known_id = message.member_id
     guest = known_id or route.restarted_guest(message.group_id, message.group_instance_id)
     if route.handover_of(message.group_id, guest) is not None:
-        if client.broker_id is not None and client.broker_id not in route.active_brokers:
-            # Its port may lead to the coordinator by chance. But franz-go ends the connection when it misses the id.
-            return request.response(
-                JoinGroupResponse(error_code=Code.NOT_COORDINATOR, protocol_name="", member_id=known_id)
-            )
         message.member_id = ""
         if request.version >= _MEMBER_ID_REQUIRED_SINCE and not message.group_instance_id:
             # The gateway gets the id, because librdkafka drops its partitions when it sees MEMBER_ID_REQUIRED.
