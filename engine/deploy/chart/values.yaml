@@ -175,7 +175,8 @@ gatewayDefaults:
       # Whether to use TLS. It is always used if `caSecret` is set.
       enabled: false
       # Secret with the certificates of the trusted CAs: every key that ends with `.crt` or `.pem`.
-      # Default: the CAs in the image.
+      # The whole Secret is mounted, so it should have no private key. Default: the CAs in the
+      # image.
       caSecret: ""
   # Listener of the local cluster that clients use through the gateways. Default: the engine's, with
   # its TLS.
@@ -187,7 +188,8 @@ gatewayDefaults:
       # Whether to use TLS. It is always used if `caSecret` is set.
       enabled: false
       # Secret with the certificates of the trusted CAs: every key that ends with `.crt` or `.pem`.
-      # Default: the CAs in the image.
+      # The whole Secret is mounted, so it should have no private key. Default: the CAs in the
+      # image.
       caSecret: ""
   # Further settings, with the names of `gateway.toml`, for example
   # `limits: {max_connections: 10000}`. They override those that the chart makes.

@@ -282,7 +282,7 @@ class UpstreamTls(Values):
 
     ca_secret: str = ""
     """Secret with the certificates of the trusted CAs: every key that ends with `.crt` or `.pem`.
-    Default: the CAs in the image."""
+    The whole Secret is mounted, so it should have no private key. Default: the CAs in the image."""
 
 
 class RemoteUpstream(Values):
