@@ -4,6 +4,7 @@ import asyncio
 import logging
 import ssl
 from contextlib import asynccontextmanager, suppress
+from unittest.mock import Mock
 
 import pytest
 from kafka.protocol.consumer import fetch, group, offsets
@@ -11,6 +12,8 @@ from kafka.protocol.metadata.metadata import MetadataResponse
 from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 from clusterlink_engine.devkit.ports import free_port
+from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.gateway.process import serve
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings, ListenerTls
 from clusterlink_engine.settings_errors import first_problem
@@ -317,6 +320,16 @@ async def test_a_route_that_was_created_again_for_other_clusters_ends_all_connec
         scene.gateway.route.active_brokers[1] = ("127.0.0.1", 1)
         await scene.follow(active_cluster_id="third")
         assert (await _read(reader), scene.gateway.route.active_brokers) == (None, {})
+
+
+@_runs
+async def test_a_second_start_fails_at_the_port_before_it_can_replace_the_first():
+    async with _scene() as scene:
+        settings, channel = GatewaySettings(route="r", listen=f"127.0.0.1:{scene.port}"), Mock()
+        with pytest.raises(InvalidArgumentError, match="Cannot listen"):
+            await asyncio.to_thread(serve, settings, channel, print)
+        assert not channel.unary_unary.return_value.mock_calls
+        assert await _read((await scene.client(WRITE))[0]) is not None
 
 
 def test_a_client_certificate_for_the_brokers_is_refused():

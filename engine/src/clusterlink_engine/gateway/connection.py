@@ -345,7 +345,9 @@ class Connection(asyncio.Protocol):
             self._address = await self._owner.upstreams.connect(self._broker, self.client.broker_id)
         except OSError as error:
             self._connecting = None
-            self.close(f"cannot connect to its broker: {error or 'there was no response'}")
+            self.close(
+                f"cannot connect to its broker: {str(error) or 'there was no response; check the use of TLS in the settings'}"
+            )
         else:
             self._connecting = None
             self._go_on()

@@ -54,6 +54,8 @@ class _Process:
         self._gateway = Gateway(settings)
 
     async def run(self) -> None:
+        # Before the first report, because it would replace a running gateway of the same name.
+        await self._gateway.check_port()
         following = asyncio.create_task(self._follow())
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, following.cancel)

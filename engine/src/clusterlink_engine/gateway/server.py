@@ -55,6 +55,14 @@ class Gateway:
         self._watching: asyncio.Task[None] | None = None
         self._tls_connections = 0
 
+    async def check_port(self) -> None:
+        """Try the bootstrap port, without accepting a client.
+
+        Raises:
+            InvalidArgumentError: The gateway cannot listen there.
+        """
+        (await self._listen(None, 0, is_serving=False)).close()
+
     async def follow(self, orders: v1.GatewayOrders) -> None:
         """Apply new orders.
 
@@ -133,11 +141,11 @@ class Gateway:
         if route.orders.phase != v1.ROUTE_PHASE_READY and self._reported != (route.confirms, len(route.arrived_guests)):
             self.news.set()
 
-    async def _listen(self, broker_id: int | None, offset: int) -> asyncio.Server:
+    async def _listen(self, broker_id: int | None, offset: int, *, is_serving: bool = True) -> asyncio.Server:
         host, port = parse_address(self._settings.listen)
         try:
             return await asyncio.get_running_loop().create_server(
-                partial(self._accept, broker_id), host, port + offset, backlog=_BACKLOG
+                partial(self._accept, broker_id), host, port + offset, backlog=_BACKLOG, start_serving=is_serving
             )
         except (OSError, OverflowError) as error:
             use = "bootstrapping" if broker_id is None else f"broker {broker_id}"

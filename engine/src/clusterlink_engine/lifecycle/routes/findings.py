@@ -181,7 +181,7 @@ def of_gateways(route: Route, silent: Collection[str], overfull: Collection[str]
         yield Finding(
             "GATEWAY_SILENT",
             f"The gateway {quoted_name(name)} does not report to the engine, so it cannot hold its clients. Restart it. If "
-            "its process has certainly ended, name it as a dead gateway.",
+            "its process has certainly ended, name it as a dead gateway (--dead-gateway).",
         )
     for name in overfull:
         yield Finding(
