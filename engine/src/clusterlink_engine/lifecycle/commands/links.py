@@ -12,17 +12,12 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import (
     AlreadyExistsError,
-    AuthenticationFailedError,
-    BrokerRefusedError,
-    CertificateRefusedError,
     FailedPreconditionError,
     InvalidArgumentError,
-    KafkaError,
     LimitExceededError,
     Side,
-    UnsupportedClusterError,
-    WrongClusterError,
 )
+from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.recipients import new_recipient
@@ -32,25 +27,18 @@ from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
 from clusterlink_engine.model.topic_settings import synced_names
-from clusterlink_engine.preflight.cluster_identity import HOW_TO_TELL, is_local_cluster
-from clusterlink_engine.preflight.connectivity import require_a_broker
 from clusterlink_engine.preflight.link_check import LinkCheck
 from clusterlink_engine.preflight.permissions import Feature
 from clusterlink_engine.preflight.report import Check, Status
 from clusterlink_engine.preflight.resources import Routed
 from clusterlink_engine.printable import command_line, some_of
-from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
-from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 
 log = logging.getLogger(__name__)
-
-# Time limit for create and update to reach the remote cluster.
-_CONNECT_SECONDS = 10.0
 
 _CONTACTED = "The remote cluster accepted the connection. Permissions were not checked."
 _NOT_CONTACTED = (
@@ -58,7 +46,6 @@ _NOT_CONTACTED = (
 )
 _NOT_REACHED = "The remote cluster could not be reached, so credentials and permissions were not checked."
 
-_BOOTSTRAP = "link.remote_cluster.bootstrap_servers"
 _SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_cluster.proxy"
 _CHANGEABLE = (
     "remote_cluster.bootstrap_servers",
@@ -96,6 +83,7 @@ class Links:
         self._local_worker = local_worker
         self._coordinator = coordinator
         self._local = local
+        self._contact = RemoteContact(local, preflight)
         self._limits = limits
         self._turns = CallerTurns()
 
@@ -137,7 +125,7 @@ class Links:
                 return wanted
             link = _link(
                 spec,
-                remote=await self._with_cluster_id(spec),
+                remote=await self._contact.with_cluster_id(spec),
                 link_id=uuid4().hex,
                 client_token=client_token,
                 producer_id=await partitions.init_producer_id(self._local),
@@ -244,10 +232,10 @@ class Links:
             KafkaError: The cluster rejects a request.
         """
         if stored is None or link.remote != stored.remote:
-            return link.model_copy(update={"remote": await self._with_cluster_id(link)}), _CONTACTED
+            return link.model_copy(update={"remote": await self._contact.with_cluster_id(link)}), _CONTACTED
         if not {_SASL, _TLS, _PROXY}.intersection(fields):
             return link, _NOT_CONTACTED
-        return link, _CONTACTED if await self._try_credentials(link) else _NOT_REACHED
+        return link, _CONTACTED if await self._contact.try_credentials(link) else _NOT_REACHED
 
     async def pause(self, name: str) -> Link:
         """Pause all mirror topics of a link. This has no effect if the link is paused."""
@@ -377,86 +365,6 @@ class Links:
                     field=secret.request,
                     reason="NO_STATE_KEY",
                 )
-
-    async def _with_cluster_id(self, spec: LinkSpec) -> RemoteCluster:
-        """Contact the remote cluster, and return its description with the cluster id.
-
-        Raises:
-            FailedPreconditionError: The cluster cannot be reached, or is the wrong one.
-            KafkaError: The cluster rejects a request.
-        """
-        remote = spec.remote
-        cluster = open_remote(remote, spec.config, _CONNECT_SECONDS / 2)
-        try:
-            async with asyncio.timeout(_CONNECT_SECONDS):
-                metadata = await cluster.metadata([])
-                (await cluster.capabilities()).require(Use.SOURCE)
-                await require_a_broker(cluster, metadata, _BOOTSTRAP)
-                if not spec.topic_prefix:
-                    await self._check_is_another(cluster)
-        except WrongClusterError as error:
-            raise FailedPreconditionError(
-                str(error), field="link.remote_cluster.cluster_id", reason="WRONG_CLUSTER"
-            ) from error
-        except UnsupportedClusterError as error:
-            raise FailedPreconditionError(str(error), field=_BOOTSTRAP, reason=error.reason) from error
-        except TimeoutError as error:
-            raise FailedPreconditionError(
-                f"The remote cluster at {', '.join(remote.bootstrap_servers)} did not respond within {_CONNECT_SECONDS:g} s.",
-                field=_BOOTSTRAP,
-                reason="TIMEOUT_ERROR",
-            ) from error
-        except BrokerRefusedError:
-            raise
-        except AuthenticationFailedError as error:
-            raise FailedPreconditionError(
-                f"The remote cluster cannot be used: {error}",
-                field=f"link.remote_cluster.{'tls' if isinstance(error, CertificateRefusedError) else 'sasl'}",
-                reason=error.reason,
-            ) from error
-        except KafkaError as error:
-            raise FailedPreconditionError(
-                f"The remote cluster cannot be reached: {error}", field=_BOOTSTRAP, reason=error.reason
-            ) from error
-        finally:
-            cluster.close()
-        return remote.model_copy(update={"cluster_id": metadata.cluster_id})
-
-    async def _try_credentials(self, link: Link) -> bool:
-        """Try the credentials that a link has already, and return whether the remote cluster has responded.
-
-        Existing connections outlive a password, so the link may seem to work. A cluster that does not respond is no
-        error, because nothing changes.
-
-        Raises:
-            FailedPreconditionError: The cluster refuses the credentials.
-        """
-        try:
-            await self._with_cluster_id(link)
-        except FailedPreconditionError as error:
-            if isinstance(error.__cause__, AuthenticationFailedError):
-                raise
-        except KafkaError as error:
-            log.info("the credentials of link %s were not tried: %s", link.name, error)
-        else:
-            return True
-        return False
-
-    async def _check_is_another(self, remote: Cluster) -> None:
-        is_local = await is_local_cluster(self._local, remote, self._preflight.state_topic)
-        if is_local is None:
-            raise FailedPreconditionError(
-                f"The remote cluster may be the local cluster: {HOW_TO_TELL}.",
-                field=_BOOTSTRAP,
-                reason="SAME_CLUSTER",
-            )
-        if is_local:
-            raise FailedPreconditionError(
-                "The remote cluster is the local cluster, so each mirror topic would have the name of its source. Use other "
-                "bootstrap servers, or set `topic_prefix`.",
-                field=_BOOTSTRAP,
-                reason="SAME_CLUSTER",
-            )
 
 
 def _check_mode(link: Link, wanted: LinkMode) -> None:

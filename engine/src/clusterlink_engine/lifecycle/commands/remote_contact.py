@@ -1,0 +1,116 @@
+"""Contact the remote cluster of a link that is created or changed, and explain why it cannot be used."""
+
+import asyncio
+import logging
+
+from clusterlink_engine.errors import (
+    AuthenticationFailedError,
+    BrokerRefusedError,
+    CertificateRefusedError,
+    FailedPreconditionError,
+    KafkaError,
+    UnsupportedClusterError,
+    WrongClusterError,
+)
+from clusterlink_engine.model.resources import Link, LinkSpec, RemoteCluster
+from clusterlink_engine.preflight.cluster_identity import HOW_TO_TELL, is_local_cluster
+from clusterlink_engine.preflight.connectivity import require_a_broker
+from clusterlink_engine.preflight.link_check import LinkCheck
+from clusterlink_engine.runtime.link import open_remote
+from clusterlink_engine.wire.capabilities import Use
+from clusterlink_engine.wire.cluster import Cluster
+
+log = logging.getLogger(__name__)
+
+# Time limit for create and update to reach the remote cluster.
+_CONNECT_SECONDS = 10.0
+
+_BOOTSTRAP = "link.remote_cluster.bootstrap_servers"
+
+
+class RemoteContact:
+    """Short connections to remote clusters. The local cluster and its state topic show whether one is the local one."""
+
+    def __init__(self, local: Cluster, preflight: LinkCheck) -> None:
+        self._local = local
+        self._preflight = preflight
+
+    async def with_cluster_id(self, spec: LinkSpec) -> RemoteCluster:
+        """Contact the remote cluster, and return its description with the cluster id.
+
+        Raises:
+            FailedPreconditionError: The cluster cannot be reached, or is the wrong one.
+            KafkaError: The cluster rejects a request.
+        """
+        remote = spec.remote
+        cluster = open_remote(remote, spec.config, _CONNECT_SECONDS / 2)
+        try:
+            async with asyncio.timeout(_CONNECT_SECONDS):
+                metadata = await cluster.metadata([])
+                (await cluster.capabilities()).require(Use.SOURCE)
+                await require_a_broker(cluster, metadata, _BOOTSTRAP)
+                if not spec.topic_prefix:
+                    await self._check_is_another(cluster)
+        except WrongClusterError as error:
+            raise FailedPreconditionError(
+                str(error), field="link.remote_cluster.cluster_id", reason="WRONG_CLUSTER"
+            ) from error
+        except UnsupportedClusterError as error:
+            raise FailedPreconditionError(str(error), field=_BOOTSTRAP, reason=error.reason) from error
+        except TimeoutError as error:
+            raise FailedPreconditionError(
+                f"The remote cluster at {', '.join(remote.bootstrap_servers)} did not respond within {_CONNECT_SECONDS:g} s.",
+                field=_BOOTSTRAP,
+                reason="TIMEOUT_ERROR",
+            ) from error
+        except BrokerRefusedError:
+            raise
+        except AuthenticationFailedError as error:
+            raise FailedPreconditionError(
+                f"The remote cluster cannot be used: {error}",
+                field=f"link.remote_cluster.{'tls' if isinstance(error, CertificateRefusedError) else 'sasl'}",
+                reason=error.reason,
+            ) from error
+        except KafkaError as error:
+            raise FailedPreconditionError(
+                f"The remote cluster cannot be reached: {error}", field=_BOOTSTRAP, reason=error.reason
+            ) from error
+        finally:
+            cluster.close()
+        return remote.model_copy(update={"cluster_id": metadata.cluster_id})
+
+    async def try_credentials(self, link: Link) -> bool:
+        """Try the credentials that a link has already, and return whether the remote cluster has responded.
+
+        Existing connections outlive a password, so the link may seem to work. A cluster that does not respond is no
+        error, because nothing changes.
+
+        Raises:
+            FailedPreconditionError: The cluster refuses the credentials.
+        """
+        try:
+            await self.with_cluster_id(link)
+        except FailedPreconditionError as error:
+            if isinstance(error.__cause__, AuthenticationFailedError):
+                raise
+        except KafkaError as error:
+            log.info("the credentials of link %s were not tried: %s", link.name, error)
+        else:
+            return True
+        return False
+
+    async def _check_is_another(self, remote: Cluster) -> None:
+        is_local = await is_local_cluster(self._local, remote, self._preflight.state_topic)
+        if is_local is None:
+            raise FailedPreconditionError(
+                f"The remote cluster may be the local cluster: {HOW_TO_TELL}.",
+                field=_BOOTSTRAP,
+                reason="SAME_CLUSTER",
+            )
+        if is_local:
+            raise FailedPreconditionError(
+                "The remote cluster is the local cluster, so each mirror topic would have the name of its source. Use other "
+                "bootstrap servers, or set `topic_prefix`.",
+                field=_BOOTSTRAP,
+                reason="SAME_CLUSTER",
+            )
