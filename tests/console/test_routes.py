@@ -100,7 +100,7 @@ async def test_a_silent_gateway_and_bypassing_clients_stand_out(browser):
         browser.click("Overview")
         browser.wait_for("1 of 2 silent")
         assert _texts(browser, ".verdict h2") == ["A gateway of route apps is silent"]
-        assert "not copied yet" not in browser.text, "the lag of a healthy link is no risk"
+        assert "not copied yet" not in browser.text, "the lag of a healthy link must not be shown as a problem"
         assert "missing" not in browser.text
         _check_phone(browser)
         browser.click("dr")

@@ -88,6 +88,7 @@ class Member:
         turns = self._turns()
         start = time.monotonic()
         for turn in turns:
+            # This sets the rate of the load. After a pause the writer catches up.
             time.sleep(max(0, start + turn * self.pause - time.monotonic()))
             self._send(producer, report)
             producer.poll(0)
@@ -102,7 +103,7 @@ class Member:
                 producer.begin_transaction()
                 for _ in range(_BURSTS_IN_TRANSACTION):
                     self._send(producer, lambda _, message, sent=sent: sent.append(message))
-                    time.sleep(self.pause)
+                    time.sleep(self.pause)  # Keeps the transaction open, so that a switchover meets one.
                 if turn % _ABORTS_EVERY == _ABORTS_EVERY - 1:
                     producer.flush()
                     _retried(producer.abort_transaction)
@@ -138,7 +139,7 @@ class Member:
             else:
                 for message in messages:
                     self.say_record("read", message)
-            time.sleep(self.pause)
+            time.sleep(self.pause)  # Limits the rate of transactions, which would otherwise fill the cores.
 
     def subscribe(self):
         self._read(self._subscribed({}))
@@ -209,5 +210,5 @@ if __name__ == "__main__":
     for path in sys.argv[1:]:
         threading.Thread(target=Member(path, events).run).start()
     while True:
-        time.sleep(_PRINT_SECONDS)
+        time.sleep(_PRINT_SECONDS)  # Lets records gather into runs, because a line for each would be millions.
         events.print()
