@@ -10,6 +10,7 @@ from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.problems import find
 from clusterlink_engine.api.route_problems import STUCK_MS, of_route
 from clusterlink_engine.cli import main, status
+from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.status.overview import Snapshot
 from clusterlink_engine.model.resources import Phase, Stop
 from clusterlink_engine.model.routes import HOLDING_WRITES, RoutePhase
@@ -99,3 +100,12 @@ def test_the_command_shows_routes_and_their_problems(capsys):
         "producers for 2 s: a transaction is open."
     ) in text
     assert "ROUTE LINK ADDRESS ACTIVE PHASE GATEWAYS apps dr kafka.example:9192 remote HOLDING 2 (1 silent)" in text
+
+
+def test_a_gateway_that_cannot_connect_is_a_problem_unless_its_report_is_old():
+    unusable = {Side.REMOTE: {"gateway-0": "of TLS"}, Side.LOCAL: {"gateway-0": "of a port"}}
+    active, target = of_route(route_now()._replace(unusable=unusable))
+    assert (active.severity, target.severity) == (v1.SEVERITY_STOPPED, v1.SEVERITY_DOUBTFUL)
+    assert active.reason.endswith("remote cluster: gateway-0. Their clients cannot work, because of TLS.")
+    old = route_now(silent=["gateway-0"])._replace(unusable=unusable)
+    assert [problem.code for problem in of_route(old)] == ["GATEWAY_SILENT"]

@@ -8,11 +8,13 @@ from unittest.mock import Mock
 
 import pytest
 from kafka.protocol.consumer import fetch, group, offsets
+from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kafka.protocol.metadata.metadata import MetadataResponse
 from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 from clusterlink_engine.devkit.ports import free_port
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.gateway.exchange import Request
 from clusterlink_engine.gateway.process import serve
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings, ListenerTls
@@ -21,6 +23,7 @@ from tests.support.certificates import Authority
 from tests.support.gateway import batch, frame_of, orders, produce
 
 WRITE = bytes(frame_of(produce(batch(5)), 9))
+_PROBE = bytes(Request.of(ApiVersionsRequest(version=0)).frame[4:])
 
 
 async def _read(reader):
@@ -41,7 +44,7 @@ class _Scene:
     """A gateway, and a broker that responds to Metadata, and to other requests with their own bytes.
 
     Attributes:
-        keys: API keys of all requests that the broker has got.
+        keys: API keys of all requests that the broker has got, except the one with which the gateway tries it.
     """
 
     def __init__(self, settings):
@@ -53,6 +56,9 @@ class _Scene:
     async def broker(self, reader, writer):
         self.writers.append(writer)
         while (request := await _read(reader)) is not None:
+            if request == _PROBE:
+                writer.write(frame_of(ApiVersionsResponse(), 0))
+                continue
             self.keys.append(int.from_bytes(request[:2]))
             if self.keys[-1] == MetadataResponse.API_KEY:
                 writer.write(frame_of(MetadataResponse(cluster_id="second"), int.from_bytes(request[2:4])))

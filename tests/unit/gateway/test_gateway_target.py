@@ -9,7 +9,7 @@ from kafka.protocol.metadata.metadata import MetadataResponse
 from kafka.protocol.sasl import SaslHandshakeResponse
 
 from clusterlink_engine.devkit.ports import free_port
-from clusterlink_engine.gateway.probe import NO_LOGIN, Target, problem_of
+from clusterlink_engine.gateway.probe import NO_LOGIN, Endpoint, problem_of
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.security import pem
@@ -59,21 +59,21 @@ async def _broker(port, *, mechanism=NO_LOGIN, cluster_id="target", advertised=N
 async def test_the_target_must_take_the_logins_of_the_clients(broker, mechanism, problem):
     port, dead = free_port(), free_port()
     async with _broker(port, **broker):
-        found = await problem_of(Target(((_HOST, port), (_HOST, dead)), None, "target", frozenset({mechanism})))
+        found = await problem_of(Endpoint(((_HOST, port), (_HOST, dead)), None, "target", frozenset({mechanism})))
     assert problem in found if problem else not found
 
 
 async def test_each_advertised_address_must_be_reachable():
     port, dead = free_port(), free_port()
     async with _broker(port, advertised=dead):
-        found = await problem_of(Target(((_HOST, port),), None, "target", frozenset({NO_LOGIN})))
+        found = await problem_of(Endpoint(((_HOST, port),), None, "target", frozenset({NO_LOGIN})))
     assert f"there is no connection to {_HOST}:{dead}" in found
 
 
 async def test_tls_to_a_listener_without_it_is_a_problem():
     port, tls = free_port(), pem.client_context(TlsFiles().pems(), accept_any_server_name=False)
     async with _broker(port):
-        assert "there is no connection" in await problem_of(Target(((_HOST, port),), tls, "target", frozenset()))
+        assert "there is no connection" in await problem_of(Endpoint(((_HOST, port),), tls, "target", frozenset()))
 
 
 async def test_a_preparation_is_confirmed_only_when_the_target_has_just_responded():

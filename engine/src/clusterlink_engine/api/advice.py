@@ -161,6 +161,12 @@ KINDS: Mapping[str, Kind] = {
         "with the same name if it has ended.",
         (Action.DESCRIBE_ROUTE,),
     ),
+    "GATEWAY_CANNOT_CONNECT": Kind(
+        "A gateway of route {} cannot connect to a cluster",
+        "Check that the cluster runs and that the gateway can reach it. Then check the addresses and the TLS settings in "
+        "the gateway's section remote_cluster or local_cluster.",
+        (Action.DESCRIBE_ROUTE,),
+    ),
     "NO_GATEWAY": Kind(
         "Route {} has no gateway any more",
         "Start a gateway. If all applications have left the route, delete it.",

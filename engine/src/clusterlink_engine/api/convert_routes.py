@@ -116,6 +116,7 @@ def report(message: v1.GatewayReport) -> GatewayReport:
         arrived_guests=frozenset(message.arrived_guests),
         pause_ms=message.pause_ms,
         target_problem=printable(message.target_problem),
+        active_problem=printable(message.active_problem),
     )
 
 

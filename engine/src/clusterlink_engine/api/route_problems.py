@@ -5,9 +5,10 @@ from typing import NamedTuple
 
 from clusterlink_engine.api.actions import Action
 from clusterlink_engine.api.advice import add_advice
+from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.model import switchovers
-from clusterlink_engine.model.routes import HOLDING_WRITES, Route, RoutePhase
+from clusterlink_engine.model.routes import HOLDING_WRITES, Route, RoutePhase, other_side
 from clusterlink_engine.printable import counted, duration, some_of
 from clusterlink_proto import v1
 
@@ -33,6 +34,7 @@ class RouteNow(NamedTuple):
         heard_at: Time of the latest report of each gateway that this leader has heard.
         connections: Number of connections in these reports.
         can_cancel: Whether a switchover runs that can be rolled back.
+        unusable: Why gateways cannot use a cluster, by its side and by gateway.
     """
 
     route: Route
@@ -41,6 +43,7 @@ class RouteNow(NamedTuple):
     heard_at: Mapping[str, int]
     connections: Mapping[str, int]
     can_cancel: bool
+    unusable: Mapping[Side, Mapping[str, str]] = {}
 
 
 def look(route: Route, gateways: Gateways, mirrors: switchovers.Mirrors, now: int) -> RouteNow:
@@ -52,12 +55,15 @@ def look(route: Route, gateways: Gateways, mirrors: switchovers.Mirrors, now: in
         {name: now - round(seconds * 1000) for name, seconds in gateways.ages(route).items()},
         {name: report.connections for name, report in gateways.reports(route).items()},
         switchovers.can_roll_back(route, mirrors),
+        {route.active: gateways.active_problems(route), other_side(route.active): gateways.target_problems(route)},
     )
 
 
 def of_route(now: RouteNow) -> list[v1.Problem]:
     """Return the problems of a route with their advice, the worst first."""
-    problems = sorted([*_of_switchover(now), *_of_gateways(now)], key=lambda problem: problem.severity)
+    problems = sorted(
+        [*_of_switchover(now), *_of_gateways(now), *_of_clusters(now)], key=lambda problem: problem.severity
+    )
     for problem in problems:
         problem.kind, problem.name, problem.link = "route", now.route.name, now.route.link
         add_advice(problem, [Action.CANCEL_SWITCHOVER] if now.can_cancel else [])
@@ -87,6 +93,18 @@ def _of_gateways(now: RouteNow) -> Iterator[v1.Problem]:
         severity = v1.SEVERITY_DOUBTFUL if working else v1.SEVERITY_STOPPED
         since = min(now.heard_at.get(name, 0) for name in silent)
         yield _problem("GATEWAY_SILENT", severity, "GATEWAY_SILENT", f"{subject} not report. {others}", since)
+
+
+def _of_clusters(now: RouteNow) -> Iterator[v1.Problem]:
+    for side, reasons in now.unusable.items():
+        if names := sorted(reasons.keys() - set(now.silent)):
+            severity, effect = (
+                (v1.SEVERITY_STOPPED, "Their clients cannot work")
+                if side is now.route.active
+                else (v1.SEVERITY_DOUBTFUL, "A switchover is refused")
+            )
+            reason = f"These gateways cannot use the {side} cluster: {some_of(names)}. {effect}, because {reasons[names[0]]}."
+            yield _problem("GATEWAY_CANNOT_CONNECT", severity, "GATEWAY_CANNOT_CONNECT", reason)
 
 
 def _of_switchover(now: RouteNow) -> Iterator[v1.Problem]:

@@ -1,4 +1,4 @@
-"""Try the cluster that is not active, so that no switchover sends clients where a gateway cannot follow.
+"""Try a cluster as a gateway's clients would reach it.
 
 A gateway has no login, so it checks only the connection and the offered SASL mechanisms. If some clients have no login
 either, it also checks the cluster id and every broker.
@@ -28,8 +28,8 @@ _BROKER_SECONDS = 5.0
 _MAX_RESPONSE_BYTES = 1024 * 1024
 
 
-class Target(NamedTuple):
-    """Cluster as a gateway reaches it, and the SASL mechanisms of the clients that would move there."""
+class Endpoint(NamedTuple):
+    """Cluster as a gateway reaches it, and the SASL mechanisms that it has to offer."""
 
     servers: tuple[Address, ...]
     tls: SSLContext | None
@@ -41,17 +41,17 @@ class _UnusableError(Exception):
     """Clients could not work there. The message is a clause about one broker."""
 
 
-async def problem_of(target: Target) -> str:
+async def problem_of(endpoint: Endpoint) -> str:
     """Return why clients could not work on a cluster. Empty if nothing speaks against it."""
-    problems = await all_of(_problem_at(server, target) for server in target.servers)
+    problems = await all_of(_problem_at(server, endpoint) for server in endpoint.servers)
     return problems[0] if problems and all(problems) else ""
 
 
-async def _problem_at(server: Address, target: Target) -> str:
+async def _problem_at(server: Address, endpoint: Endpoint) -> str:
     try:
-        await _try_logins(server, target.tls, target.mechanisms - {NO_LOGIN})
-        if NO_LOGIN in target.mechanisms:
-            await all_of(_try_logins(broker, target.tls, ()) for broker in await _brokers(server, target))
+        await _try_logins(server, endpoint.tls, endpoint.mechanisms - {NO_LOGIN})
+        if NO_LOGIN in endpoint.mechanisms:
+            await all_of(_try_logins(broker, endpoint.tls, ()) for broker in await _brokers(server, endpoint))
     except _UnusableError as error:
         return printable(str(error))
     return ""
@@ -67,13 +67,13 @@ async def _try_logins(broker: Address, tls: SSLContext | None, mechanisms: Colle
             raise _UnusableError(f"{format_address(*broker)} does not offer the login {mechanism}, which clients use")
 
 
-async def _brokers(server: Address, target: Target) -> Sequence[Address]:
-    async with _Talk.at(server, target.tls, "it may need a login, which some clients do not have") as talk:
+async def _brokers(server: Address, endpoint: Endpoint) -> Sequence[Address]:
+    async with _Talk.at(server, endpoint.tls, "it may need a login, which some clients do not have") as talk:
         asked = MetadataRequest(version=4, topics=[], allow_auto_topic_creation=False)
         response = await talk.ask(asked, MetadataResponse)
-    if target.cluster_id and response.cluster_id != target.cluster_id:
+    if endpoint.cluster_id and response.cluster_id != endpoint.cluster_id:
         raise _UnusableError(
-            f'{format_address(*server)} belongs to the cluster "{response.cluster_id}", not to "{target.cluster_id}"'
+            f'{format_address(*server)} belongs to the cluster "{response.cluster_id}", not to "{endpoint.cluster_id}"'
         )
     return [(broker.host, broker.port) for broker in response.brokers]
 

@@ -45,6 +45,7 @@ class RouteView:
         open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
         arrived_guests: See `v1.GatewayReport`.
         slow_heartbeats_until: Time by which all members of KIP-848 groups with a long interval have sent a heartbeat.
+        active_problem: See `v1.GatewayReport`.
         target_problem: See `v1.GatewayReport`.
         tried_attempt: Latest switchover in which the target was tried.
     """
@@ -67,7 +68,7 @@ class RouteView:
         self.handovers: dict[str, Handover] = {}
         self.arrived_guests: set[str] = set()
         self.slow_heartbeats_until = 0.0
-        self.target_problem = ""
+        self.active_problem = self.target_problem = ""
         self.tried_attempt = 0
         self._hurries_until = 0.0
         self._left: set[str] = set()
@@ -79,7 +80,7 @@ class RouteView:
     def follow(self, orders: v1.GatewayOrders) -> None:
         """Apply new orders. If they switch the route, all connections must be closed before any rule continues."""
         if self.is_switched_by(orders):
-            self.target_problem = ""
+            self.active_problem = self.target_problem = ""
             self.continued, self.open_transactions = set(), set()
             self.arrived_guests, self._left = self._left, set()
         if self.orders.phase == v1.ROUTE_PHASE_SETTLING or orders.generation != self.generation > 0:

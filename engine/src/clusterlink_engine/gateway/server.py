@@ -10,11 +10,11 @@ from time import monotonic
 from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.gateway.clients import Client, described
+from clusterlink_engine.gateway.cluster_watch import watch_clusters
 from clusterlink_engine.gateway.connection import FULL, Connection
-from clusterlink_engine.gateway.probe import Target
+from clusterlink_engine.gateway.probe import Endpoint
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
-from clusterlink_engine.gateway.target_watch import watch_target
 from clusterlink_engine.gateway.tls import FromClient
 from clusterlink_engine.gateway.upstream import Upstreams
 from clusterlink_proto import v1
@@ -79,8 +79,8 @@ class Gateway:
         self._holds_changed()
         self._ordered.set()
         if self._watching is None:
-            watch = watch_target(self.route, self._target, self._ordered, self.progressed)
-            self._watching = asyncio.create_task(watch, name="try the other cluster")
+            watch = watch_clusters(self.route, self._endpoints, self._ordered, self.progressed)
+            self._watching = asyncio.create_task(watch, name="try the clusters")
         advertised = parse_address(orders.advertise)[1]
         ports: dict[int | None, int] = {None: advertised}
         ports.update(orders.broker_ports.items())
@@ -106,6 +106,7 @@ class Gateway:
             has_more_clients=has_more,
             arrived_guests=sorted(self.route.arrived_guests),
             pause_ms=round(self.route.holds.pause_seconds * 1000),
+            active_problem=self.route.active_problem,
             target_problem=self.route.target_problem,
         )
 
@@ -165,8 +166,9 @@ class Gateway:
             log.warning("closed a connection before its TLS handshake: %s", FULL)
         return has_room
 
-    def _target(self) -> Target:
-        return self.upstreams.target(one.client.mechanism for one in self._connections if one.is_logged_in)
+    def _endpoints(self) -> tuple[Endpoint, Endpoint]:
+        mechanisms = (one.client.mechanism for one in self._connections if one.is_logged_in)
+        return self.upstreams.active, self.upstreams.target(mechanisms)
 
     def _limit_names(self) -> None:
         """Close the connections that have used the most names, while all of them together have too many."""

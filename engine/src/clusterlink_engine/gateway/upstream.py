@@ -6,7 +6,7 @@ import ssl
 from collections.abc import Iterable
 
 from clusterlink_engine.address import parse_address
-from clusterlink_engine.gateway.probe import Target
+from clusterlink_engine.gateway.probe import Endpoint
 from clusterlink_engine.gateway.route import Address, RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.gateway.tls import ToBroker
@@ -28,12 +28,23 @@ class Upstreams:
             if one.tls is not None
         }
 
-    def target(self, mechanisms: Iterable[str]) -> Target:
+    @property
+    def active(self) -> Endpoint:
+        """Cluster that the clients use."""
+        orders = self._route.orders
+        return self._endpoint(orders.active, orders.bootstrap_servers, orders.active_cluster_id, ())
+
+    def target(self, mechanisms: Iterable[str]) -> Endpoint:
         """Return the cluster that is not active, for clients with these SASL mechanisms."""
         orders = self._route.orders
         side = v1.ROUTE_SIDE_LOCAL if orders.active == v1.ROUTE_SIDE_REMOTE else v1.ROUTE_SIDE_REMOTE
-        servers = tuple(map(parse_address, self._settings[side].bootstrap_servers or orders.target_bootstrap_servers))
-        return Target(servers, self._contexts.get(side), orders.target_cluster_id, frozenset(mechanisms))
+        return self._endpoint(side, orders.target_bootstrap_servers, orders.target_cluster_id, mechanisms)
+
+    def _endpoint(
+        self, side: v1.RouteSide.ValueType, ordered: Iterable[str], cluster_id: str, mechanisms: Iterable[str]
+    ) -> Endpoint:
+        servers = tuple(map(parse_address, self._settings[side].bootstrap_servers or ordered))
+        return Endpoint(servers, self._contexts.get(side), cluster_id, frozenset(mechanisms))
 
     async def connect(self, protocol: asyncio.Protocol, broker_id: int | None) -> Address:
         """Connect to an active broker, and return its address. For an id with an unknown address, any broker is used.
@@ -41,16 +52,15 @@ class Upstreams:
         Raises:
             OSError: No broker accepts the connection.
         """
-        orders, brokers = self._route.orders, self._route.active_brokers
-        servers = self._settings[orders.active].bootstrap_servers or orders.bootstrap_servers
-        others = list({*map(parse_address, servers), *brokers.values()})
+        active, brokers = self.active, self._route.active_brokers
+        others = list({*active.servers, *brokers.values()})
         random.shuffle(others)
         known = brokers.get(broker_id) if broker_id is not None else None
         failure: OSError = ConnectionError("the cluster has no address")
         for host, port in [known] if known is not None else others:
             try:
                 async with asyncio.timeout(_CONNECT_SECONDS):
-                    await _open(protocol, host, port, self._contexts.get(orders.active))
+                    await _open(protocol, host, port, active.tls)
             except OSError as error:
                 failure = error
             else:

@@ -39,3 +39,4 @@ class GatewayReport:
     arrived_guests: frozenset[str] = frozenset()
     pause_ms: int = 0
     target_problem: str = ""
+    active_problem: str = ""

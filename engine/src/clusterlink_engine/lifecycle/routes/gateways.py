@@ -63,6 +63,10 @@ class Gateways:
         is_new, heard = self._clock() < self._began_at + _FINDING_SECONDS, self._heard(route)
         return [name for name in self.absent(route) if name in heard or not is_new]
 
+    def active_problems(self, route: Route) -> dict[str, str]:
+        """Return why gateways cannot connect to the active cluster, by gateway."""
+        return {report.name: report.active_problem for report in self._in_phase(route) if report.active_problem}
+
     def target_problems(self, route: Route) -> dict[str, str]:
         """Return why the clients of gateways could not work on the cluster that is not active, by gateway."""
         return {report.name: report.target_problem for report in self._in_phase(route) if report.target_problem}

@@ -2944,7 +2944,8 @@ class Problem(google.protobuf.message.Message):
     """Short name of the state, such as FAILED, or the error code of a task. Other values are SILENT for
     a link whose source does not respond, PARTLY_SILENT if this applies only to some partitions,
     PERMISSION_MISSING and LOGIN_REFUSED for a link, DETACHING and DELETING for a mirror topic, and WARNING and
-    PROCESS_GONE for the engine. A route has GATEWAY_SILENT, NO_GATEWAY, WARNING, or the phase of its switchover.
+    PROCESS_GONE for the engine. A route has GATEWAY_SILENT, GATEWAY_CANNOT_CONNECT, NO_GATEWAY, WARNING, or the
+    phase of its switchover.
     """
     reason: builtins.str
     """What happened."""
@@ -4326,6 +4327,7 @@ class GatewayReport(google.protobuf.message.Message):
     ARRIVED_GUESTS_FIELD_NUMBER: builtins.int
     PAUSE_MS_FIELD_NUMBER: builtins.int
     TARGET_PROBLEM_FIELD_NUMBER: builtins.int
+    ACTIVE_PROBLEM_FIELD_NUMBER: builtins.int
     route: builtins.str
     name: builtins.str
     """It stays the same after a restart, so that the new process replaces the old one."""
@@ -4349,6 +4351,8 @@ class GatewayReport(google.protobuf.message.Message):
     """Time for which the process has held requests in the attempt of its orders. 0 until it has released them."""
     target_problem: builtins.str
     """Why the clients of the process could not work on the cluster that is not active. Empty if it knows no reason."""
+    active_problem: builtins.str
+    """Why the process cannot connect to the active cluster. Empty if it can."""
     @property
     def clients(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RouteClient]: ...
     @property
@@ -4373,8 +4377,9 @@ class GatewayReport(google.protobuf.message.Message):
         arrived_guests: collections.abc.Iterable[builtins.str] | None = ...,
         pause_ms: builtins.int = ...,
         target_problem: builtins.str = ...,
+        active_problem: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "target_problem", b"target_problem", "wait_ms", b"wait_ms"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "active_problem", b"active_problem", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "target_problem", b"target_problem", "wait_ms", b"wait_ms"]) -> None: ...
 
 global___GatewayReport = GatewayReport
 
