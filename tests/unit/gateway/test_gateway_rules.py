@@ -81,6 +81,11 @@ def _commit_in_transaction(**fields):
     return txn.TxnOffsetCommitRequest(topics=[topic(name="t", partitions=partitions)], **fields)
 
 
+def _offsets(error=0):
+    """Return the response to the gateway's question whether its broker is the coordinator."""
+    return group.OffsetFetchResponse(error_code=error, topics=[])
+
+
 def _handover(**fields):
     return [v1.GroupHandover(group="g", guests=["guest"], **fields)]
 
@@ -414,7 +419,7 @@ def test_only_what_a_broker_has_accepted_is_reported():
 def test_a_classic_guest_commits_as_the_seat_and_joins_with_a_new_id():
     route = route_with("SETTLING", handovers=_handover(seat_member_id="seat", seat_generation=1))
     beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="guest"), 4)
-    assert beat.got(group.HeartbeatResponse).error_code == Code.REBALANCE_IN_PROGRESS
+    assert beat.respond(_offsets()).got(group.HeartbeatResponse).error_code == Code.REBALANCE_IN_PROGRESS
     sync = Talk(route, group.SyncGroupRequest(group_id="g", member_id="guest"), 5)
     assert sync.got(group.SyncGroupResponse).error_code == Code.REBALANCE_IN_PROGRESS
     committed = Talk(route, _commit(), 8).sent
@@ -463,19 +468,36 @@ def test_a_new_member_leaves_if_its_guest_has_not_learned_the_id(has_gone):
     assert not has_gone or talk.sent.member_id == "new"
 
 
+@pytest.mark.parametrize(
+    ("error", "classic"),
+    [
+        (Code.NOT_COORDINATOR, Code.NOT_COORDINATOR),
+        (Code.COORDINATOR_NOT_AVAILABLE, Code.COORDINATOR_NOT_AVAILABLE),
+        (Code.COORDINATOR_LOAD_IN_PROGRESS, Code.NONE),
+    ],
+)
+def test_a_guest_keeps_its_partitions_while_no_coordinator_can_store_its_offsets(error, classic):
+    route = route_with("SETTLING", handovers=_handover())
+    beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="guest"), 4).respond(_offsets(error))
+    assert beat.got(group.HeartbeatResponse).error_code == classic
+    route = route_with("SETTLING", handovers=_handover(uses_consumer_protocol=True))
+    got = Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4), 1).respond(_offsets(error)).got(Beaten)
+    assert (got.error_code, got.assignment) == (error, None)
+
+
 def test_a_static_guest_arrives_only_at_its_coordinator():
     route = route_with("SETTLING", handovers=_handover())
     joining = group.JoinGroupRequest(group_id="g", member_id="guest", group_instance_id="i")
-    wrong = Talk(route, joining, 7).respond(group.HeartbeatResponse(error_code=Code.NOT_COORDINATOR))
+    wrong = Talk(route, joining, 7).respond(_offsets(Code.NOT_COORDINATOR))
     assert (wrong.got(group.JoinGroupResponse).error_code, route.arrived_guests) == (Code.NOT_COORDINATOR, set())
-    join = Talk(route, joining, 7).respond(group.HeartbeatResponse(error_code=Code.UNKNOWN_MEMBER_ID))
+    join = Talk(route, joining, 7).respond(_offsets())
     assert (join.sent.member_id, route.arrived_guests) == ("", {"guest"})
 
 
 def test_a_static_guest_that_was_restarted_arrives_with_its_instance_id():
     route = route_with("SETTLING", handovers=_handover(instances={"i": "guest"}))
     joining = group.JoinGroupRequest(group_id="g", member_id="", group_instance_id="i")
-    join = Talk(route, joining, 7).respond(group.HeartbeatResponse(error_code=Code.UNKNOWN_MEMBER_ID))
+    join = Talk(route, joining, 7).respond(_offsets())
     assert (join.sent.member_id, route.arrived_guests) == ("", {"guest"})
     route = route_with("SETTLING", handovers=_handover(instances={"i": "guest"}, uses_consumer_protocol=True))
     assert Talk(route, Beat(group_id="g", member_id="new", member_epoch=0, instance_id="i"), 1).is_held
@@ -507,7 +529,7 @@ def test_a_guest_commits_in_a_transaction_only_during_the_handover(is_complete, 
 
 def test_a_guest_of_the_consumer_protocol_gives_up_its_partitions_before_any_member_joins():
     route = route_with("SETTLING", handovers=_handover(uses_consumer_protocol=True))
-    got = Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4), 1).got(Beaten)
+    got = Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4), 1).respond(_offsets()).got(Beaten)
     assert (got.member_epoch, got.assignment.topic_partitions, route.arrived_guests) == (4, [], set())
     committed = Talk(route, _commit(), 9).sent
     assert (committed.member_id, committed.generation_id_or_member_epoch) == ("", -1)
@@ -551,7 +573,8 @@ def test_a_guest_has_time_for_its_last_commit(software, first):
     beats = [
         Beat(group_id="g", member_id="guest", member_epoch=4, topic_partitions=owned) for owned in (None, [], None)
     ]
-    assert [Talk(route, beat, 1, client).got(Beaten).heartbeat_interval_ms for beat in beats] == [first, 300, 300]
+    talks = [Talk(route, beats[0], 1, client).respond(_offsets()), *(Talk(route, one, 1, client) for one in beats[1:])]
+    assert [talk.got(Beaten).heartbeat_interval_ms for talk in talks] == [first, 300, 300]
 
 
 def test_the_preparation_lasts_until_all_heartbeats_are_frequent():

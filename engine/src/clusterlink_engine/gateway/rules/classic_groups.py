@@ -4,8 +4,6 @@ The engine has joined the group on the new cluster: the seat. It does not join a
 until all guests have joined and the seat has left.
 """
 
-from collections.abc import Generator
-
 from kafka.protocol.consumer.group import (
     HeartbeatRequest,
     HeartbeatResponse,
@@ -18,20 +16,23 @@ from kafka.protocol.consumer.group import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Held, Reply, Request, Send
 from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.rules.commits import coordinator_error
 from clusterlink_engine.wire.error_codes import Code
 
 _MEMBER_ID_REQUIRED_SINCE = 4  # KIP-394.
 _SEVERAL_LEAVE_SINCE = 3
-_NO_COORDINATOR = (Code.NOT_COORDINATOR, Code.COORDINATOR_NOT_AVAILABLE, Code.COORDINATOR_LOAD_IN_PROGRESS)
 
 
 def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
     """Tell a guest to join again. The coordinator would not know it, so it would drop its partitions."""
     message = request.decode(HeartbeatRequest)
     if route.handover_of(message.group_id, message.member_id) is not None:
-        return request.response(HeartbeatResponse(error_code=Code.REBALANCE_IN_PROGRESS))
+        error = (yield from coordinator_error(message.group_id)) or Code.REBALANCE_IN_PROGRESS
+        # A coordinator that loads its groups accepts every heartbeat, and Java knows no other response to that.
+        is_loading = error == Code.COORDINATOR_LOAD_IN_PROGRESS
+        return request.response(HeartbeatResponse(error_code=Code.NONE if is_loading else error))
     frame = yield Send(request.frame)
     if request.decode_response(HeartbeatResponse, frame).error_code in (Code.NONE, Code.REBALANCE_IN_PROGRESS):
         client.uses_group(message.group_id, message.member_id)
@@ -62,7 +63,7 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
             if response.error_code != Code.MEMBER_ID_REQUIRED:
                 return frame
             message.member_id = response.member_id
-        elif error := (yield from _coordinator_error(message.group_id, guest)):
+        elif error := (yield from coordinator_error(message.group_id)):
             # This join gets no response before the seat leaves. So it must not count as arrived if it cannot succeed.
             return request.response(JoinGroupResponse(error_code=error, protocol_name="", member_id=known_id))
         route.arrived_guests.add(guest)
@@ -77,13 +78,6 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
     elif response.error_code in (Code.NONE, Code.MEMBER_ID_REQUIRED):
         client.uses_group(message.group_id, response.member_id)
     return frame
-
-
-def _coordinator_error(group: str, guest: str) -> Generator[Send, Frame, int]:
-    """Return why the broker cannot serve a group now, or 0 if it can."""
-    request = Request.of(HeartbeatRequest(version=1, group_id=group, member_id=guest))
-    error: int = request.decode_response(HeartbeatResponse, (yield Send(request.frame))).error_code
-    return error if error in _NO_COORDINATOR else Code.NONE
 
 
 def leave(request: Request, route: RouteView, client: Client) -> Exchange:

@@ -3,17 +3,24 @@
 So it stores its true position before it gives up a partition, and the next owner reads nothing twice.
 """
 
+from collections.abc import Generator
 from typing import Any
 
-from kafka.protocol.consumer.group import OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest
+from kafka.protocol.consumer.group import (
+    OffsetCommitRequest,
+    OffsetCommitResponse,
+    OffsetFetchRequest,
+    OffsetFetchResponse,
+)
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Held, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.addresses import NO_EPOCH
 from clusterlink_engine.wire.error_codes import Code
 
-_MEMBERS_IN_FETCH_SINCE = 9
+_GROUP_ERRORS_SINCE, _MEMBERS_IN_FETCH_SINCE = 2, 9
+_NO_COORDINATOR = (Code.NOT_COORDINATOR, Code.COORDINATOR_NOT_AVAILABLE, Code.COORDINATOR_LOAD_IN_PROGRESS)
 
 
 def remove_epochs(commit: Any) -> None:
@@ -26,6 +33,16 @@ def remove_epochs(commit: Any) -> None:
 def has_accepted(response: Any) -> bool:
     """Return whether a coordinator has stored any offset of a commit."""
     return any(not partition.error_code for topic in response.topics for partition in topic.partitions)
+
+
+def coordinator_error(group: str) -> Generator[Send, Frame, int]:
+    """Return why the broker of a connection cannot store offsets of a group now, or 0 if it can.
+
+    A guest is told to give up its partitions only if it can. Otherwise its last commit would be lost.
+    """
+    request = Request.of(OffsetFetchRequest(version=_GROUP_ERRORS_SINCE, group_id=group, topics=[]))
+    error: int = request.decode_response(OffsetFetchResponse, (yield Send(request.frame))).error_code
+    return error if error in _NO_COORDINATOR else Code.NONE
 
 
 def commit(request: Request, route: RouteView, client: Client) -> Exchange:

@@ -10,6 +10,7 @@ from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import WAIT, Exchange, Held, Request, Send
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.rules.commits import coordinator_error
 from clusterlink_engine.wire.error_codes import Code
 
 _SHORT_INTERVAL_MS = 300
@@ -32,6 +33,8 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
             route.arrived_guests.add(message.member_id)
         if message.member_epoch != _JOINING:
             client.has_partitions = message.member_id not in route.arrived_guests
+            if client.has_partitions and (error := (yield from coordinator_error(message.group_id))):
+                return request.response(ConsumerGroupHeartbeatResponse(error_code=error))
             return request.response(_without_partitions(message, client))
     while (joined := route.handovers.get(message.group_id)) is not None and not joined.is_complete:
         yield WAIT
