@@ -5,6 +5,8 @@ BIN := .venv/bin
 WORKERS ?= 3
 # In the order of tests/conftest.py: xdist itself would leave the long tests that are alone in their files for the end.
 SIDE_BY_SIDE = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+# REQUIRE_PROGRAMS=1 fails the tests that would be skipped on this machine, as CI does.
+SKIPS = $(if $(filter-out 0,$(REQUIRE_PROGRAMS)),--require-programs)
 FAST = tests/unit tests/transcript tests/compatibility
 export PYTHONDONTWRITEBYTECODE :=
 # Compiled when the engine is installed, if there is a C compiler.
@@ -23,7 +25,7 @@ $(error MODULES is "$(MODULES)"; set it to compiled or python)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup compile check fix test-fast test test-all demo bench docs proto lock release clean
+.PHONY: help setup compile check fix test-tools test-fast test test-all demo bench docs proto lock release clean
 
 help: ## Shows this list.
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 20
@@ -61,14 +63,17 @@ fix: setup ## Formats, and corrects what the linter can correct.
 	$(BIN)/ruff format .
 	$(BIN)/ruff check .
 
+test-tools: setup ## Installs the programs that tests need, from Debian and conda-forge; needs micromamba.
+	$(BIN)/python -m tests.support.install_programs
+
 test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compiler, in a minute.
-	$(BIN)/pytest -q -m "not (slow or lengthy or kafka or terraform)" -n $(WORKERS) $(FAST) $(ARGS)
+	$(BIN)/pytest -q -m "not (slow or lengthy or kafka or terraform)" -n $(WORKERS) $(SKIPS) $(FAST) $(ARGS)
 
 test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
-	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(ARGS)
+	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(SKIPS) $(ARGS)
 
-test-all: setup $(ENGINE) ## Runs all tests, the slow ones too.
-	$(PYTEST) $(SIDE_BY_SIDE) $(ARGS)
+test-all: setup $(ENGINE) ## Runs all tests, the slow ones too; SHARD=2/16 runs the second of 16 parts.
+	$(PYTEST) $(SIDE_BY_SIDE) $(SKIPS) $(if $(SHARD),--shard="$(SHARD)") $(ARGS)
 
 demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirror in about a minute; ARGS=--switchover moves running clients.
 	$(BIN)/clusterlink demo $(ARGS)
