@@ -67,10 +67,7 @@ def resident() -> Iterator[ResidentProvider]:
 @pytest.fixture(scope="session")
 def binary() -> str:
     """Return the path of a Terraform with actions and `terraform query`."""
-    found = find_binary((1, 14))
-    if not found:
-        pytest.skip("this needs Terraform 1.14 or newer: set CLUSTERLINK_TEST_TERRAFORM to its path")
-    return found
+    return find_binary((1, 14))
 
 
 @pytest.fixture

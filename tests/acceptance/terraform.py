@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from clusterlink_provider.install import launcher
+from tests.support import programs
 
 _TIMEOUT_SECONDS = 180
 _HEADER = """
@@ -72,13 +73,11 @@ def program() -> Program:
 
 
 def find_binary(least: tuple[int, int]) -> str:
-    """Return a Terraform of at least this version, from CLUSTERLINK_TEST_TERRAFORM or the path.
-
-    An empty text means that there is none.
-    """
+    """Return a Terraform of at least this version, from CLUSTERLINK_TEST_TERRAFORM, the path or `make test-tools`."""
     others = filter(shutil.which, os.environ.get("CLUSTERLINK_TEST_TERRAFORM", "").split(os.pathsep))
     known = [*map(describe, others), program()]
-    return next((found.path for found in known if not found.is_opentofu and found.version >= least), "")
+    suitable = [found.path for found in known if not found.is_opentofu and found.version >= least]
+    return suitable[0] if suitable else programs.require("terraform-with-actions")
 
 
 def tells_apply_from_plan() -> bool:
@@ -94,7 +93,7 @@ def require_generated_configuration() -> None:
     """
     found = program()
     if not found.is_opentofu and (1, 16, 0) <= found.version < (1, 16, 3):
-        pytest.skip("Terraform 1.16.0 to 1.16.2 look for the provider in the wrong namespace")
+        pytest.skip("not applicable: Terraform 1.16.0 to 1.16.2 look for the provider in the wrong namespace")
 
 
 def install_provider(root: Path, python: str = sys.executable) -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.terraform import Terraform, program
+from tests.support import programs
 from tests.support.fake_engine import FakeEngine
 
 _EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "terraform"
@@ -14,7 +15,7 @@ _EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "terraform"
 
 def test_a_configuration_is_tested_with_a_mocked_provider(terraform_of_fake: Terraform) -> None:
     if program().is_opentofu:
-        pytest.skip("OpenTofu has no mock files")
+        pytest.skip("not applicable: OpenTofu has no mock files")
     place = terraform_of_fake.directory
     shutil.copytree(_EXAMPLES / "testing", place, dirs_exist_ok=True)
     terraform_of_fake.run("init", "-no-color")
@@ -44,8 +45,7 @@ resource "clusterlink_link" "{name}" {{
 def test_the_policy_forbids_links_without_tls(
     terraform_of_fake: Terraform, fake_engine: FakeEngine, command: str
 ) -> None:
-    if shutil.which(command.split()[0]) is None:
-        pytest.skip(f"{command.split()[0]} is not installed")
+    programs.require(command.split()[0])
     terraform = terraform_of_fake
     shutil.copytree(_EXAMPLES / "policy/policy", terraform.directory / "policy")
 

@@ -214,7 +214,7 @@ def results(request, _secured_clusters, log_directory):
 @pytest.mark.parametrize("cell", _CELLS)
 def test_work_gets_done_or_status_names_the_cause(results, cell):
     if cell not in results:
-        pytest.skip("the engine does not send this request to this cluster in this scene")
+        pytest.skip("not applicable: the engine does not send this request to this cluster in this scene")
     log.info("%s: %s", "-".join(cell), results[cell].result())
 
 

@@ -1,7 +1,6 @@
 """The tutorial in the Compose file, as it is written: each command, with exactly the settings of the services."""
 
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -26,7 +25,7 @@ pytestmark = pytest.mark.slow
 _OF_THE_PLACE = ("LISTENERS", "QUORUM", "PROTOCOL_MAP", "HEAP_OPTS")
 
 
-@pytest.mark.skipif(shutil.which("docker-compose") is None, reason="docker-compose is not on the path")
+@pytest.mark.needs("docker-compose")
 @pytest.mark.parametrize("files", [[FILE], [FILE, SWITCHOVER_FILE]], ids=lambda files: files[-1].name)
 def test_compose_accepts_the_file(files: list[Path]) -> None:
     command = ["docker-compose", *(f"--file={file}" for file in files), "config", "--quiet"]

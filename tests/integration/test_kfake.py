@@ -11,7 +11,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import groups, produce, sources, topics
+from tests.support import groups, produce, programs, sources, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -30,9 +30,7 @@ _MODULES = (
 @pytest.fixture(scope="module")
 def kfake(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     """Provide a cluster of three brokers on loopback."""
-    go = shutil.which("go")
-    if go is None:
-        pytest.skip("needs Go (Debian's package golang-go)")
+    go = programs.require("go")
     directory = tmp_path_factory.mktemp("kfake")
     shutil.copy(Path(__file__).with_name("kfake") / "main.go", directory)
     for step in (["mod", "init", "kfake"], ["get", *_MODULES], ["build", "-o", "kfake", "."]):

@@ -150,11 +150,10 @@ def _formats(cluster: KafkaCluster, topic: str) -> set[int]:
     return {batch[16] for _, batch in raw.split(data)}
 
 
+@pytest.mark.parametrize("old", ["2.4", "2.7-without-sessions"], indirect=True)  # Later versions have all requests.
 def test_a_reverse_needs_a_remote_cluster_that_can_be_a_destination(
     old: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
-    if old.version >= "2.8":
-        pytest.skip("this version has all requests")
     topics.create(old.bootstrap_servers, topic_name)
     engine = _linked(start_engine, old, topic_name, mode=v1.LINK_MODE_BIDIRECTIONAL)
     assert "Kafka 2.8" in " ".join(engine.run("link", "check", "link", code=1).stdout.split())

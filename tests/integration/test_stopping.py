@@ -14,7 +14,7 @@ from tests.support import produce, raw, reading, sources, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal, caught_up
 from tests.support.mirrored import PARTITIONS, StartEngine, mirrored, refused, write
-from tests.support.points import around, in_part
+from tests.support.points import around
 from tests.support.waiting import wait_until
 
 
@@ -205,8 +205,17 @@ def test_a_failover_while_the_source_is_dead(
     write(destination_cluster, topic_name, 4)
 
 
-@pytest.mark.parametrize("point", in_part([*around("write", "write:2", "write:3"), "write:4:before"], "write:2:before"))
-@pytest.mark.parametrize("verb", ["promote", "failover"])
+_THREE_STEPS = around("write", "write:2", "write:3")
+
+
+@pytest.mark.slow_except("-write:2:before$")
+@pytest.mark.parametrize(
+    ("verb", "point"),
+    [
+        *(("promote", point) for point in (*_THREE_STEPS, "write:4:before")),
+        *(("failover", point) for point in _THREE_STEPS),  # It has no fourth step.
+    ],
+)
 def test_an_engine_that_dies_at_any_step_ends_in_the_same_place(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -219,8 +228,6 @@ def test_an_engine_that_dies_at_any_step_ends_in_the_same_place(
     engine = mirrored(source_cluster, destination_cluster, start_engine(), topic_name)
     ends = topics.log_ends(source_cluster.bootstrap_servers, topic_name)
     wanted = _contents(source_cluster, topic_name, ends)
-    if verb == "failover" and point.startswith("write:4"):
-        pytest.skip("a failover stores three steps")
     engine.crash_at(point)
     with suppress(grpc.RpcError):
         getattr(engine, verb)(topic_name)

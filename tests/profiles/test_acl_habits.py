@@ -108,7 +108,6 @@ class _Iam(ProfileProxy):
 def test_with_iam_the_reports_are_true(
     secured_clusters, start_cluster, start_engine, topic_name, tried_profile, tmp_path, monkeypatch
 ):
-    pytest.importorskip("aws_msk_iam_sasl_signer", reason="aws-msk-iam-sasl-signer-python is not installed")
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     issued, file = ways.AUTHORITY.issue("broker", "127.0.0.1"), tmp_path / "broker.pem"
     file.write_text(issued.certificate + issued.key)

@@ -2,11 +2,9 @@
 
 import base64
 import os
-import shutil
 from pathlib import Path
 from typing import Any
 
-import pytest
 from selenium import webdriver
 from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.chrome.service import Service
@@ -14,6 +12,7 @@ from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.remote.webelement import WebElement
 
+from tests.support import programs
 from tests.support.waiting import wait_until
 
 DESKTOP = (1280, 800)
@@ -33,16 +32,12 @@ class Browser:
 
     def __init__(self) -> None:
         """Start the browser, or skip the test if this machine has none."""
-        programs = {name: shutil.which(name) for name in ("chromium", "chromedriver")}
-        lacking = [name for name, path in programs.items() if path is None]
-        if lacking:
-            pytest.skip(f"{' and '.join(lacking)} not found; on Debian: apt install chromium chromium-driver")
         options = webdriver.ChromeOptions()
-        options.binary_location = str(programs["chromium"])
+        options.binary_location = programs.require("chromium")
         for argument in ("--headless=new", "--disable-gpu", "--hide-scrollbars", *_OFFLINE, *_AS_ROOT):
             options.add_argument(argument)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-        self.driver = webdriver.Chrome(options=options, service=Service(str(programs["chromedriver"])))
+        self.driver = webdriver.Chrome(options=options, service=Service(programs.require("chromedriver")))
         self.resize(DESKTOP)
 
     def close(self) -> None:

@@ -1,8 +1,6 @@
 """A real Kerberos KDC (MIT) on loopback, with a realm of its own."""
 
-import importlib.util
 import os
-import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -13,16 +11,12 @@ from unittest.mock import patch
 import pytest
 
 from clusterlink_engine.devkit import ports
+from tests.support import programs
 from tests.support.waiting import PATIENCE, wait_until
 
 REALM = "TESTS.EXAMPLE"
-_PATH = f"{os.environ['PATH']}:/usr/sbin"
 
-needs_kerberos = pytest.mark.skipif(
-    importlib.util.find_spec("gssapi") is None
-    or not all(shutil.which(one, path=_PATH) for one in ("krb5kdc", "kadmin.local")),
-    reason="needs the Debian packages krb5-kdc, krb5-admin-server and libkrb5-dev, and `.venv/bin/pip install gssapi`",
-)
+needs_kerberos = pytest.mark.needs("gssapi", "krb5kdc", "kdb5_util", "kadmin.local")
 
 
 class Kdc:
@@ -55,7 +49,7 @@ class Kdc:
         profiles = {"KRB5_CONFIG": str(self.config), "KRB5_KDC_PROFILE": str(self._directory / "kdc.conf")}
         with patch.dict(os.environ, profiles):
             subprocess.run(
-                [_program("kdb5_util"), "create", "-s", "-P", "of-this-test"], check=True, capture_output=True
+                [programs.require("kdb5_util"), "create", "-s", "-P", "of-this-test"], check=True, capture_output=True
             )
             try:
                 self.start()
@@ -64,7 +58,7 @@ class Kdc:
                 self.stop()
 
     def start(self) -> None:
-        self._process = subprocess.Popen([_program("krb5kdc"), "-n"], stderr=subprocess.DEVNULL)
+        self._process = subprocess.Popen([programs.require("krb5kdc"), "-n"], stderr=subprocess.DEVNULL)
         wait_until(self._listens, PATIENCE, "the KDC to listen")
 
     def stop(self) -> None:
@@ -77,7 +71,9 @@ class Kdc:
         path = self._directory / f"{principal.replace('/', '-')}.keytab"
         path.unlink(missing_ok=True)
         for query in (f'addprinc -randkey -maxlife "{ticket_seconds} seconds"', f"ktadd -k {path}"):
-            subprocess.run([_program("kadmin.local"), "-q", f"{query} {principal}"], check=True, capture_output=True)
+            subprocess.run(
+                [programs.require("kadmin.local"), "-q", f"{query} {principal}"], check=True, capture_output=True
+            )
         return path
 
     def logins(self, principal: str) -> int:
@@ -88,7 +84,3 @@ class Kdc:
     def _listens(self) -> bool:
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", self._port)) == 0
-
-
-def _program(name: str) -> str:
-    return shutil.which(name, path=_PATH) or name

@@ -1,12 +1,8 @@
-"""API server of Kubernetes, without nodes: it validates and stores resources, but runs nothing.
-
-`micromamba create -p DIR -c conda-forge kubernetes-helm kubernetes-server kubernetes-client etcd` installs what it needs.
-"""
+"""API server of Kubernetes, without nodes: it validates and stores resources, but runs nothing."""
 
 import json
 import os
 import secrets
-import shutil
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -20,12 +16,8 @@ from engine.deploy.kubernetes.generate import CHART
 from tests.support.pods import Manifest
 from tests.support.waiting import wait_until
 
-_PROGRAMS = ("helm", "kube-apiserver", "kubectl", "etcd", "go")
-
-needs_helm = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not on the path")
-needs_api_server = pytest.mark.skipif(
-    not all(map(shutil.which, _PROGRAMS)), reason=f"not all of these are on the path: {', '.join(_PROGRAMS)}"
-)
+needs_helm = pytest.mark.needs("helm")
+needs_api_server = pytest.mark.needs("helm", "kube-apiserver", "kubectl", "etcd", "go", "openssl")
 
 # Modules that contain the definitions of resources that the chart uses, and their files.
 _DEFINITIONS = {

@@ -1,7 +1,6 @@
 """Prometheus on the loopback interface, which scrapes every second."""
 
 import json
-import shutil
 import subprocess
 import urllib.parse
 import urllib.request
@@ -16,9 +15,7 @@ import yaml
 from clusterlink_engine.devkit import ports
 from tests.support.waiting import wait_until
 
-needs_prometheus = pytest.mark.skipif(
-    shutil.which("prometheus") is None, reason="Prometheus is not installed; on Debian it is in the package prometheus"
-)
+needs_prometheus = pytest.mark.needs("prometheus")
 
 
 class Prometheus:

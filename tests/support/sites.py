@@ -2,7 +2,6 @@
 
 import ctypes
 import secrets
-import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -12,16 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import programs
 from tests.support.waiting import PATIENCE, wait_until
 
 PROXY_PORT = 1080
 _SSH_PORT = 22
-_SSHD = "/usr/sbin/sshd"
 
-needs_ssh = pytest.mark.skipif(
-    not (shutil.which("ssh") and shutil.which(_SSHD) and shutil.which("ip")),
-    reason="needs the Debian packages openssh-client, openssh-server and iproute2",
-)
+needs_ssh = pytest.mark.needs("ssh", "sshd", "ip")
 
 
 @dataclass(frozen=True)
@@ -82,9 +78,8 @@ def ssh_server(cloud: Site, directory: Path) -> Iterator[None]:
         "ClientAliveInterval 1\nClientAliveCountMax 3\n"
     )
     # The server needs the directory /run/sshd, which only its own mounts get.
-    script = (
-        f"mount -t tmpfs -o mode=0755 none /run && mkdir /run/sshd && exec {_SSHD} -D -e -f {directory}/sshd_config"
-    )
+    sshd = programs.require("sshd")
+    script = f"mount -t tmpfs -o mode=0755 none /run && mkdir /run/sshd && exec {sshd} -D -e -f {directory}/sshd_config"
     with _running(cloud, ["unshare", "--mount", "--propagation", "private", "sh", "-c", script]):
         wait_until(lambda: cloud.reaches(cloud.address, _SSH_PORT), PATIENCE, "sshd to listen")
         yield

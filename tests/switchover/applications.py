@@ -6,10 +6,9 @@ import sys
 from hashlib import sha256
 from pathlib import Path
 
-import pytest
-
 from clusterlink_engine.devkit import cache, jars, settings
 from tests.applications import programs
+from tests.support.programs import require
 from tests.switchover.history import Event, History
 
 PARTITIONS = 2
@@ -135,9 +134,7 @@ class FranzGo(Applications):
 
 def _built(source, package):
     """Return the program of a Go file. It is built once on each machine."""
-    go = shutil.which("go")
-    if go is None:
-        pytest.skip("needs Go (Debian's package golang-go)")
+    go = require("go")
     name = source.parent.name
     directory = cache.directory() / f"{name}-{sha256(source.read_bytes() + package.encode()).hexdigest()[:12]}"
     with cache.locked(name):

@@ -247,7 +247,7 @@ def test_plan_and_apply_tell_the_identity(wire: Wire) -> None:
 def test_a_link_that_a_failed_replacement_set_aside_is_kept(terraform: Terraform, made: EngineClient) -> None:
     """Before Terraform 1.16, the state then no longer has the link as a current object. The message says how to return."""
     if tells_apply_from_plan():
-        pytest.skip("Terraform 1.16 restores the link")
+        pytest.skip("not applicable: Terraform 1.16 restores the link")
     terraform.write(CONFIG.replace("timeouts ", "lifecycle { create_before_destroy = true }\n  timeouts "))
     terraform.run("import", LINK, "from-primary")
     terraform.run("import", ORDERS, "from-primary/primary.orders")

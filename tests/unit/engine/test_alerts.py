@@ -1,7 +1,6 @@
 """Alert rules, evaluated by Prometheus itself: each alert fires when it should, and not before."""
 
 import re
-import shutil
 import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -14,7 +13,6 @@ import yaml
 from engine.deploy.monitoring import generate
 
 _RULES = generate.FOLDER / "alerts.yaml"
-_PROMTOOL = shutil.which("promtool")
 
 _EACH = 'job="clusterlink",instance="%s"'
 _LINK = _EACH + ',link="shop"'
@@ -352,12 +350,11 @@ def test_every_alert_has_a_case() -> None:
 
 
 @pytest.mark.lengthy
-@pytest.mark.skipif(_PROMTOOL is None, reason="promtool is not installed; on Debian it is in the package prometheus")
+@pytest.mark.needs("promtool")
 def test_every_alert_fires_when_it_should_and_not_before(tmp_path: Path) -> None:
     tests = [*map(_test, _CASES), *(_quiet(name, changes) for name, changes in _ORDINARY.items())]
     file = tmp_path / "tests.yaml"
     file.write_text(yaml.safe_dump({"rule_files": [str(_RULES)], "evaluation_interval": "15s", "tests": tests}))
-    assert _PROMTOOL is not None
     for command in (["check", "rules", str(_RULES)], ["test", "rules", str(file)]):
-        done = subprocess.run([_PROMTOOL, *command], capture_output=True, text=True, check=False)
+        done = subprocess.run(["promtool", *command], capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr

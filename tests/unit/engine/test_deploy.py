@@ -1,7 +1,6 @@
 """The systemd units and the Containerfile: what they must not lose, and what the tools for them say."""
 
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -106,7 +105,7 @@ def test_the_unit_of_a_gateway_is_independent_of_the_engine() -> None:
 
 
 @_each_unit
-@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="there is no systemd here")
+@pytest.mark.needs("systemd-analyze")
 def test_what_systemd_says_of_the_unit(file: Path, tmp_path: Path) -> None:
     """As if it were installed: it looks for the program, too."""
     unit = tmp_path / file.name.replace("@", "@1")
