@@ -5,8 +5,12 @@ rejects the same addresses as the engine.
 """
 
 import re
+import sys
 from collections.abc import Iterable
 from ipaddress import IPv6Address, ip_address
+
+MAX_SOCKET_PATH_BYTES = 107 if sys.platform == "linux" else 103
+"""Longest path that the kernel accepts for a Unix socket."""
 
 _PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _SCHEME = re.compile(r"([^:/\[\]]*)://(.*)", re.DOTALL)

@@ -1,12 +1,13 @@
 """Settings of the API and of the HTTP server, and of their callers. Import them from `settings`."""
 
+import os
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
 from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_validator
 
-from clusterlink_engine.address import parse_address
+from clusterlink_engine.address import MAX_SOCKET_PATH_BYTES, parse_address
 from clusterlink_engine.security.section import Section
 
 
@@ -104,7 +105,8 @@ class Api(Section):
     peer_directory: str = ""
     """Directory in which the processes of one engine find each other. They use the subdirectory
     `clusterlink-<user id>`, which only this user can open. All processes that share the work need
-    the same value. Default: the system's directory for temporary files."""
+    the same value. Default: the system's directory for temporary files, or `/tmp` if its path is
+    too long for a Unix socket."""
 
     max_message_bytes: int = Field(default=512 * 1024, ge=64 * 1024, le=256 * 1024 * 1024)
     """Largest request in bytes. Default 512 KiB. A larger value is rarely needed, because each
@@ -147,8 +149,14 @@ class Api(Section):
     @classmethod
     def _protected(cls, value: str, info: ValidationInfo) -> str:
         if value.startswith("unix:"):
-            if not value.removeprefix("unix:").removeprefix("//").startswith("/"):
+            path = value.removeprefix("unix:").removeprefix("//")
+            if not path.startswith("/"):
                 raise ValueError(f'"{value}" is not a valid socket; write it as unix:///path')
+            if (size := len(os.fsencode(path))) > MAX_SOCKET_PATH_BYTES:
+                raise ValueError(
+                    f"{path} is too long for a Unix socket: it has {size} bytes, and the limit is "
+                    f"{MAX_SOCKET_PATH_BYTES}; choose a shorter path"
+                )
         elif not _is_loopback(value):
             given = info.data
             if given.get("tls") is None:

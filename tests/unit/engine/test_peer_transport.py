@@ -12,12 +12,13 @@ import grpc
 import pytest
 from grpc import aio
 
+from clusterlink_engine.address import MAX_SOCKET_PATH_BYTES
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.server import Server
 from clusterlink_engine.coordination.group import Member
 from clusterlink_engine.events.journal import Journal
-from clusterlink_engine.settings import Api, PeerTls, SettingsError
+from clusterlink_engine.settings import Api, PeerTls, SettingsError, load
 from clusterlink_engine.settings import Peers as Settings
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import Stub
@@ -25,6 +26,7 @@ from tests.support.certificates import Authority, Certificate
 from tests.support.waiting import PATIENCE
 
 _NO_LEADER = "There is no leader at the moment; try again in a few seconds."
+_MAX_DIRECTORY_BYTES = MAX_SOCKET_PATH_BYTES - len(f"/clusterlink-{os.getuid()}/1-01234567.sock")
 PEERS, STRANGERS = Authority("peers"), Authority("strangers")
 
 
@@ -45,7 +47,7 @@ def peers(directory: Path, shown: Certificate, listen: str = "", authority: Auth
 
 
 @asynccontextmanager
-async def meeting(directory: Path, settings: Settings) -> AsyncIterator[PeerTransport]:
+async def meeting(directory: Path | str, settings: Settings) -> AsyncIterator[PeerTransport]:
     """Provide a process that others can reach, and that is not the leader."""
     found = PeerTransport(str(directory), settings)
     server = Server(Api(listen="127.0.0.1:0"), found, Peers(lambda: None, Journal().add), lambda: "", Journal())
@@ -86,6 +88,54 @@ async def test_processes_of_one_machine_meet_where_only_their_user_may_look(dire
     with pytest.raises(SettingsError, match=r"api\.peer_directory: .* must be a directory of this user with mode 0700"):
         async with meeting(directory, Settings()):
             pass
+
+
+def _of_size(directory: Path, size: int) -> Path:
+    """Return a path in a directory that has a number of bytes, and fewer characters."""
+    return directory / ("é" + "x" * (size - len(os.fsencode(directory / "é"))))
+
+
+@pytest.mark.parametrize("excess", [0, 1, 100])
+async def test_processes_meet_whatever_the_length_of_the_temporary_directory(
+    directory: Path, monkeypatch: pytest.MonkeyPatch, excess: int
+) -> None:
+    """The directory is kept as long as any process id fits, because earlier versions look for sockets only there."""
+    temporary = _of_size(directory, _MAX_DIRECTORY_BYTES + excess)
+    temporary.mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(temporary))
+    expected = (Path("/tmp") if excess else temporary) / f"clusterlink-{os.getuid()}"  # noqa: S108
+    async with meeting("", Settings()) as first, meeting("", Settings()) as second:
+        assert first.socket != second.socket
+        for caller, called in ((first, second), (second, first)):
+            assert Path(called.socket.removeprefix("unix:")).parent == expected
+            place = caller.place_of(Member("any", 1, called.socket, ""))
+            assert await asked(caller.open(place)) == ("UNAVAILABLE", _NO_LEADER)
+
+
+async def test_a_peer_directory_that_is_too_long_is_refused_with_the_limit(directory: Path) -> None:
+    longest, too_long = (_of_size(directory, _MAX_DIRECTORY_BYTES + excess) for excess in (0, 1))
+    longest.mkdir()
+    async with meeting(longest, Settings()) as found:
+        assert await asked(found.open(found.socket)) == ("UNAVAILABLE", _NO_LEADER)
+    with pytest.raises(SettingsError) as refused:
+        async with meeting(too_long, Settings()):
+            pass
+    assert str(refused.value) == (
+        f"api.peer_directory: {too_long} is too long for the Unix sockets in it: it has {_MAX_DIRECTORY_BYTES + 1} "
+        f"bytes, and the limit is {_MAX_DIRECTORY_BYTES}; choose a shorter path"
+    )
+
+
+def test_an_api_socket_that_is_too_long_is_refused_with_the_limit(directory: Path) -> None:
+    longest, too_long = (_of_size(directory, MAX_SOCKET_PATH_BYTES + excess) for excess in (0, 1))
+    local = {"CLUSTERLINK_LOCAL_CLUSTER__BOOTSTRAP_SERVERS": "localhost:9092"}
+    assert load(None, {**local, "CLUSTERLINK_API__LISTEN": f"unix://{longest}"}).api.socket == longest
+    with pytest.raises(SettingsError) as refused:
+        load(None, {**local, "CLUSTERLINK_API__LISTEN": f"unix://{too_long}"})
+    assert (
+        f"api.listen: {too_long} is too long for a Unix socket: it has {MAX_SOCKET_PATH_BYTES + 1} bytes, and the "
+        f"limit is {MAX_SOCKET_PATH_BYTES}; choose a shorter path"
+    ) in str(refused.value)
 
 
 async def test_a_socket_elsewhere_is_not_called(directory: Path) -> None:

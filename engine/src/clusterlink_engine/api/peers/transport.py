@@ -8,7 +8,7 @@ from pathlib import Path
 
 from grpc import aio
 
-from clusterlink_engine.address import format_address, parse_address
+from clusterlink_engine.address import MAX_SOCKET_PATH_BYTES, format_address, parse_address
 from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.api.listeners import is_listened_on
 from clusterlink_engine.coordination.group import Member
@@ -28,6 +28,9 @@ _OPTIONS = [
 
 _PORTS = 64
 _SOCKET = "unix:"
+# The name of a socket for a process id with one digit. Longer names are shortened if necessary, so the choice of the
+# directory does not depend on the process id.
+_MIN_NAME_BYTES = len("1-01234567.sock")
 
 
 class PeerTransport:
@@ -140,24 +143,45 @@ class PeerTransport:
 
 
 def _private(directory: str) -> Path:
-    return Path(directory or tempfile.gettempdir()) / f"clusterlink-{os.getuid()}"
+    """Return the directory for the sockets. All processes with the same setting and environment get the same one."""
+    name = f"clusterlink-{os.getuid()}"
+    private = Path(directory or tempfile.gettempdir(), name)
+    if directory or _room_for_name(private) >= _MIN_NAME_BYTES:
+        return private
+    return Path("/tmp", name)  # noqa: S108 - `_new_socket` checks its owner and mode
+
+
+def _room_for_name(private: Path) -> int:
+    """Return how many bytes the name of a socket in a directory can have."""
+    return MAX_SOCKET_PATH_BYTES - len(os.fsencode(private)) - len("/")
 
 
 def _new_socket(directory: str) -> str:
     """Return the address of a new socket that only this user can open.
 
     Raises:
-        SettingsError: The directory for it does not belong to this user alone.
+        SettingsError: The directory for it has too long a path, or does not belong to this user alone.
     """
     private = _private(directory)
+    room = _room_for_name(private)
+    if room < _MIN_NAME_BYTES:
+        size = len(os.fsencode(private.parent))
+        raise SettingsError(
+            f"api.peer_directory: {private.parent} is too long for the Unix sockets in it: it has {size} bytes, and "
+            f"the limit is {size + room - _MIN_NAME_BYTES}; choose a shorter path"
+        )
     try:
         private.mkdir(mode=0o700, exist_ok=True)
         status = private.lstat()
     except OSError as error:
-        raise SettingsError(f"api.peer_directory: cannot create the directory {private}: {error.strerror}") from error
+        raise SettingsError(
+            f"api.peer_directory: cannot create the directory {private}: {error.strerror}; choose a directory in which "
+            "this user can write"
+        ) from error
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid() or status.st_mode & 0o077:
         raise SettingsError(f"api.peer_directory: {private} must be a directory of this user with mode 0700")
     for left in private.glob("*.sock"):
         if not is_listened_on(left):
             left.unlink(missing_ok=True)  # Left by a process that was killed.
-    return f"{_SOCKET}{private / f'{os.getpid()}-{secrets.token_hex(4)}.sock'}"
+    name = f"{os.getpid()}-{secrets.token_hex(4)}.sock"
+    return f"{_SOCKET}{private / name[-room:]}"
