@@ -119,6 +119,7 @@ def test_other_variables_are_none_of_the_engines_business() -> None:
         "PATH": "/bin",
         "CLUSTERLINK_ENDPOINT": "x",
         "CLUSTERLINK_TOKEN": "x",
+        "CLUSTERLINK_BUILD": "pure",
         "CLUSTERLINK_TERRAFORM_VERSION": "x",
         "CLUSTERLINK_TEST_SOURCE_VERSION": "x",
     }
