@@ -9,13 +9,17 @@ extension module to the source of the same name, so a change of the source would
 The directory WORK gets intermediate files, with which a later run can skip the C compiler.
 """
 
+import os
 import shutil
 import sys
 import sysconfig
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 from mypyc.build import mypycify
 from setuptools import setup
+from setuptools.command.build_ext import build_ext
 
 _PACKAGE = "clusterlink_engine"
 
@@ -35,6 +39,24 @@ _LEFT_OUT = ("__init__.py", "key_set.py")
 
 # With more optimization, compiling takes several times as long, and the engine is not measurably faster.
 _OPTIMIZATION = "1"
+
+# A container can see many more cores than it has CPU time and memory for.
+_MAX_COMPILERS = 8
+
+
+class _ParallelBuild(build_ext):
+    """Runs a C compiler on each core. setuptools itself compiles the files of one extension one after another."""
+
+    def build_extensions(self) -> None:
+        compile_files = self.compiler.compile
+        self.parallel = min(os.cpu_count() or 1, _MAX_COMPILERS)
+        with ThreadPoolExecutor(self.parallel) as pool:
+
+            def compile_in_pool(sources: list[str], **options: Any) -> list[str]:
+                return list(pool.map(lambda source: compile_files([source], **options)[0], sources))
+
+            self.compiler.compile = compile_in_pool
+            super().build_extensions()
 
 
 def _sources() -> list[str]:
@@ -56,11 +78,12 @@ def main(target: Path, work: Path) -> None:
         [*flags, f"--cache-dir={work}/cache", *_sources()],
         opt_level=_OPTIMIZATION,
         debug_level="0",
+        multi_file=True,  # One C file for each module. They still form one library, and call each other directly.
         group_name=_PACKAGE,
         target_dir=f"{work}/c",
     )
     commands = ["--quiet", "build_ext", "--build-lib", f"{work}/modules", "--build-temp", f"{work}/objects"]
-    setup(name=_PACKAGE, ext_modules=extensions, script_args=commands)
+    setup(name=_PACKAGE, ext_modules=extensions, script_args=commands, cmdclass={"build_ext": _ParallelBuild})
     for extension in extensions:  # The work directory can have others, from an earlier list of modules.
         name = extension.name.replace(".", "/") + sysconfig.get_config_var("EXT_SUFFIX")
         (target / name).parent.mkdir(parents=True, exist_ok=True)
