@@ -1,12 +1,12 @@
-"""Build hook that compiles the engine's record code if there is a C compiler.
+"""Build hook that compiles as much of the engine as this machine can.
 
-Without a compiler, the engine uses Python code instead. The hook needs only a compiler and Python's
-headers. It uses the command with which Python itself was compiled, and respects $CC and $CFLAGS.
+The record code is C. It needs a compiler and Python's headers, is built with the command with which Python
+itself was compiled, and respects $CC and $CFLAGS. The modules that every record passes also need mypyc
+(`compile_modules.py`), and then work only with the present version of Python. For a part that cannot be
+compiled, the engine uses Python code. An editable installation never has compiled modules.
 
-Releases do not leave the result to the machine. With $CLUSTERLINK_BUILD=compiled the build fails if the
-code cannot be compiled, and with $CLUSTERLINK_BUILD=pure it is not compiled. $CLUSTERLINK_BUILD=mypyc also
-compiles the Python modules that every record passes (`compile_modules.py`), for the present version of
-Python.
+$CLUSTERLINK_BUILD selects the result, and the build fails if that is not possible: `mypyc` compiles both
+parts, `compiled` only the record code, and `pure` nothing.
 
 Run as a program, this module only compiles:
 
@@ -14,6 +14,7 @@ Run as a program, this module only compiles:
 """
 
 import os
+import platform
 import shlex
 import subprocess
 import sys
@@ -33,9 +34,43 @@ TARGET = _RECORDS / "_splitting.abi3.so"
 # Minimum Python version of the stable ABI, in the name of a wheel.
 _MIN_PYTHON = "cp311"
 
+# Only the series of the locks, because the tests have not run with the code that another one generates.
+MYPYC_REQUIREMENTS = ("mypy>=2.4.1,<2.5", "setuptools>=80")
+# mypy depends on packages in C and Rust, which have wheels for these machines and up to this Python.
+_MYPYC_MACHINES = ("x86_64", "aarch64", "arm64")
+_MYPYC_MAX_PYTHON = (3, 15)
+
+# Loads the library that has the code of all compiled modules, and initializes those of the core. The others
+# import the engine's dependencies, which are not installed during a build.
+_IMPORT_CHECK = """
+import importlib, pathlib, sys
+sys.path[:0] = sys.argv[1:]
+from clusterlink_engine import core
+compiled = pathlib.Path(sys.argv[1], "clusterlink_engine/core")
+core.__path__.insert(0, str(compiled))
+for path in sorted(compiled.iterdir()):
+    importlib.import_module(f"{core.__name__}.{path.name.partition('.')[0]}")
+"""
+
 
 class CannotCompileError(Exception):
-    """The record code could not be compiled. The message is one line."""
+    """The code could not be compiled. The message is one line."""
+
+
+def _run(name: str, command: list[str], **options: Any) -> None:
+    """Run a step of the build, or raise CannotCompileError with the first error that it printed."""
+    try:
+        result = subprocess.run(  # noqa: S603 - the compiler, or a program of this project
+            command, check=False, capture_output=True, text=True, errors="replace", **options
+        )
+    except OSError as error:
+        raise CannotCompileError(f"{command[0]}: {error.strerror}") from error
+    if result.returncode < 0:
+        raise CannotCompileError(f"{name} was ended by signal {-result.returncode}")
+    if result.returncode:
+        lines = [line for line in f"{result.stdout}\n{result.stderr}".splitlines() if line.strip()]
+        errors = [line for line in lines if "error:" in line.lower()]
+        raise CannotCompileError((errors[:1] or lines[-1:] or [f"{name} failed"])[0])
 
 
 def compile_to(target: Path, *flags: str) -> None:
@@ -58,13 +93,7 @@ def compile_to(target: Path, *flags: str) -> None:
         *flags,
         *(str(SOURCE), "-o", str(target)),
     ]
-    try:
-        result = subprocess.run(command, check=False, capture_output=True, text=True)  # noqa: S603 - the command that compiled Python
-    except OSError as error:
-        raise CannotCompileError(f"{command[0]}: {error.strerror}") from error
-    if result.returncode:
-        lines = result.stderr.splitlines()
-        raise CannotCompileError(next((line for line in lines if "error" in line), f"{command[0]} failed"))
+    _run(command[0], command)
 
 
 def compile_modules(target: Path, work: Path) -> list[Path]:
@@ -73,28 +102,51 @@ def compile_modules(target: Path, work: Path) -> list[Path]:
     Intermediate files go to the directory `work`.
 
     Raises:
-        CannotCompileError: mypyc or the C compiler is missing, or does not accept the code.
+        CannotCompileError: mypyc or the C compiler is missing or fails, or the result cannot be imported.
     """
     sources = _ENGINE / "src"
-    result = subprocess.run(  # noqa: S603 - a program of this project
+    _run(
+        "mypyc",
         [sys.executable, str(_ENGINE / "compile_modules.py"), str(target), str(work)],
-        check=False,
-        capture_output=True,
-        text=True,
         cwd=sources,
         env={**os.environ, "MYPYPATH": str(sources)},  # mypy looks for the other modules there
     )
-    if result.returncode:
-        lines = [line for line in f"{result.stdout}\n{result.stderr}".splitlines() if line.strip()]
-        raise CannotCompileError(next((line for line in lines if "error" in line.lower()), lines[-1]))
+    check = [sys.executable, "-I", "-S", "-B", "-c", _IMPORT_CHECK, str(target), str(sources)]
+    _run("the import of the compiled modules", check)
     return sorted(target.rglob(f"*{sysconfig.get_config_var('EXT_SUFFIX')}"))
 
 
+def module_build_requirements() -> list[str]:
+    """Return the packages that compile the modules, or none if a wheel will not have compiled modules.
+
+    The installer fails if it cannot install one of them, and no hook can prevent that. So by default they are
+    requested only for platforms that have wheels of them.
+    """
+    if wanted := os.environ.get("CLUSTERLINK_BUILD"):
+        return list(MYPYC_REQUIREMENTS) if wanted == "mypyc" else []
+    has_wheels = (
+        sys.platform in ("linux", "darwin")
+        and platform.machine() in _MYPYC_MACHINES
+        and sys.maxsize > 2**32  # A Python with 32 bits reports the machine of the kernel.
+        and sys.version_info[:2] <= _MYPYC_MAX_PYTHON
+    )
+    if not has_wheels:
+        return []
+    try:
+        with tempfile.TemporaryDirectory() as directory:
+            compile_to(Path(directory, TARGET.name))
+    except Exception:  # The hook meets the same failure, and reports it.
+        return []
+    return list(MYPYC_REQUIREMENTS)
+
+
 class CustomBuildHook(BuildHookInterface[Any]):
-    """Creates a wheel for this platform if the code could be compiled, otherwise one for all platforms."""
+    """Creates a wheel for this platform if code could be compiled, otherwise one for all platforms."""
+
+    _modules: tempfile.TemporaryDirectory[str] | None = None
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Compile the record code into the source folder, where an editable installation looks for it."""
+        """Compile the record code and the modules, as far as they are wanted and possible."""
         wanted = os.environ.get("CLUSTERLINK_BUILD", "")
         if wanted not in ("", "compiled", "mypyc", "pure"):
             self.app.abort(f'CLUSTERLINK_BUILD is "{wanted}"; set it to compiled, mypyc or pure, or remove it')
@@ -107,47 +159,55 @@ class CustomBuildHook(BuildHookInterface[Any]):
         if wanted == "pure":
             return
         try:
-            compile_to(TARGET)
-        except CannotCompileError as error:
+            self._add_record_code(build_data)
+        except Exception as error:  # An installation must survive every kind of failure.
+            TARGET.unlink(missing_ok=True)  # A compiler that was killed can leave a part of it.
             if wanted:
                 self.app.abort(
                     f"Cannot compile the record code: {error}. Install a C compiler and the headers of Python, or remove "
-                    "CLUSTERLINK_BUILD=compiled to use slower Python code."
+                    f"CLUSTERLINK_BUILD={wanted} to use slower Python code."
                 )
             self.app.display_warning(
                 f"Cannot compile the record code, so the engine will use slower Python code: {error}"
             )
             return
-        platform = sysconfig.get_platform().replace("-", "_").replace(".", "_")
-        build_data["pure_python"] = False
-        build_data["tag"] = f"{_MIN_PYTHON}-abi3-{platform}"
-        build_data["artifacts"].append(TARGET.relative_to(self.root).as_posix())
-        if wanted == "mypyc":
-            self._compile_modules(build_data)
-
-    def dependencies(self) -> list[str]:
-        """Return what the build needs in addition to hatchling."""
-        return ["mypy>=1.15", "setuptools>=80"] if os.environ.get("CLUSTERLINK_BUILD") == "mypyc" else []
+        if wanted == "compiled" or version == "editable":
+            return
+        try:
+            self._add_modules(build_data)
+        except Exception as error:
+            if wanted:
+                self.app.abort(f"Cannot compile the modules of the engine: {error}")
+            self.app.display_warning(
+                f"Cannot compile the modules of the engine, so it will use slower Python modules: {error}"
+            )
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:  # noqa: ARG002 - interface
         """Remove the compiled modules, which are in the wheel now."""
         if self._modules is not None:
             self._modules.cleanup()
 
-    _modules: tempfile.TemporaryDirectory[str] | None = None
+    def _add_record_code(self, build_data: dict[str, Any]) -> None:
+        compile_to(TARGET)  # In the source folder, where an editable installation looks for it.
+        build_data["pure_python"] = False
+        build_data["tag"] = f"{_MIN_PYTHON}-abi3-{_platform_tag()}"
+        build_data["artifacts"].append(TARGET.relative_to(self.root).as_posix())
 
-    def _compile_modules(self, build_data: dict[str, Any]) -> None:
+    def _add_modules(self, build_data: dict[str, Any]) -> None:
+        self.app.display_info("Compiling the modules of the engine. CLUSTERLINK_BUILD=compiled skips this step.")
         self._modules = tempfile.TemporaryDirectory(prefix="clusterlink-modules-")
         directory = Path(self._modules.name, "modules")
-        try:
-            modules = compile_modules(directory, directory.with_name("work"))
-        except CannotCompileError as error:
-            self.app.abort(f"Cannot compile the modules of the engine: {error}")
+        # The intermediate files are removed at once, because a full disk may be the reason for a failure.
+        with tempfile.TemporaryDirectory(prefix="clusterlink-work-") as work:
+            modules = compile_modules(directory, Path(work))
         for path in modules:
             build_data["force_include"][str(path)] = path.relative_to(directory).as_posix()
-        build_data["tag"] = (
-            f"cp{sys.version_info.major}{sys.version_info.minor}-" * 2 + build_data["tag"].split("-")[-1]
-        )
+        python = f"cp{sys.version_info.major}{sys.version_info.minor}"
+        build_data["tag"] = f"{python}-{python}-{_platform_tag()}"
+
+
+def _platform_tag() -> str:
+    return sysconfig.get_platform().replace("-", "_").replace(".", "_")
 
 
 if __name__ == "__main__":

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable
@@ -14,7 +13,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from release.project import copy_sources
 from tests.acceptance.engine import Engine
 from tests.acceptance.terraform import Terraform, install_provider
-from tests.support import produce, topics
+from tests.support import produce, programs, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 
@@ -49,8 +48,8 @@ def _life(terraform: Terraform, servers: str, topic: str) -> None:
 def test_terraform_and_opentofu(
     tmp_path: Path, plugins: Path, engine: Engine, tried: Callable[..., None], program: str
 ) -> None:
-    if shutil.which(program) is None:
-        pytest.skip(f"{program} is not installed")
+    if program in programs.PROGRAMS:
+        program = programs.require(program)
     about = subprocess.run([program, "version", "-json"], check=True, capture_output=True, text=True, cwd=tmp_path)
     is_tofu = Path(program).name == "tofu"
     tried(**{"opentofu" if is_tofu else "terraform": json.loads(about.stdout)["terraform_version"]})
@@ -71,15 +70,6 @@ class _Engine(EngineProcess):
         return [self.python, "-I", *super().command[1:]]
 
 
-def _find_python(version: str) -> str:
-    """Return the path of a Python that works, or skip the test."""
-    installed = sorted(Path.home().glob(f".pyenv/versions/{version}.*/bin/python"))
-    for candidate in [shutil.which(f"python{version}"), *map(str, installed)]:
-        if candidate and not subprocess.run([candidate, "-c", ""], check=False, capture_output=True).returncode:
-            return candidate
-    pytest.skip(f"Python {version} is not installed")
-
-
 def _install(python: str, place: Path) -> str:
     """Install engine and provider as the documentation says it, and return the Python of the new environment."""
     subprocess.run([python, "-m", "venv", place / "venv"], check=True)
@@ -90,12 +80,15 @@ def _install(python: str, place: Path) -> str:
     sources = copy_sources(place / "sources")  # A build in the working copy would replace its compiled code.
     build = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-index", "--no-build-isolation", "--no-deps"]
     projects = [str(sources / name) for name in ("proto", "engine", "provider")]
-    subprocess.run([*build, "--wheel-dir", place / "wheels", *projects], check=True)
+    # Compiled modules would work only with the Python that builds them.
+    environment = {**os.environ, "CLUSTERLINK_BUILD": "compiled"}
+    subprocess.run([*build, "--wheel-dir", place / "wheels", *projects], check=True, env=environment)
     wheels = sorted((place / "wheels").iterdir())
     subprocess.run([own, "-m", "pip", "install", "--quiet", "--no-index", "--no-deps", *wheels], check=True)
     return own
 
 
+@pytest.mark.needs("cc")
 @pytest.mark.parametrize("version", ["3.12", "3.13"])
 def test_python(
     source_cluster: KafkaCluster,
@@ -106,7 +99,7 @@ def test_python(
     tried: Callable[..., None],
     version: str,
 ) -> None:
-    python = _install(_find_python(version), tmp_path)
+    python = _install(programs.require(f"python{version}"), tmp_path)
     tried(python=version)
     topics.create(source_cluster.bootstrap_servers, topic_name, partitions=3)
     produce.write_every_kind(source_cluster.bootstrap_servers, topic_name, 2_000, partitions=3, seed=1)

@@ -15,10 +15,13 @@ from clusterlink_engine.devkit import kafka, prepared
 from release.project import ROOT, copy_sources
 
 _TOOLS = Path(sys.executable).parent
+# Compiling the modules takes a minute, so each installer does it only once.
+_SKIP_MODULES = {"CLUSTERLINK_BUILD": "compiled"}
 
 
 def _run(*command, cwd, **variables):
-    kept = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "VIRTUAL_ENV"))}
+    dropped = ("PYTHON", "VIRTUAL_ENV", "CLUSTERLINK_BUILD")
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(dropped)}
     result = subprocess.run(command, cwd=cwd, env={**kept, **variables}, check=False, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr
     return result.stdout
@@ -53,7 +56,7 @@ def locked(tmp_path_factory):
 def built(sources, tmp_path_factory):
     """Provide the sdist, and the wheel that is built from it."""
     output = tmp_path_factory.mktemp("dist")
-    _run(sys.executable, "-m", "build", "--no-isolation", "--outdir", output, cwd=sources)
+    _run(sys.executable, "-m", "build", "--no-isolation", "--outdir", output, cwd=sources, **_SKIP_MODULES)
     return {"sdist": next(output.glob("*.tar.gz")), "wheel": next(output.glob("*.whl"))}
 
 
@@ -65,6 +68,7 @@ def _install(tool, what, place, variables):
         _run(commands / "pip", "install", what, cwd=place, **variables)
     elif tool == "pipx":
         own = {"PIPX_HOME": str(place / "pipx"), "PIPX_BIN_DIR": str(commands), "PIPX_MAN_DIR": str(place / "man")}
+        own["PIPX_DEFAULT_BACKEND"] = "pip"  # It would prefer uv, if that is on the path.
         _run(_TOOLS / "pipx", "install", what, cwd=place, **own, **variables)
     else:
         own = {"UV_TOOL_DIR": str(place / "tools"), "UV_TOOL_BIN_DIR": str(commands)}
@@ -82,22 +86,29 @@ def _demo(commands, place, **variables):
     return printed
 
 
+def _assert_version(commands, modules):
+    assert _run(commands / "clusterlink", "--version", cwd=commands) == (
+        f"clusterlink 0.1.0 (modules: {modules}, record code: compiled)\n"
+    )
+
+
 @pytest.mark.kafka
 @pytest.mark.slow
+@pytest.mark.needs("cc")
 def test_from_a_git_url_the_demo_mirrors_a_topic_without_terraform(sources, locked, tmp_path):
-    commands = _install("uv", f"clusterlink[demo] @ git+{sources.as_uri()}", tmp_path, locked)
+    temporary = tmp_path / ("too-long-for-a-socket-" * 5)
+    temporary.mkdir()
+    variables = {**locked, "TMPDIR": str(temporary)}
+    commands = _install("pip", f"clusterlink[demo] @ git+{sources.as_uri()}", tmp_path, variables)
     assert _run(commands / "terraform-provider-clusterlink", "--version", cwd=tmp_path) == "0.1.0\n"
-    record_code = "compiled" if shutil.which("cc") else "not compiled"
-    assert _run(commands / "clusterlink", "--version", cwd=tmp_path) == (
-        f"clusterlink 0.1.0 (modules: not compiled, record code: {record_code})\n"
-    )
+    _assert_version(commands, "compiled")
     # The same Java as the other tests, if they have one on the path. Otherwise that of the extra.
     java = shutil.which("java")
     path = tmp_path / "path"
     path.mkdir()
     if java:
         (path / "java").symlink_to(java)
-    printed = _demo(commands, tmp_path, PATH=str(path))
+    printed = _demo(commands, tmp_path, PATH=str(path), TMPDIR=str(temporary))
     assert "$ clusterlink mirror create orders --link from-primary" in printed
     assert "left out, because neither terraform nor tofu is on the PATH:\n   Drift:" in printed
 
@@ -105,6 +116,7 @@ def test_from_a_git_url_the_demo_mirrors_a_topic_without_terraform(sources, lock
 @pytest.mark.slow
 @pytest.mark.kafka
 @pytest.mark.terraform
+@pytest.mark.needs("cc")
 def test_from_a_wheel_the_demo_mirrors_a_topic_with_terraform(built, locked, tmp_path):
     printed = _demo(_install("pip", f"{built['wheel']}[demo]", tmp_path, locked), tmp_path)
     assert "Apply complete! Resources: 2 added" in printed
@@ -113,20 +125,32 @@ def test_from_a_wheel_the_demo_mirrors_a_topic_with_terraform(built, locked, tmp
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("tool", ["pip", "pipx", "uv"])
-@pytest.mark.parametrize("kind", ["path", "git", "wheel", "sdist"])
-def test_every_tool_installs_every_kind(tool, kind, sources, built, locked, tmp_path):
+@pytest.mark.needs("cc")
+@pytest.mark.parametrize(
+    ("tool", "kind", "modules"),
+    [
+        # The demos above have pip with a git URL and a wheel, and `test_installation.py` has it with a path.
+        ("pip", "sdist", "not compiled"),
+        ("pipx", "path", "compiled"),
+        ("pipx", "git", "not compiled"),
+        ("uv", "path", "not compiled"),
+        ("uv", "git", "compiled"),
+    ],
+)
+def test_every_tool_installs_from_the_sources(tool, kind, modules, sources, built, locked, tmp_path):
     what = {**built, "path": sources, "git": f"git+{sources.as_uri()}"}[kind]
-    commands = _install(tool, str(what), tmp_path, locked)
-    assert _run(commands / "clusterlink", "--version", cwd=tmp_path).startswith("clusterlink 0.1.0 (")
+    commands = _install(tool, str(what), tmp_path, locked if modules == "compiled" else {**locked, **_SKIP_MODULES})
+    _assert_version(commands, modules)
     provider, plugins = commands / "terraform-provider-clusterlink", ("--dir", tmp_path / "plugins")
     _run(provider, "install", *plugins, cwd=tmp_path)
     assert "no problems found" in _run(provider, "doctor", *plugins, cwd=tmp_path)
 
 
 @pytest.mark.slow
+@pytest.mark.needs("cc")
 def test_the_sdist_has_no_tests_and_its_wheel_has_all_files(built):
     with tarfile.open(built["sdist"]) as sdist:
+        assert "clusterlink-0.1.0/engine/compile_modules.py" in sdist.getnames()
         assert not [name for name in sdist.getnames() if "/tests/" in name or name.endswith(".so")]
     with zipfile.ZipFile(built["wheel"]) as wheel:
         names = set(wheel.namelist())

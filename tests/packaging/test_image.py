@@ -14,7 +14,7 @@ import psutil
 import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from tests.support import produce, topics
+from tests.support import produce, programs, topics
 from tests.support.container import ContainerEngine, Image, can_start
 from tests.support.equality import assert_becomes_equal
 
@@ -37,8 +37,7 @@ def _run(*command: str, **environment: str) -> subprocess.CompletedProcess[str]:
 def _built(output: Path) -> Path:
     """Build the image as a release does, on a base of Debian's packages."""
     for program in ("buildah", "debootstrap"):
-        if shutil.which(program) is None:
-            pytest.skip(f"{program} is not installed; install Debian's packages buildah and debootstrap")
+        programs.require(program)
     storage = {"STORAGE_DRIVER": os.environ.get("STORAGE_DRIVER", "vfs")}
     if _run("buildah", "inspect", "--type", "image", _BASE, **storage).returncode:
         sites = _run("apt-get", "indextargets", "--format", "$(SITE)", "Created-By: Packages").stdout.split()
@@ -54,7 +53,7 @@ def _built(output: Path) -> Path:
 @pytest.fixture(scope="module")
 def image(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Image]:
     if not can_start():
-        pytest.skip("starting a container needs root and the right to mount file systems")
+        pytest.skip("not applicable: starting a container needs root and the right to mount file systems")
     directory = tmp_path_factory.mktemp("image")
     given = os.environ.get("CLUSTERLINK_TEST_IMAGE")
     yield Image(Path(given) if given else _built(directory / "dist"), directory / "root")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.needs("cc")]
 
 _ROOT = Path(__file__).parents[2]
 
@@ -25,6 +25,7 @@ def test_pip_and_the_provider(tmp_path: Path) -> None:
     subprocess.run(["git", "clone", "--quiet", _ROOT, clone], check=True)
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "VIRTUAL_ENV"))}
     environment = {"PIP_CACHE_DIR": str(Path.home() / ".cache/pip"), **environment, "HOME": str(home)}
+    environment["CLUSTERLINK_BUILD"] = "compiled"  # `test_distribution.py` compiles the modules with each installer.
     script = "\n".join(["set -e", _commands("pip"), _commands("Terraform provider"), _commands("Locked versions")])
     result = subprocess.run(
         ["bash", "-c", script],

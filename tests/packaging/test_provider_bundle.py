@@ -63,7 +63,7 @@ def test_release_installs_from_a_directory(release: Path, tmp_path: Path, fake_e
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(shutil.which("gpg") is None, reason="needs gpg")
+@pytest.mark.needs("gpg")
 def test_release_installs_from_a_registry(release: Path, tmp_path: Path, fake_engine: FakeEngine) -> None:
     """Terraform compares the signature, the checksums and the version of the protocol."""
     with Registry(release, tmp_path / "registry", _ADDRESS) as registry:

@@ -2,7 +2,6 @@
 
 import io
 import os
-import shutil
 import subprocess
 import zipfile
 from pathlib import Path
@@ -25,10 +24,11 @@ def _release(place: Path, parts: str) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in (place / "dist").iterdir()}
 
 
+@pytest.mark.needs("cc", "helm")
 def test_wheels_and_chart_are_the_same_bytes_in_another_folder(tmp_path: Path) -> None:
     """The bundle of the provider is compared in `test_provider_bundle.py`."""
     subprocess.run(["make", ".venv-release/.ready"], cwd=ROOT, check=True, capture_output=True)
-    parts = "wheels compiled notes checksums" + (" chart" if shutil.which("helm") else "")
+    parts = "wheels compiled notes checksums chart"
     first = _release(tmp_path / "first", parts)
     second = _release(tmp_path / "a/longer/path", parts)
     assert first.keys() == second.keys()
