@@ -136,8 +136,8 @@ async def test_metrics_alone_can_be_open_to_other_machines() -> None:
         assert not process.asked
 
 
-async def test_a_socket_for_one_user_is_not_opened_to_the_others(tmp_path: Path) -> None:
-    async with serving(listen=f"unix://{tmp_path}/api.sock") as process:
+async def test_a_socket_for_one_user_is_not_opened_to_the_others() -> None:
+    async with serving(listen="unix:///never/opened.sock") as process:
         assert (await process.get("/metrics")).status == 200
         assert (await process.get("/metrics", Host="evil.example")).status == 421
         refused = await process.post("EngineService/GetEngine")
