@@ -25,7 +25,7 @@ $(error MODULES is "$(MODULES)"; set it to compiled or python)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup compile check fix test-tools test-fast test test-all demo bench docs proto lock release clean
+.PHONY: help setup compile check fix test-tools test-fast test test-promises test-all demo bench docs proto lock release clean
 
 help: ## Shows this list.
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 20
@@ -71,6 +71,11 @@ test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compi
 
 test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
 	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(SKIPS) $(ARGS)
+
+# The first command names a test that no longer exists, which xdist does not.
+test-promises: setup $(ENGINE) ## Runs one test for each promise of the README (tests/promises.py).
+	$(PYTEST) --promises --collect-only -qq
+	$(PYTEST) --promises $(SIDE_BY_SIDE) $(SKIPS) $(ARGS)
 
 test-all: setup $(ENGINE) ## Runs all tests, the slow ones too; SHARD=2/16 runs the second of 16 parts.
 	$(PYTEST) $(SIDE_BY_SIDE) $(SKIPS) $(if $(SHARD),--shard="$(SHARD)") $(ARGS)

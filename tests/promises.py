@@ -1,0 +1,70 @@
+"""One test on real clusters for each promise of the README. `make test-promises` runs them.
+
+Each entry has the words of the README and the id of the test. Tests start in this order, so the long ones come first.
+"""
+
+from collections.abc import Iterator
+
+import pytest
+
+PROMISES = {
+    "the demo in any folder": (
+        "tests/packaging/test_distribution.py::test_from_a_git_url_the_demo_mirrors_a_topic_without_terraform"
+    ),
+    "clusterlink demo --switchover": (
+        "tests/integration/test_demo.py::test_applications_move_there_and_back_and_ctrl_c_leaves_nothing"
+    ),
+    "moves running clients to the other cluster and back": (
+        "tests/switchover/test_switchover.py::test_java_applications_move_there_and_back"
+    ),
+    "upgrade them one at a time, and roll back": (
+        "tests/faults/test_rolling_upgrade.py::test_a_rolling_upgrade_under_load_and_the_rollback[d84a2196]"
+    ),
+    # `make test` runs the same test with the compiled modules.
+    "transactions, compacted topics, and logs that do not start at offset 0": (
+        "tests/exactness/test_kinds_of_source.py::test_every_kind_of_source_with_the_python_modules"
+    ),
+    "A promote waits for running applications": (
+        "tests/applications/test_moves.py::test_an_application_that_runs_during_a_promote_continues_exactly[Streams-seed0]"
+    ),
+    "Streams and Connect": (
+        "tests/applications/test_moves.py::test_an_application_that_runs_during_a_promote_continues_exactly[Connect-seed0]"
+    ),
+    "A failover loses the records that had not arrived yet, and consumers repeat some": (
+        "tests/applications/test_moves.py::"
+        "test_a_failover_skips_nothing_and_repeats_at_most_what_its_preview_says[ConsumerGroup-seed0]"
+    ),
+    "another takes over": "tests/faults/test_two_engines.py::test_a_process_that_is_killed_is_replaced",
+    "It needs Kafka 2.8 or newer": "tests/integration/test_versions.py::test_a_cluster_with_zookeeper[2.8.2-False]",
+    "2.4 as a source": "tests/integration/test_old_sources.py::test_records_and_groups_are_mirrored_and_promoted[2.4]",
+    "If the source goes down, it shows which records are missing": "tests/console/test_outage.py::test_an_outage",
+    "failover drill": "tests/acceptance/test_actions.py::test_a_drill",
+    "`terraform init` and `terraform apply` create both": "tests/acceptance/test_examples.py::test_the_quick_start",
+    "disaster recovery with failover and failback": "tests/integration/test_commands.py::test_failback",
+    "its copying stops and the error says why": (
+        "tests/integration/test_failures.py::test_a_foreign_write_while_records_are_copied"
+    ),
+    "`clusterlink verify` checks both sides": (
+        "tests/integration/test_verify.py::test_a_broken_mirror_is_found[a changed byte]"
+    ),
+}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Add the option."""
+    parser.addoption("--promises", action="store_true", help="run the tests of tests/promises.py")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Select the tests by their ids, so that pytest fails if one no longer exists."""
+    if config.getoption("promises"):
+        config.args[:] = [str(config.rootpath / test) for test in PROMISES.values()]
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
+    """Restore the order of the list after all other hooks."""
+    yield
+    if config.getoption("promises"):
+        order = list(PROMISES.values())
+        items.sort(key=lambda item: order.index(item.nodeid))
