@@ -7,6 +7,11 @@ on:
 permissions: {}
 
 jobs:
+  test:
+    uses: ./.github/workflows/nightly.yml
+    permissions:
+      contents: read
+
   build:
     strategy:
       matrix:
@@ -61,7 +66,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: [build, provider]
+    needs: [test, build, provider]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -83,6 +88,7 @@ jobs:
         with:
           path: dist
           merge-multiple: true
+          pattern: "!test-logs-*" # A part that failed and was run again has left its logs.
       - run: make release ARGS="checksums --tag $GITHUB_REF_NAME"
 
       # A registry for Terraform checks this signature, and the others are checked with `gh attestation verify`.

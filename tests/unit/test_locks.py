@@ -105,7 +105,7 @@ def test_actions_are_pinned_by_commit() -> None:
         line.strip()
         for path in [*(ROOT / "examples").rglob("*.yml"), *(ROOT / ".github").rglob("*.yml")]
         for line in path.read_text().splitlines()
-        if "uses:" in line
+        if "uses:" in line and "uses: ./" not in line  # Our own files are those of the same commit.
     ]
     assert len(used) >= 10
     assert [line for line in used if not re.search(r"@[0-9a-f]{40} # v", line)] == []
