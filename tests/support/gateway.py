@@ -50,9 +50,9 @@ def frame_of(message: Any, version: int) -> bytearray:
     return bytearray(message.encode(header=True, framed=True))
 
 
-def batch(producer_id: int, epoch: int = 0, sequence: int = 0, count: int = 1) -> bytes:
+def batch(producer_id: int, epoch: int = 0, sequence: int = 0, count: int = 1, leader_epoch: int = -1) -> bytes:
     checked = struct.pack(">hiqqqhii", 0, count - 1, 1, 1, producer_id, epoch, sequence, count) + b"records"
-    return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
+    return struct.pack(">qiibI", 0, 9 + len(checked), leader_epoch, 2, crc32c(checked)) + checked
 
 
 def producer_of(records: bytes) -> tuple[int, ...]:

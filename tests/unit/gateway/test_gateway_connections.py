@@ -41,14 +41,15 @@ async def _until(condition):
 
 
 class _Scene:
-    """A gateway, and a broker that responds to Metadata, and to other requests with their own bytes.
+    """A gateway, and a broker that responds to Metadata and Fetch, and to other requests with their own bytes.
 
     Attributes:
         keys: API keys of all requests that the broker has got, except the one with which the gateway tries it.
+        fetched: Frame with which the broker responds to Fetch.
     """
 
     def __init__(self, settings):
-        self.keys = []
+        self.keys, self.fetched = [], frame_of(fetch.FetchResponse(), 12)
         self.port, self.requests, self.responds, self.writers = free_port(), [], asyncio.Event(), []
         self.responds.set()
         self.gateway = Gateway(GatewaySettings(route="r", listen=f"127.0.0.1:{self.port}", **settings))
@@ -65,7 +66,8 @@ class _Scene:
                 continue
             self.requests.append(request)
             await self.responds.wait()
-            response = len(request).to_bytes(4) + request
+            is_fetch = self.keys[-1] == fetch.FetchRequest.API_KEY
+            response = self.fetched if is_fetch else len(request).to_bytes(4) + request
             for part in (response[:2], response[2:5], response[5:]):
                 writer.write(part)
                 await asyncio.sleep(0.001)
@@ -111,6 +113,33 @@ async def test_requests_of_any_size_pass_in_order():
     async with _scene() as scene:
         reader, _ = await scene.client(b"".join(requests))
         assert [await _read(reader) for _ in requests] == [request[4:] for request in requests]
+
+
+def _fetched(records):
+    topic = fetch.FetchResponse.FetchableTopicResponse
+    partitions = [topic.PartitionData(records=records)]
+    return frame_of(fetch.FetchResponse(responses=[topic(topic="t", partitions=partitions)]), 12)
+
+
+@_runs
+async def test_a_fetch_response_is_streamed_without_its_epochs():
+    sent, expected = (_fetched(batch(5, leader_epoch=epoch) * 20_000) for epoch in (3, -1))
+    async with _scene() as scene:
+        scene.fetched = sent[:-100]
+        reader, _ = await scene.client(frame_of(fetch.FetchRequest(), 12))
+        async with asyncio.timeout(10):
+            assert await reader.readexactly(len(sent) - 116) == expected[:-116]
+            scene.writers[-1].write(sent[-100:])
+            assert await reader.readexactly(116) == expected[-116:]
+
+
+@_runs
+async def test_a_malformed_fetch_response_closes_the_connection():
+    async with _scene() as scene:
+        scene.fetched = _fetched(bytes(100))
+        reader, _ = await scene.client(frame_of(fetch.FetchRequest(), 12))
+        assert await _read(reader) is None
+        assert reader.at_eof()
 
 
 @_runs

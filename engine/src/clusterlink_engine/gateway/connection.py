@@ -369,10 +369,15 @@ class Connection(asyncio.Protocol):
         if self._missing < 0 or (is_read and self._missing > MAX_RESPONSE_BYTES):
             self.close("its broker has sent a response of an impossible size; check the use of TLS in the settings")
             return
+        try:
+            chunk = data if sent.rewrite is None else sent.rewrite(data)
+        except ValueError as error:
+            self._fail(error)
+            return
         if is_read:
-            self._response += data
+            self._response += chunk
         elif self._transport is not None:
-            self._transport.write(data)
+            self._transport.write(chunk)
         if not self._missing:
             response, self._response, self._missing, self._sent = self._response, bytearray(), -1, None
             if sent.kind is not None:

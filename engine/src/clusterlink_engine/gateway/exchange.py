@@ -5,7 +5,7 @@ returns the response for the client, or None if there is nothing more to send. A
 """
 
 import struct
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from enum import Enum, auto
 from typing import Any, Final, Self
 
@@ -47,14 +47,25 @@ class Reply(Enum):
 
 
 class Send:
-    """Step that sends a request to the broker. It counts as in flight for `kind` until the broker has responded."""
+    """Step that sends a request to the broker. It counts as in flight for `kind` until the broker has responded.
 
-    __slots__ = ("frame", "kind", "reply")
+    Attributes:
+        rewrite: Function through which each chunk of the response passes. It raises `ValueError` for a malformed one.
+    """
 
-    def __init__(self, frame: Frame, kind: Held | None = None, reply: Reply = Reply.READ) -> None:
+    __slots__ = ("frame", "kind", "reply", "rewrite")
+
+    def __init__(
+        self,
+        frame: Frame,
+        kind: Held | None = None,
+        reply: Reply = Reply.READ,
+        rewrite: Callable[[bytes], Frame] | None = None,
+    ) -> None:
         self.frame = frame
         self.kind = kind
         self.reply = reply
+        self.rewrite = rewrite
 
 
 WAIT: Final = None

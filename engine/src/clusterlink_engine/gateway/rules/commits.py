@@ -19,13 +19,13 @@ from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.addresses import NO_EPOCH
 from clusterlink_engine.wire.error_codes import Code
 
-_GROUP_ERRORS_SINCE, _MEMBERS_IN_FETCH_SINCE = 2, 9
+_GROUP_ERRORS_SINCE, _EPOCHS_SINCE, _SEVERAL_GROUPS_SINCE, _MEMBERS_IN_FETCH_SINCE = 2, 5, 8, 9
 _NO_COORDINATOR = (Code.NOT_COORDINATOR, Code.COORDINATOR_NOT_AVAILABLE, Code.COORDINATOR_LOAD_IN_PROGRESS)
 
 
-def remove_epochs(commit: Any) -> None:
-    """Remove the leader epochs from a request that commits offsets."""
-    for topic in commit.topics:
+def remove_epochs(offsets: Any) -> None:
+    """Remove the leader epochs from offsets of a group that are committed or fetched."""
+    for topic in offsets.topics:
         for partition in topic.partitions:
             partition.committed_leader_epoch = NO_EPOCH
 
@@ -99,7 +99,10 @@ def _note_offsets(client: Client, message: Any, response: Any) -> None:
 
 
 def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
-    """Pass OffsetFetch on. A guest asks without its member id, which the coordinator does not know."""
+    """Translate OffsetFetch. A guest asks without its member id, which the coordinator does not know.
+
+    An offset has an epoch if it was not committed through a gateway. franz-go would rank it above all later positions.
+    """
     frame = bytes(request.frame)
     if request.version >= _MEMBERS_IN_FETCH_SINCE and route.handovers:
         message = request.decode(OffsetFetchRequest)
@@ -107,5 +110,10 @@ def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
             if route.handover_of(group.group_id, group.member_id) is not None:
                 group.member_id, group.member_epoch = None, -1
         frame = request.with_body(message)
-    yield Send(frame, reply=Reply.RELAY)
-    return None
+    if request.version < _EPOCHS_SINCE:
+        yield Send(frame, reply=Reply.RELAY)
+        return None
+    response = request.decode_response(OffsetFetchResponse, (yield Send(frame)))
+    for offsets in response.groups if request.version >= _SEVERAL_GROUPS_SINCE else [response]:
+        remove_epochs(offsets)
+    return request.response(response)

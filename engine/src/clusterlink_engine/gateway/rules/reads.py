@@ -1,12 +1,17 @@
-"""Reads are never held. They lose their leader epochs, because librdkafka sends epoch 0 if the metadata have none."""
+"""Reads are never held. Requests and responses lose their leader epochs.
+
+librdkafka sends epoch 0 if the metadata have none. An epoch in a response would rank a client's position above all
+positions on a cluster with lower epochs.
+"""
 
 import struct
 from functools import cache
 
-from kafka.protocol.consumer.offsets import ListOffsetsRequest
+from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
 from clusterlink_engine.gateway.exchange import Exchange, Reply, Request, Send
+from clusterlink_engine.gateway.fetch_epochs import FLEXIBLE_SINCE, FetchEpochs
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.addresses import NO_EPOCH
 
@@ -14,20 +19,20 @@ MAX_PARTITIONS = 20_000
 """Maximum number of topics, and of partitions, in a Produce or Fetch request."""
 
 _EPOCH = struct.Struct(">i")
-_FLEXIBLE_SINCE = 12
+_LISTED_EPOCHS_SINCE = 4
 
 
 @cache
 def _layout(version: int) -> tuple[int, int, tuple[int, ...]]:
     """Return the bytes of a Fetch request before its topics, those of a partition, and the places of its epochs."""
     head = 17 + 8 * (version >= 7)  # Sessions came with version 7.
-    epochs = (4, 16) if version >= _FLEXIBLE_SINCE else (4,) if version >= 9 else ()
+    epochs = (4, 16) if version >= FLEXIBLE_SINCE else (4,) if version >= 9 else ()
     return head, 16 + 8 * (version >= 5) + _EPOCH.size * len(epochs), epochs
 
 
 def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
-    """Change Fetch in place. Its response passes as bytes."""
-    is_flexible = request.version >= _FLEXIBLE_SINCE
+    """Change Fetch in place. Its response is streamed."""
+    is_flexible = request.version >= FLEXIBLE_SINCE
     reader = request.begin_body(is_flexible=is_flexible)
     array, text = (reader.array, reader.text) if is_flexible else (reader.old_array, reader.old_text)
     head, size, epochs = _layout(request.version)
@@ -44,7 +49,7 @@ def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
                 reader.tags()
         if is_flexible:
             reader.tags()
-    yield Send(request.frame, reply=Reply.RELAY)
+    yield Send(request.frame, reply=Reply.RELAY, rewrite=FetchEpochs(request.version).rewrite)
     client.read_topics.update(topics)
     return None
 
@@ -55,5 +60,11 @@ def list_offsets(request: Request, _: RouteView, _client: Client) -> Exchange:
     for topic in asked.topics:
         for partition in topic.partitions:
             partition.current_leader_epoch = NO_EPOCH
-    yield Send(request.with_body(asked), reply=Reply.RELAY)
-    return None
+    if request.version < _LISTED_EPOCHS_SINCE:
+        yield Send(request.with_body(asked), reply=Reply.RELAY)
+        return None
+    response = request.decode_response(ListOffsetsResponse, (yield Send(request.with_body(asked))))
+    for topic in response.topics:
+        for partition in topic.partitions:
+            partition.leader_epoch = NO_EPOCH
+    return request.response(response)
