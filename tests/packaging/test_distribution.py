@@ -99,7 +99,8 @@ def test_from_a_git_url_the_demo_mirrors_a_topic_without_terraform(sources, lock
     temporary = tmp_path / ("too-long-for-a-socket-" * 5)
     temporary.mkdir()
     variables = {**locked, "TMPDIR": str(temporary)}
-    commands = _install("pip", f"clusterlink[demo] @ git+{sources.as_uri()}", tmp_path, variables)
+    # The pip that comes with Python 3.11 refuses a URL without a host.
+    commands = _install("pip", f"clusterlink[demo] @ git+file://localhost{sources}", tmp_path, variables)
     assert _run(commands / "terraform-provider-clusterlink", "--version", cwd=tmp_path) == "0.1.0\n"
     _assert_version(commands, "compiled")
     # The same Java as the other tests, if they have one on the path. Otherwise that of the extra.
