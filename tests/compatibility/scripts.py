@@ -12,7 +12,7 @@ from clusterlink_engine.cli.main import main
 from clusterlink_proto import v1
 from tests.compatibility.filled_engine import serving
 
-# Commands of both released commits.
+# Commands of all released commits.
 FIRST_COMMANDS = (
     "health",
     "link list",
@@ -52,6 +52,24 @@ COMMANDS = (
     "link group list x",
     "mirror clear-warnings x",
     "mirror pause --link x --all",
+)
+
+# Commands since bfc934bc.
+LATER_COMMANDS = (
+    "link readiness x",
+    "mirror update x --retention 1d",
+    "mirror acknowledge x",
+    "mirror unblock-producers x",
+    "mirror state-transition-error list x --link x",
+    "route list",
+    "route describe x",
+    "route clients x",
+    "route create x --link x --advertise b:1",
+    "route update x --max-pause 9s",
+    "route delete x",
+    "switchover x --to local --dry-run",
+    "switchover x --to local --yes --no-wait",
+    "switchover x --cancel --no-wait",
 )
 
 # Commands with an exit code that says more than success or failure, with the values that the engine returns.

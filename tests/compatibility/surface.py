@@ -26,10 +26,14 @@ from clusterlink_engine.api import request_limits
 from clusterlink_engine.api.errors import Refusal
 from clusterlink_engine.cli import verify
 from clusterlink_engine.cli.main import make_parser
+from clusterlink_engine.gateway.rules.requests import APIS
+from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
-from clusterlink_engine.settings import Settings
+from clusterlink_engine.settings import Http, Settings
 from clusterlink_engine.verify.comparing import Difference, PartitionReport
 from clusterlink_engine.verify.reading import Bounds
+from clusterlink_engine.web.rest import app as rest
+from clusterlink_engine.web.rest import bodies, mirrors
 from clusterlink_engine.web.site import Site
 from clusterlink_proto import v1
 from clusterlink_provider.framework.schema import NO_DEFAULT
@@ -100,6 +104,15 @@ def settings():
     yield from (f"link property {name} is {attribute}" for name, attribute in ATTRIBUTES.items())
 
 
+def gateway():
+    """Yield the settings of a gateway with their ranges, and the requests that it offers to Kafka's clients."""
+    schema = GatewaySettings.model_json_schema()
+    yield from _of_schema("setting ", schema, schema["$defs"])
+    yield from _ranges("setting ", schema)
+    for key, offered in APIS.items():
+        yield from (f"request {key} version {version}" for version in range(offered.lowest, offered.highest + 1))
+
+
 def _of_schema(path, schema, definitions):
     if "$ref" in schema:
         yield from _of_schema(path, definitions[schema["$ref"].rpartition("/")[2]], definitions)
@@ -128,17 +141,22 @@ def routes():
     return asyncio.run(_routes())
 
 
-async def _routes():
-    refusals = []
+def _site(refusals, values=None):
+    """Return the HTTP server of an engine that responds with the last of `refusals`, or else with a filled message."""
 
     async def execute(service, method, _request):
         kind = v1.DESCRIPTOR.services_by_name[service].methods_by_name[method].output_type
-        return refusals.pop() if refusals else filled(kind)
+        return refusals.pop() if refusals else filled(kind, values)
 
     loaded = Settings.model_validate(
         {"local_cluster": {"bootstrap_servers": ["b:1"]}, "api": {"max_calls_per_second": 999}}
     )
-    app = Site(loaded, execute, lambda: asyncio.sleep(0, ""), lambda: asyncio.sleep(0, True), lambda *_: None).app
+    return Site(loaded, execute, lambda: asyncio.sleep(0, ""), lambda: asyncio.sleep(0, True), lambda *_: None).app
+
+
+async def _routes():
+    refusals = []
+    app = _site(refusals)
     facts = [
         f"GET {path}: {(await _request(app, 'GET', path))[0]}" for path in ("/", "/metrics", "/healthz", "/readyz")
     ]
@@ -155,10 +173,53 @@ async def _routes():
     return facts
 
 
-async def _request(app, method, path):
+# Body of each route of REST v3 that needs one, by its method and a part of its path. The first match applies.
+_REST_BODIES = {
+    ("POST", "/mirrors:"): {"mirror_topic_names": ["x"]},
+    ("POST", "/mirrors"): {"source_topic_name": "x"},
+    ("POST", "/links"): {"configs": [{"name": "bootstrap.servers", "value": "b:1"}]},
+    ("PUT", ":alter"): {"data": [{"name": "acl.sync.ms", "value": "5000"}]},
+    ("PUT", "/configs"): {"value": "5000"},
+}
+_REST_QUERY = (
+    b"link_name=x&include_tasks=true&include_state_transition_errors=true&include_partition_level_truncation_data=true"
+)
+
+
+def rest_v3():
+    """Yield the routes of Kafka REST v3 with the shapes of their requests, responses and errors."""
+    for kind in (bodies.NewLink, bodies.NewMirror, bodies.Selection, bodies.ConfigValue, bodies.Alterations):
+        schema = kind.model_json_schema()
+        yield from _of_schema(f"body {kind.__name__}", schema, schema.get("$defs"))
+        yield from _ranges(f"body {kind.__name__} ", schema)
+    with mock.patch.object(mirrors, "_check_deletion"):  # It would refuse the filled link as invalid.
+        yield from asyncio.run(_rest_v3())
+
+
+async def _rest_v3():
+    refusals, facts = [], []
+    app = _site(refusals, {"Link.link_id": "0" * 32})
+
+    async def call(name, method, path):
+        body = next((body for (verb, part), body in _REST_BODIES.items() if verb == method and part in path), {})
+        path = path.format(cluster="x", link="x", topic="x", name="acl.sync.ms")
+        head, response = await _request(app, method, f"/kafka/v3{path}", body, _REST_QUERY)
+        document = json.loads(response or "{}")
+        facts.extend(f"{name}: {line}" for line in (head, *scripts.shape(document)))
+        facts.extend(f"{name}: {key} is {document[key]}" for key in ("kind", "error_code") if key in document)
+
+    for route in rest.routes(Http()):
+        await call(route, *route.split())
+    for code in grpc.StatusCode:
+        refusals.append(Refusal(code, "Refused.", ()))
+        await call(code.name, "GET", "/clusters")
+    return facts
+
+
+async def _request(app, method, path, body=None, query=b""):
     """Return status and media type of a response, and its body."""
     sent = []
-    pending = [{"type": "http.request", "body": b"{}"}]
+    pending = [{"type": "http.request", "body": json.dumps(body or {}).encode()}]
 
     async def receive():
         return pending.pop() if pending else await asyncio.Future()
@@ -172,11 +233,11 @@ async def _request(app, method, path):
         "method": method,
         "path": path,
         "headers": headers,
-        "query_string": b"",
+        "query_string": query,
         "state": {"names": ()},
     }
     await app({**scope, "client": ("127.0.0.1", 1), "scheme": "http", "server": ("127.0.0.1", 80)}, receive, send)
-    kind = dict(sent[0]["headers"])[b"content-type"].decode().partition(";")[0]
+    kind = dict(sent[0]["headers"]).get(b"content-type", b"empty").decode().partition(";")[0]
     return f"{sent[0]['status']} {kind}", b"".join(message.get("body", b"") for message in sent)
 
 
@@ -238,14 +299,17 @@ def environment():
             yield from (f"{program} reads {name}" for name in re.findall(r'"(CLUSTERLINK_\w*)"', file.read_text()))
 
 
-def limits():
-    """Yield the ranges of accepted values. They may become wider."""
-    schema = Settings.model_json_schema()
-    for group, entry in {"": schema, **schema["$defs"]}.items():
+def _ranges(prefix, schema):
+    for group, entry in {"": schema, **schema.get("$defs", {})}.items():
         for name, field in entry.get("properties", {}).items():
             for key, value in (item for choice in (field, *field.get("anyOf", ())) for item in choice.items()):
                 if key in _BOUNDS:
-                    yield f"setting {group}.{name} {key} {_BOUNDS[key]} {value}"
+                    yield f"{prefix}{group}.{name} {key} {_BOUNDS[key]} {value}"
+
+
+def limits():
+    """Yield the ranges of accepted values. They may become wider."""
+    yield from _ranges("setting ", Settings.model_json_schema())
     for name, entry in PROPERTIES.items():
         yield from (f"link property {name} {DOWN_TO} {entry.minimum}", f"link property {name} {UP_TO} {entry.maximum}")
     for message in v1.DESCRIPTOR.message_types_by_name.values():
@@ -276,6 +340,9 @@ PARTS = {
     "provider-commands": provider_commands,
     "environment": environment,
     "limits": limits,
+    "gateway": gateway,
+    "rest-v3": rest_v3,
+    "json-later-commands": lambda: scripts.json_shapes(scripts.LATER_COMMANDS),
 }
 
 if __name__ == "__main__":

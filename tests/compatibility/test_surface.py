@@ -35,8 +35,11 @@ def _is_wider(promised, facts):
     return what.endswith(surface.DOWN_TO) and any(value < float(bound) for value in now)
 
 
-def test_every_part_is_frozen():
-    assert {file.stem for file in _FROZEN if file.parent.name == "d84a2196"} == set(surface.PARTS)
+@pytest.mark.parametrize(
+    ("commit", "not_yet_released"), [("d84a2196", {"gateway", "rest-v3", "json-later-commands"}), ("bfc934bc", set())]
+)
+def test_every_part_is_frozen(commit, not_yet_released):
+    assert {file.stem for file in _FROZEN if file.parent.name == commit} == surface.PARTS.keys() - not_yet_released
 
 
 def test_an_unknown_version_of_the_output_is_refused(monkeypatch):
