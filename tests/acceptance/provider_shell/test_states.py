@@ -19,6 +19,7 @@ from clusterlink_provider.resources.provider import ClusterlinkProvider
 from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Terraform, tells_apply_from_plan
 from tests.support.fake_engine import FakeEngine
+from tests.support.fake_routes import FakeRoutes
 
 _STATES = Path(__file__).parent.parent / "states"
 LINK, ORDERS = "clusterlink_link.primary", "clusterlink_mirror_topic.orders"
@@ -38,6 +39,21 @@ resource "clusterlink_mirror_topic" "orders" {
   status       = "PAUSED"
   config       = { "min.insync.replicas" = "1" }
   on_destroy   = "DELETE_TOPIC"
+}
+"""
+_ROUTE = """
+resource "clusterlink_link" "both" {
+  name           = "both-ways"
+  mode           = "BIDIRECTIONAL"
+  remote_cluster = { bootstrap_servers = ["127.0.0.1:29092"] }
+}
+
+resource "clusterlink_route" "apps" {
+  name      = "apps"
+  link      = clusterlink_link.both.name
+  advertise = "kafka.example:9192"
+  active    = "REMOTE"
+  max_pause = "20s"
 }
 """
 
@@ -81,6 +97,23 @@ def test_the_states_of_released_commits_plan_clean(terraform: Terraform, made: E
         assert terraform.plan("-refresh=false").code == 0
     assert not terraform.step(CONFIG, {}).diagnostics("warning")
     assert (terraform.state[ORDERS]["promote"], terraform.state[ORDERS]["producers_blocked"]) == (None, False)
+
+
+def test_the_state_of_bfc934bc_with_a_route_plans_clean(
+    terraform: Terraform, made: EngineClient, fake_engine: FakeEngine
+) -> None:
+    link = v1.Link(name="both-ways", mode=v1.LINK_MODE_BIDIRECTIONAL)
+    link.remote_cluster.bootstrap_servers.append("127.0.0.1:29092")
+    made.create_link(link, token="", seconds=5)
+    route = v1.Route(name="apps", link="both-ways", advertise="kafka.example:9192", max_pause_ms=20_000, generation=1)
+    route.active, route.phase = v1.ROUTE_SIDE_REMOTE, v1.ROUTE_PHASE_READY
+    route.broker_ports[1] = 9193
+    FakeRoutes(fake_engine).routes["apps"] = route
+    shutil.copy(_STATES / "version_1_bfc934bc.tfstate", terraform.directory / "terraform.tfstate")
+    terraform.write(CONFIG + _ROUTE)
+    assert terraform.plan("-refresh=false").code == 0
+    assert not terraform.step(CONFIG + _ROUTE, {}).diagnostics("warning")
+    assert terraform.state["clusterlink_route.apps"]["max_pause"] == "20s"
 
 
 def test_the_state_of_a_newer_provider_is_refused(terraform: Terraform, made: EngineClient) -> None:
