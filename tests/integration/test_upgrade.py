@@ -8,25 +8,41 @@ giving groups their offsets back). When all were where they should be, the proce
 * `records`: the last value of each key of the state topic. Names of machines and processes are made up.
 * `source`, `destination`: the addresses and ids of the two clusters, and their topics with id, log starts and log ends. Mirrors
   that are still copied are empty here, because only the engine can write what it takes for its own.
+
+`state_version_10.json` was written by the engine of commit bfc934bc. Its route has moved running producers (idempotent and
+transactional) and consumer groups (classic, static and KIP-848) to the local cluster. Then the engine was stopped. Reversed
+mirrors end where they were reversed, and topics also have their settings. The file has two more parts:
+
+* `earlier`: a value of the route and of one of its mirror topics for each phase that they went through.
+* `events`: the events topic, in version 1.
 """
 
 import json
+import time
 from base64 import urlsafe_b64decode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka import Producer, TopicCollection
 from confluent_kafka.cimpl import NewTopic
 
+from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
+from clusterlink_engine.model import events
+from clusterlink_engine.state import records
 from clusterlink_proto import v1
-from tests.support import groups, topics
+from tests.support import cutover, groups, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
+from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
+from tests.switchover.drill import ROUTE, Drill
+from tests.switchover.gateway import GatewayProcess
 
 _RECORDED = Path(__file__).with_name("state_version_6.json")
+_WITH_ROUTE = Path(__file__).with_name("state_version_10.json")
 _PREFIX = "upgraded-"
 _SECONDS = 60.0
 
@@ -44,19 +60,19 @@ _ENDS = {
 }
 
 
-def _repeat(cluster: KafkaCluster, recorded: Mapping[str, Any]) -> dict[str, str]:
+def _repeat(cluster: KafkaCluster, recorded: Mapping[str, Any], written_at: int = 1_700_000_000_000) -> dict[str, str]:
     """Create the topics of a recorded cluster again; return their new ids, and the cluster's, by the recorded ones."""
     here, known = cluster.bootstrap_servers, recorded["topics"]
     client = topics.admin(here)
     for future in client.create_topics(
-        [NewTopic(name, len(topic["ends"]), 1) for name, topic in known.items()]
+        [NewTopic(name, len(topic["ends"]), 1, config=topic.get("config", {})) for name, topic in known.items()]
     ).values():
         future.result(_SECONDS)
     producer = Producer({"bootstrap.servers": here, "log_level": 0})
     for name, topic in known.items():
         for index, end in enumerate(topic["ends"]):
             for offset in range(end):
-                producer.produce(name, b"%d" % offset, b"key", partition=index, timestamp=1_700_000_000_000 + offset)
+                producer.produce(name, b"%d" % offset, b"key", partition=index, timestamp=written_at + offset)
     assert producer.flush(_SECONDS) == 0
     for name, topic in known.items():
         if any(topic["starts"]):
@@ -66,6 +82,20 @@ def _repeat(cluster: KafkaCluster, recorded: Mapping[str, Any]) -> dict[str, str
         if known[name]["id"]:
             now[known[name]["id"]] = urlsafe_b64decode(f"{future.result(_SECONDS).topic_id}==").hex()
     return now
+
+
+def _store(
+    cluster: KafkaCluster, topic: str, policy: str, values: Iterable[tuple[str | None, Any]], now: Mapping[str, str]
+) -> None:
+    """Create a topic of the engine again, with today's ids and addresses in place of the recorded ones."""
+    topics.create(cluster.bootstrap_servers, topic, config={"cleanup.policy": policy})
+    producer = Producer({"bootstrap.servers": cluster.bootstrap_servers, "log_level": 0})
+    for key, value in values:
+        text = json.dumps(value)
+        for before, after in now.items():
+            text = text.replace(before, after)
+        producer.produce(topic, text, key)
+    assert producer.flush(_SECONDS) == 0
 
 
 def _states(engine: EngineProcess) -> dict[str, str]:
@@ -87,14 +117,7 @@ def test_every_mirror_topic_of_version_6_ends_where_it_should(
     now = _repeat(source, recorded["source"]) | _repeat(destination, recorded["destination"])
     now[recorded["source"]["sasl_servers"]] = source.sasl_bootstrap_servers
     here = destination.bootstrap_servers
-    topics.create(here, "_state", config={"cleanup.policy": "compact"})
-    producer = Producer({"bootstrap.servers": here, "log_level": 0})
-    for key, record in recorded["records"].items():
-        text = json.dumps(record)
-        for before, after in now.items():
-            text = text.replace(before, after)
-        producer.produce("_state", text, key)
-    assert producer.flush(_SECONDS) == 0
+    _store(destination, "_state", "compact", recorded["records"].items(), now)
 
     engine = start_engine(here, state_topic="_state")
     wait_until(lambda: _states(engine) == _ENDS, _SECONDS, "each mirror topic to be in its last state")
@@ -109,3 +132,71 @@ def test_every_mirror_topic_of_version_6_ends_where_it_should(
     # The password of this link was encrypted by the earlier version.
     secured: v1.Link = engine.links.GetLink(v1.GetLinkRequest(name="secured"), timeout=_SECONDS)
     assert secured.state == v1.LINK_STATE_ACTIVE
+
+
+def _leaves(value: Any, path: str = "") -> set[str]:
+    """Return each plain value of a JSON document with its path."""
+    if isinstance(value, dict | list):
+        entries = value.items() if isinstance(value, dict) else enumerate(value)
+        return {path}.union(*(_leaves(entry, f"{path}/{name}") for name, entry in entries))
+    return {f"{path} = {value!r}"}
+
+
+def test_every_record_and_event_of_version_10_is_read_whole() -> None:
+    """A later version may add fields when it writes them again, but must not drop or change any."""
+    recorded = json.loads(_WITH_ROUTE.read_text())
+    route = recorded["records"]["route/apps"]
+    assert route["version"] == 10
+    assert all((route["value"]["handovers"], *route["value"]["tables"].values()))
+    for key, record in (*recorded["records"].items(), *recorded["earlier"]):
+        again = json.loads(records.encode(key, records.decode(key, json.dumps(record).encode())))
+        assert not _leaves(record["value"]) - _leaves(again["value"]), key
+    for stored in recorded["events"]:
+        event = events.decode(json.dumps(stored).encode())
+        assert event is not None, stored
+        assert not _leaves(stored) - _leaves(json.loads(events.encode(event)))
+
+
+@pytest.mark.slow
+def test_the_route_of_version_10_is_served_and_switches_over(
+    start_cluster: Callable[..., KafkaCluster],
+    new_drill: Callable[..., Drill],  # noqa: F811 - a fixture
+) -> None:
+    recorded, topic = json.loads(_WITH_ROUTE.read_text()), "kept-orders"
+    route = recorded["records"]["route/apps"]["value"]
+    source, destination = start_cluster(), start_cluster()
+    written_at = int(time.time() - _SECONDS) * 1000  # One mirror topic has a retention of its own.
+    now = _repeat(source, recorded["source"], written_at) | _repeat(destination, recorded["destination"], written_at)
+    port = ports.free_ports(4).start  # For the bootstrap, the recorded broker id, and those of both clusters.
+    gateway = now[route["advertise"]] = f"127.0.0.1:{port}"
+    now[json.dumps(route["broker_ports"])] = json.dumps(dict.fromkeys(route["broker_ports"], port + 1))
+    _store(destination, "_state", "compact", recorded["records"].items(), now)
+    _store(destination, "_state-events", "delete", ((None, event) for event in recorded["events"]), now)
+
+    drill = new_drill(source, destination, state_topic="_state")
+    engine = drill.engine
+    copied = ("kept-plain", "kept-renamed", "kept-archive-of.kept-retained")
+    states = dict.fromkeys([*copied, *route["topics"]], "ACTIVE") | {"kept-promoted": "STOPPED"}
+    wait_until(lambda: _states(engine) == states, _SECONDS, "the mirror topics to continue")
+    for name in copied:
+        engine.wait_until_caught_up(name, source)
+    with engine.api() as api:
+        history = api.engine.ListEvents(v1.ListEventsRequest(), timeout=_SECONDS).events
+    assert {event["message"] for event in recorded["events"]} <= {event.message for event in history}
+
+    drill.gateways.append(GatewayProcess(ROUTE, "gateway-0", gateway, engine, drill.directory))
+    drill.gateways[0].start()
+    producer = Producer({"bootstrap.servers": gateway, "enable.idempotence": True, "log_level": 0})
+    for generation, side in enumerate(("local", "remote"), route["generation"]):
+        if side == "remote":
+            drill.command(side)
+        found = drill.route()
+        assert (found["active"], found["phase"], found["generation"]) == (side.upper(), "READY", generation)
+        assert producer.list_topics(timeout=_SECONDS).cluster_id == source.cluster_id
+        producer.produce(topic, side, partition=0)
+        assert producer.flush(_SECONDS) == 0
+        drill.assert_sides_are_equal(topic)
+    values = [value for *_, value in drill.records("remote", [topic])]
+    assert [value for value in values if not value.isdigit()] == ["local", "remote"]
+    assert len(values) == sum(recorded["destination"]["topics"][topic]["ends"]) + 2
+    assert not cutover.logged_errors(engine)
