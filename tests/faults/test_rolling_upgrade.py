@@ -1,32 +1,41 @@
-"""Upgrade from the previous release under load, one process after the other, and the rollback.
+"""Upgrade from each released commit to which a rollback is promised, under load and one process at a time, and roll back.
 
-`previous_release/` has the wheels of the previous release. After a release, replace them with those in `dist/`. They run
-with the packages of this environment, so this does not show that the previous release works with its own.
+`released/` has the sources of these commits, because a checkout may be shallow. They run with the packages of this
+environment, so this does not show that a release works with its own. To add one:
 
-Nothing has been published yet. Until then the wheels are a snapshot: `make release ARGS=wheels` built them from the commit
-200eeabd6376fcea405d51ae8232e41283491fdf, with the version 0.1.0.dev1 instead of 0.1.0.
+    git archive COMMIT engine/src proto/src | xz -9 > tests/faults/released/COMMIT.tar.xz
 """
 
 import compileall
+import os
 import re
-import zipfile
-from collections.abc import Iterator, Sequence
+import tarfile
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+import clusterlink_engine
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
+from tests.support import cutover, groups, topics
 from tests.support.compare import compare_compacted
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal, caught_up
 from tests.support.load import Load
 from tests.support.waiting import wait_until
 
-_WHEELS = sorted(Path(__file__).with_name("previous_release").glob("*.whl"))
+_RELEASED = Path(__file__).with_name("released")
+_COMMITS = sorted(file.name.partition(".")[0] for file in _RELEASED.glob("*.tar.xz"))
 _PROCESSES = 3
+
+# Several commits report the same version, so each process logs from where it has imported its code.
+_MAIN = """
+import runpy, clusterlink_engine
+print("code:", clusterlink_engine.__path__[0], flush=True)
+runpy.run_module("clusterlink_engine", run_name="__main__", alter_sys=True)
+"""
 
 
 class _Release:
@@ -50,27 +59,34 @@ class _Process(EngineProcess):
     @property
     def command(self) -> list[str]:
         """The command line. The packages of a release come before those that are installed."""
-        return [*(["/usr/bin/env", f"PYTHONPATH={self._packages}"] if self._packages else []), *super().command]
+        python, *usual = super().command
+        command = [python, "-P", "-c", _MAIN, *usual[usual.index("serve") :]]
+        if self._packages is None:
+            return command
+        return ["/usr/bin/env", f"PYTHONPATH={os.pathsep.join(map(str, self._packages.glob('*/src')))}", *command]
 
     @property
-    def version(self) -> str:
-        """Version that the process reports."""
-        with self.api() as api:
-            found: str = api.engine.GetEngine(v1.GetEngineRequest(), timeout=30).version
-            return found
+    def code(self) -> Path:
+        """Folder of the package that the process runs."""
+        return Path(re.findall(r"^code: (.+)$", self.log(), re.MULTILINE)[-1])
 
 
-@pytest.fixture(scope="module")
-def previous_packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    directory = tmp_path_factory.mktemp("previous")
-    for wheel in _WHEELS:
-        with zipfile.ZipFile(wheel) as packed:
-            packed.extractall(directory)
-    compileall.compile_dir(directory, quiet=1)  # as an installation does it
-    return directory
+def _unpack(commit: str, directory: Path) -> Path:
+    """Unpack a released commit, and return the folder of the engine's package."""
+    with tarfile.open(_RELEASED / f"{commit}.tar.xz") as packed:
+        assert packed.pax_headers["comment"].startswith(commit)  # Git stores the commit there.
+        packed.extractall(directory, filter="data")
+    return directory / "engine/src/clusterlink_engine"
 
 
-def _replace(running: list[_Process], release: _Release, stack: ExitStack) -> None:
+def _versions(package: Path) -> tuple[str, int]:
+    """Return the version of an engine and the newest one of its state. Processes share the work if both are equal."""
+    (version,) = re.findall(r'^__version__ = "(.+)"$', (package / "__init__.py").read_text(), re.MULTILINE)
+    (state,) = re.findall(r"^VERSION = (\d+)$", (package / "state/records.py").read_text(), re.MULTILINE)
+    return version, int(state)
+
+
+def _replace(running: list[_Process], release: _Release, stack: ExitStack, *, shares_work: bool) -> None:
     """Replace one process after the other, each when the one before is ready, as Kubernetes does it."""
     for number, old in enumerate(running):
         assert old.stop() == 0
@@ -79,6 +95,8 @@ def _replace(running: list[_Process], release: _Release, stack: ExitStack) -> No
         new.start()
         wait_until(lambda: new.http("/readyz")[0] == 200, 60, "the new process to be ready")  # noqa: B023 - called here
         running[number] = new
+        if shares_work:
+            new.wait_for_shares(*running)
     running[0].wait_for_shares(*running[1:])
 
 
@@ -91,17 +109,42 @@ def _compare(source: KafkaCluster, destination: KafkaCluster, load: Load) -> Non
             assert_becomes_equal(source, destination, topic, raw=False)
 
 
+def _work_as_usual(engine: _Process, source: KafkaCluster, prefix: str) -> dict[str, str]:
+    """Let an engine store what the oldest release could also do, and return the states of the new mirror topics."""
+    states = {f"{prefix}-added": "ACTIVE", f"{prefix}-promoted": "STOPPED", f"{prefix}-failed-over": "STOPPED"}
+    topics.create_many(source.bootstrap_servers, states)
+    for name in states:
+        wait_until(lambda: topics.exists(source.bootstrap_servers, name), 60, name)  # noqa: B023 - called here
+        cutover.add_records(source, name, 10)
+        groups.commit(source.bootstrap_servers, f"{prefix}-group", name, {0: 5})
+        engine.create_mirror("link", name)
+        engine.wait_until_caught_up(name, source)
+    engine.promote(f"{prefix}-promoted")
+    engine.failover(f"{prefix}-failed-over")
+    wait_until(lambda: {name: engine.state(name) for name in states} == states, 60, "the mirror topics to stop")
+    return states
+
+
+def _commands(engine: _Process) -> set[str]:
+    """Return the methods of the commands in the history."""
+    with engine.api() as api:
+        return {event.method for event in api.engine.ListEvents(v1.ListEventsRequest(), timeout=60).events}
+
+
 @pytest.mark.slow
+@pytest.mark.parametrize("commit", _COMMITS)
 def test_a_rolling_upgrade_under_load_and_the_rollback(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
     log_directory: Path,
     topic_name: str,
-    previous_packages: Path,
+    tmp_path: Path,
+    commit: str,
 ) -> None:
+    old_code, new_code = _unpack(commit, tmp_path), Path(clusterlink_engine.__path__[0])
+    compileall.compile_dir(tmp_path, quiet=1)  # as an installation does it
     previous, current = (
-        _Release(destination_cluster, log_directory, f"_state-{topic_name}", packages)
-        for packages in (previous_packages, None)
+        _Release(destination_cluster, log_directory, f"_state-{topic_name}", packages) for packages in (tmp_path, None)
     )
     with ExitStack() as stack:
         load = stack.enter_context(Load(source_cluster.bootstrap_servers, topic_name, 1))
@@ -109,34 +152,30 @@ def test_a_rolling_upgrade_under_load_and_the_rollback(
         for engine in running:
             stack.callback(engine.close)
             engine.start()
-        first_version = running[0].version
-        running[0].create_link("link", source_cluster.bootstrap_servers)
+        assert {engine.code for engine in running} == {old_code}
+        own_groups = [v1.Filter(name=topic_name, pattern_type="PREFIXED")]
+        sync = v1.ConsumerOffsetSync(enable=True, interval_ms=1000, group_filters=own_groups)
+        running[0].create_link("link", source_cluster.bootstrap_servers, consumer_offset_sync=sync)
         for topic in load.topics:
             running[0].create_mirror("link", topic)
         running[0].wait_for_shares(*running[1:])
-        versions = []
-        for release in (current, previous):
+        states = dict.fromkeys(load.topics, "ACTIVE")
+        for release, code in ((current, new_code), (previous, old_code)):
             load.start()
-            _replace(running, release, stack)
-            versions.append({engine.version for engine in running})
+            _replace(running, release, stack, shares_work=_versions(old_code) == _versions(new_code))
+            assert {engine.code for engine in running} == {code}
             load.stop()
             _compare(source_cluster, destination_cluster, load)
-            states = {running[0].state(topic) for topic in load.topics}
-            assert states == {"ACTIVE"}
-        assert versions[0] != versions[1] == {first_version}
+            if release is current:
+                states |= _work_as_usual(running[0], source_cluster, topic_name)
+            assert {topic: running[0].state(topic) for topic in states} == states
+            wait_until(lambda: _commands(running[0]) >= {"CreateLink", "PromoteMirrorTopic"}, 60, "events of both")
 
 
-def _constant(wheels: Sequence[Path], module: str, name: str) -> Iterator[str]:
-    for wheel in wheels:
-        with zipfile.ZipFile(wheel) as packed:
-            if module in packed.namelist():
-                yield from re.findall(rf"^{name} = (.+)$", packed.read(module).decode(), re.MULTILINE)
+@pytest.mark.parametrize("commit", _COMMITS)
+def test_a_released_commit_can_read_the_state(commit: str, tmp_path: Path) -> None:
+    """Otherwise there is no rollback to it, not even for users of nothing new.
 
-
-def test_the_previous_release_can_read_the_state() -> None:
-    """Otherwise there is no rollback after an upgrade, not even for users of nothing new.
-
-    If that cannot be avoided, write "no rollback" into its section of CHANGELOG.md, and let the test above expect it. Before
-    the first release, replace the snapshot by a new one.
+    If that cannot be avoided, write "no rollback" into the new section of CHANGELOG.md, and remove the commit's sources.
     """
-    assert list(_constant(_WHEELS, "clusterlink_engine/state/records.py", "VERSION")) == [str(records.PLAIN_VERSION)]
+    assert _versions(_unpack(commit, tmp_path))[1] >= records.PLAIN_VERSION
