@@ -1,4 +1,4 @@
-"""Kafka for the tests: two clusters for the whole session, further ones on demand, logs kept when something failed."""
+"""Kafka for the tests: two old and unlike clusters for the session, further ones on demand, logs kept when something failed."""
 
 import os
 import re
@@ -16,17 +16,15 @@ from hypothesis import settings as hypothesis
 
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit import guard, kafka, ports
-from tests.support import offline, rights
+from tests.support import clusters, offline, rights, topics
 from tests.support import tried as tried_versions
 from tests.support.engine import EngineProcess
 from tests.support.fake_engine import FakeEngine
 
 _LOGS = Path(__file__).parent.parent / "test-logs"
 
-# Kafka's own retention, applied at once: a mirror that does not hold it off loses its old records while the test looks.
-# The source keeps everything.
+# Retention is applied at once, so a mirror topic that inherits it loses its old records while the test looks.
 _DESTINATION_SETTINGS: dict[str, str | int | bool] = {
-    "log.retention.ms": 7 * 24 * 3600 * 1000,
     "log.initial.task.delay.ms": 1000,
     "log.retention.check.interval.ms": 2000,
     # A mirror that retention overtook is SEEDING until the new log start is on disk: a minute by default.
@@ -80,6 +78,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Iterator[None]:
     items.sort(key=lambda item: -long_tests[item.path])
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Apply the marker `empty_topics`, also to the topics that the fixtures of the test create."""
+    topics.are_empty = item.get_closest_marker("empty_topics") is not None
+
+
 @pytest.fixture(scope="session")
 def log_directory(request: pytest.FixtureRequest) -> Iterator[Path]:
     """Return a directory for log files of this session. It is removed at the end if no test failed."""
@@ -94,13 +98,17 @@ def log_directory(request: pytest.FixtureRequest) -> Iterator[Path]:
 @pytest.fixture(scope="session")
 def _clusters(log_directory: Path) -> Iterator[tuple[kafka.KafkaCluster, kafka.KafkaCluster]]:
     source, destination = (
-        kafka.KafkaCluster(
+        clusters.AgedCluster(
             os.environ.get(f"CLUSTERLINK_TEST_{role.upper()}_VERSION", kafka.DEFAULT_VERSION),
             settings=settings,
+            past=past,
             name=role,
             log_directory=log_directory,
         )
-        for role, settings in (("source", _SOURCE_SETTINGS), ("destination", _DESTINATION_SETTINGS))
+        for role, past, settings in (
+            ("source", clusters.SOURCE, _SOURCE_SETTINGS),
+            ("destination", clusters.DESTINATION, _DESTINATION_SETTINGS),
+        )
     )
     with kafka.running(source, destination):
         yield source, destination
@@ -120,10 +128,7 @@ def destination_cluster(_clusters: tuple[kafka.KafkaCluster, kafka.KafkaCluster]
 
 @pytest.fixture(scope="session")
 def _secured_clusters(log_directory: Path) -> Iterator[tuple[kafka.KafkaCluster, kafka.KafkaCluster]]:
-    source, destination = (
-        kafka.KafkaCluster(users={"alice": "s"}, name=f"secured-{role}", log_directory=log_directory)
-        for role in ("source", "destination")
-    )
+    source, destination = clusters.pair(users={"alice": "s"}, name="secured", log_directory=log_directory)
     with kafka.running(source, destination):
         yield source, destination
 
@@ -143,12 +148,12 @@ def secured_clusters(
 
 @pytest.fixture
 def start_cluster(log_directory: Path) -> Iterator[Callable[..., kafka.KafkaCluster]]:
-    """Start further clusters for one test, with the arguments of `KafkaCluster`."""
+    """Start further clusters for one test, with the arguments of `clusters.AgedCluster`: sources, unless `past` is given."""
     with ExitStack() as stack:
 
         def start(*arguments: object, **options: object) -> kafka.KafkaCluster:
             options = {"name": f"extra-{secrets.token_hex(3)}", "log_directory": log_directory, **options}
-            return stack.enter_context(kafka.KafkaCluster(*arguments, **options))  # type: ignore[arg-type]
+            return stack.enter_context(clusters.AgedCluster(*arguments, **options))  # type: ignore[arg-type]
 
         yield start
 

@@ -28,10 +28,14 @@ def test_unreachable_advertised_brokers(terraform: Terraform, start_cluster: Cal
     assert planned.actions == {LINK: "create"}
     [warning] = planned.diagnostics("warning")
     assert warning["summary"] == "Link cannot be created yet"
-    assert f"broker 1 is advertised at {nowhere}" in warning["detail"]
+    assert f"broker {cluster.nodes[0].node_id} is advertised at {nowhere}" in warning["detail"]
     assert blamed(warning).startswith("bootstrap_servers")
     refused = terraform.apply(check=False)
-    assert refused.error("Cannot create the link a", f"broker 1 is advertised at {nowhere}", "advertised.listeners")
+    assert refused.error(
+        "Cannot create the link a",
+        f"broker {cluster.nodes[0].node_id} is advertised at {nowhere}",
+        "advertised.listeners",
+    )
     assert terraform.state == {}
     terraform.step(CONFIG % cluster.bootstrap_servers, {LINK: "create"})
 

@@ -19,6 +19,7 @@ from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Terraform
 from tests.acceptance.test_examples import EXAMPLES, variables
 from tests.support import groups, produce, reading, rights, sources, topics
+from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -38,7 +39,10 @@ def _write(cluster: KafkaCluster, seed: int) -> None:
 def test_failover_restore_and_return(
     start_cluster: Callable[..., KafkaCluster], log_directory: Path, tmp_path: Path, resident: ResidentProvider
 ) -> None:
-    primary, dr = (start_cluster(users={"app": "s"}, name=name) for name in ("primary", "dr"))
+    primary, dr = (
+        start_cluster(users={"app": "s"}, name=name, past=past)
+        for name, past in (("primary", SOURCE), ("dr", DESTINATION))
+    )
     for topic, partitions in TOPICS.items():
         config = {"retention.ms": "8640000000000", "compression.type": "zstd"}
         topics.create(primary.bootstrap_servers, topic, partitions=partitions, config=config)

@@ -14,6 +14,7 @@ from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Terraform
 from tests.support import kafka_scripts, produce, topics
+from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -56,7 +57,7 @@ def test_the_command_of_the_message_moves_the_replicas(
     resident: ResidentProvider,
     tmp_path: Path,
 ) -> None:
-    local = start_cluster(nodes=3)
+    local = start_cluster(nodes=3, past=DESTINATION)
     engine = start_engine(local.bootstrap_servers)
     terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", engine.endpoint, resident.reattach)
     programs = tmp_path / "bin"
@@ -113,7 +114,7 @@ def test_replicas_that_are_being_moved_are_no_drift(
     tmp_path: Path,
 ) -> None:
     """While Kafka copies a replica to another broker, the metadata have one replica more."""
-    local = start_cluster(nodes=3)
+    local = start_cluster(nodes=3, past=DESTINATION)
     engine = start_engine(local.bootstrap_servers)
     terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", engine.endpoint, resident.reattach)
     kafka_scripts.install(tmp_path)

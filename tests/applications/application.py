@@ -4,7 +4,7 @@ from collections import Counter
 
 from clusterlink_engine.devkit import kafka, settings
 from tests.applications.programs import Program
-from tests.support import produce, reading, topics
+from tests.support import aftermath, aging, groups, produce, reading, topics
 
 PARTITIONS = 3
 
@@ -72,7 +72,30 @@ class Application:
         return Counter(word for line in lines for word in line.split())
 
     def results(self):
-        """Return how often the application has produced each result, on all clusters together."""
+        """Return how often the application has produced each result of its lines, on all clusters together."""
+        return Counter({word: count for word, count in self._results().items() if not _is_old(word)})
+
+    def assert_has_committed(self):
+        """Assert that the group commits the end of its input, now that it has processed everything."""
+        ends = {
+            (topic, index): offset + 1
+            for topic in self._inputs()
+            for index, offset in reading.visible(self.bootstrap, topic)
+        }
+        log_ends = {
+            (topic, index): end
+            for topic in self._inputs()
+            for index, end in topics.log_ends(self.bootstrap, topic).items()
+        }
+        aftermath.assert_settle(lambda: self._wrong_offsets(ends, log_ends), f"{self.group} to commit its end")
+
+    def _inputs(self):
+        return [self.input]
+
+    def _wrong_offsets(self, record_ends, log_ends):
+        return aftermath.wrong_offsets(groups.offsets(self.bootstrap, self.group), record_ends, log_ends)
+
+    def _results(self):
         raise NotImplementedError
 
     def _launch(self):
@@ -97,12 +120,17 @@ class Application:
 
     def _committed(self, topic):
         """Return the committed keys and values of a topic as text, in the order of each partition."""
+        starts = topics.log_starts(self.bootstrap, topic)
         with reading.consumer(self.bootstrap, "read_committed") as reader:
             return [
                 ((key or b"").decode(), value.decode())
                 for index, end in topics.log_ends(self.bootstrap, topic).items()
-                for _, (key, value, *_) in reading.records(reader, topic, index, 0, end)
+                for _, (key, value, *_) in reading.records(reader, topic, index, starts[index], end)
             ]
+
+
+def _is_old(text):
+    return text.startswith(f"{aging.OLD}:")
 
 
 def slow_fetches(prefix=""):

@@ -7,7 +7,7 @@ import pytest
 
 from clusterlink_engine.devkit import kafka
 from tests.applications.move import Move
-from tests.support import topics
+from tests.support import clusters, topics
 from tests.support.engine import EngineProcess
 
 # Six brokers and an application can keep each other from running for seconds.
@@ -25,18 +25,11 @@ def own_clusters(log_directory):
             if (version, nodes) not in pairs:
                 stack.close()
                 pairs.clear()
-                clusters = [
-                    kafka.KafkaCluster(
-                        version,
-                        nodes,
-                        _BROKER_SETTINGS,
-                        name=f"{role}-{version}-of-{nodes}",
-                        log_directory=log_directory,
-                    )
-                    for role in ("source", "destination")
-                ]
-                stack.enter_context(kafka.running(*clusters))
-                pairs[version, nodes] = clusters
+                both = clusters.pair(
+                    version, nodes, _BROKER_SETTINGS, name=f"{version}-of-{nodes}", log_directory=log_directory
+                )
+                stack.enter_context(kafka.running(*both))
+                pairs[version, nodes] = both
             return pairs[version, nodes]
 
         yield pair

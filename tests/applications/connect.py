@@ -29,7 +29,7 @@ class Connect(Application):
         self._create("source", "FileStreamSource", file=str(self._source_file), topic=self.input)
         self._create("sink", "FileStreamSink", file=str(self._sink_file), topics=self.input)
 
-    def results(self):
+    def _results(self):
         return Counter(self._sink_file.read_text().split())
 
     def _write(self, lines):

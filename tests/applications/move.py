@@ -3,7 +3,7 @@
 import logging
 from typing import NamedTuple
 
-from tests.support import cutover, topics
+from tests.support import aftermath, cutover, topics
 from tests.support.waiting import wait_until
 
 log = logging.getLogger(__name__)
@@ -29,6 +29,7 @@ class Move:
         self.application = application
         self.source, self.destination, self.engine = source, destination, engine
         self._suffix = ""
+        self._settings = {}
 
     def link(self, *options, sync_ms=1000, suffix=""):
         """Install the application, and mirror its topics, with a suffix after their names."""
@@ -43,6 +44,7 @@ class Move:
         for topic in application.topics:
             wait_until(lambda topic=topic: topics.log_ends(here, topic), 60, f"the application to create {topic}", 0.2)
             self.engine.create_mirror("link", topic, name=topic + suffix)
+        self._settings = {name + suffix: own for name, own in aftermath.settings_of(here, application.topics).items()}
         cutover.wait_for_state(self.engine, self._mirrors(), "ACTIVE")
 
     def _mirrors(self):
@@ -89,7 +91,10 @@ class Move:
         return [warning for topic in self._mirrors() for warning in self.engine.mirror(topic).warnings]
 
     def finish(self):
-        """Let the stopped application continue on the destination, and compare its results with its input."""
+        """Let the stopped application continue on the destination, and compare its results with its input.
+
+        Assert that it commits its offsets there, and that its topics have the settings that they had at the source.
+        """
         application = self.application
         if self._suffix:
             application.input += self._suffix
@@ -99,7 +104,10 @@ class Move:
         later = application.feed(_LATER_LINES)
         own_words = {line.split()[0] for line in later}
         wait_until(lambda: own_words <= application.results().keys(), 300, "the results on the destination", 0.5)
+        application.assert_has_committed()
         application.stop()
+        settings = aftermath.settings_of(application.bootstrap, self._settings)
+        assert not aftermath.changed_settings(self._settings, settings)
         expected, found = application.expected(application.lines), application.results()
         outcome = Outcome((expected - found).total(), (found - expected).total())
         log.info(

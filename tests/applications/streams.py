@@ -33,8 +33,11 @@ class Streams(Application):
             "session.timeout.ms": 10_000,
         }
 
-    def results(self):
-        return Counter({word: int(count) for word, count in self._committed(self.output)})
+    def _results(self):
+        return Counter({word: int(count) for word, count in self._committed(self.output) if count.isdigit()})
+
+    def _inputs(self):
+        return [self.input, self.repartition]
 
     def _line(self, number):
         return f"n{number} w{number % _COMMON_WORDS}"

@@ -6,6 +6,7 @@ from tests.applications import group_settings
 from tests.applications.move import EXACT
 from tests.applications.tools import ConsumerGroup, ShareGroup
 from tests.support import cutover
+from tests.support.clusters import DESTINATION
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow]
@@ -62,7 +63,7 @@ def test_a_group_continues_on_a_mirror_topic_with_another_name(new_move, kind):
 
 @pytest.mark.parametrize("version", ["4.1.2", "3.9.2"])
 def test_a_share_group_is_named_if_the_destination_cannot_set_its_start_offsets(new_move, start_cluster, version):
-    move = new_move(ShareGroup, destination=start_cluster(version))
+    move = new_move(ShareGroup, destination=start_cluster(version, past=DESTINATION))
     quoted = f'share group "{move.application.group}"'
     move.link()
     move.work(600, 0.2)

@@ -1,6 +1,7 @@
 """Every application is exact after a promote, and skips nothing after a failover.
 
-Seed 0 runs with one broker on each side, and all others with three. `CLUSTERLINK_TEST_SEEDS=21-40` selects other seeds.
+Seed 0 runs with one broker on each side, and all others with three. Further seeds only change sizes and timing, so they
+are for hunting a race: `CLUSTERLINK_TEST_SEEDS=1-20` selects them.
 `--log-cli-level=INFO` shows the numbers of each run.
 """
 
@@ -20,7 +21,7 @@ log = logging.getLogger(__name__)
 
 pytestmark = pytest.mark.kafka
 
-_FIRST, _LAST = map(int, os.environ.get("CLUSTERLINK_TEST_SEEDS", "1-20").split("-"))
+_FIRST, _LAST = map(int, os.environ.get("CLUSTERLINK_TEST_SEEDS", "1-1").split("-"))
 
 # In an order that needs few starts of clusters.
 _CASES = [

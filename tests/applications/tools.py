@@ -3,10 +3,15 @@
 import json
 from collections import Counter
 
+from kio.schema.describe_share_group_offsets.v0.request import (
+    DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequestGroup,
+)
+
 from clusterlink_engine.devkit import jars
 from tests.applications import group_settings
 from tests.applications.application import BATCH, PARTITIONS, Application, slow_fetches
-from tests.support import groups
+from tests.support import aftermath, calls, groups
 
 
 class _Tool(Application):
@@ -21,7 +26,12 @@ class Copier(_Tool):
         super().__init__(name, directory)
         self.topics.append(self.output)
 
-    def results(self):
+    def install(self, cluster):
+        cluster.age_producer(self.name)
+        cluster.age_group(self.group)
+        super().install(cluster)
+
+    def _results(self):
         return Counter(line for _, line in self._committed(self.output))
 
     def _launch(self):
@@ -40,7 +50,7 @@ class Copier(_Tool):
 class _Verifiable(_Tool):
     """Consumer that prints each record, and then commits or acknowledges it."""
 
-    def results(self):
+    def _results(self):
         # The last line is incomplete while the program prints it.
         lines = (self.directory / "out").read_text().split("\n")[:-1]
         events = [json.loads(line) for line in lines if line.startswith("{")]
@@ -53,6 +63,10 @@ class _Verifiable(_Tool):
 
 class ConsumerGroup(_Verifiable):
     """Consumer with the rebalance protocol of KIP-848."""
+
+    def install(self, cluster):
+        cluster.age_group(self.group, is_classic=False)
+        super().install(cluster)
 
     def _launch(self):
         properties = self._properties(slow_fetches())
@@ -69,6 +83,15 @@ class ShareGroup(_Verifiable):
     def install(self, cluster):
         group_settings.alter(cluster, self.group, {"share.auto.offset.reset": "earliest"})
         super().install(cluster)
+
+    def _wrong_offsets(self, record_ends, log_ends):
+        asked = DescribeShareGroupOffsetsRequestGroup(group_id=self.group, topics=None)
+        coordinator = calls.coordinator_of(self.cluster, self.group, calls.GROUP)
+        (found,) = calls.call(coordinator, DescribeShareGroupOffsetsRequest(groups=(asked,))).groups
+        starts = {
+            (one.topic_name, at.partition_index): at.start_offset for one in found.topics for at in one.partitions
+        }
+        return aftermath.wrong_offsets(starts, {place: end - BATCH for place, end in record_ends.items()}, log_ends)
 
     def _launch(self):
         properties = self._properties({**slow_fetches(), "max.poll.records": BATCH})

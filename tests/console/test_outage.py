@@ -13,6 +13,7 @@ from clusterlink_proto import v1
 from tests.console.pictures import WRITES_PICTURES, picture
 from tests.support import groups, produce, topics
 from tests.support.browser import Browser
+from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -43,7 +44,7 @@ def _fill_charts(source: KafkaCluster, engine: EngineProcess) -> None:
 
 @pytest.mark.slow
 def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, browser: Browser) -> None:
-    source, destination = start_cluster(), start_cluster()
+    source, destination = start_cluster(), start_cluster(past=DESTINATION)
     local = {"name": "standby", "client_servers": [_ADDRESS]}
     engine = start_engine(destination.bootstrap_servers, settings={"local_cluster": local})
     sync = v1.ConsumerOffsetSync(enable=True, interval_ms=1000, group_filters=[v1.Filter(name="*")])

@@ -7,6 +7,7 @@ import pytest
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from tests.support import sources, topics
+from tests.support.clusters import DESTINATION
 from tests.support.compare import compare_compacted, compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -65,7 +66,7 @@ def test_every_kind_of_source_between_versions(
 ) -> None:
     tried(kafka_as_source=source, kafka_as_destination=destination)
     original = start_cluster(source, settings={"log.cleaner.backoff.ms": 200})
-    copy = start_cluster(destination)
+    copy = start_cluster(destination, past=DESTINATION)
     mirror_everything(original, copy, start_engine, topic_name)
 
 

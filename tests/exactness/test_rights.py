@@ -10,6 +10,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from tests.exactness.test_kinds_of_source import assert_exact
 from tests.support import groups, rights, sources, topics, ways
+from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -28,9 +29,10 @@ _NO_CLEANING = {"min.compaction.lag.ms": "9223372036854775807"}
 @pytest.fixture(scope="module")
 def secured() -> Iterator[KafkaCluster]:
     """Provide a destination with an authorizer and one user for each way of filling gaps."""
-    with KafkaCluster(
+    with AgedCluster(
         users={"markers": "m", "transactions": "t", "reader": "r", "later": "l", "turner": "u", "partial": "p"},
         name="secured",
+        past=DESTINATION,
     ) as cluster:
         yield cluster
 

@@ -7,6 +7,7 @@ import pytest
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.exactness.test_kinds_of_source import assert_exact
 from tests.support import produce, reading, sources, topics
+from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -35,7 +36,7 @@ def test_fillers_do_not_come_back_when_the_only_replica_crashes(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
     """A broker writes log starts to disk once a minute. Here it is killed as soon as the mirrors are ACTIVE."""
-    destination = start_cluster()
+    destination = start_cluster(past=DESTINATION)
     empty = f"{topic_name}-empty"
     sources.high_head(source_cluster, topic_name, 200_000, 100)
     sources.high_head(source_cluster, empty, 100_000, 0)
@@ -61,7 +62,7 @@ def test_an_overtaken_mirror_is_not_active_before_its_deletion_is_on_disk_althou
     """The source deletes records that were never mirrored; the broker writes the mirror's new log start to disk later."""
     # The first checkpoint after a start of the broker comes after the initial delay, which is half of the interval by default.
     settings = {"log.flush.start.offset.checkpoint.interval.ms": 10_000, "log.initial.task.delay.ms": 5000}
-    destination = start_cluster(settings=settings)
+    destination = start_cluster(settings=settings, past=DESTINATION)
     source, mirror = source_cluster.bootstrap_servers, destination.bootstrap_servers
     topics.create(source, topic_name)
     produce.write(source, topic_name, produce.varied(100))
@@ -107,7 +108,7 @@ def test_a_tail_that_is_one_hole_waits_for_a_cleaner_that_runs_rarely(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
     """The whole hole was filled before the first cleaning, so nothing closed a segment for the second one."""
-    destination = start_cluster(settings={"log.cleaner.backoff.ms": 15_000})  # Kafka's default.
+    destination = start_cluster(settings={"log.cleaner.backoff.ms": 15_000}, past=DESTINATION)  # Kafka's default.
     visible = sources.many_holes(source_cluster, topic_name, 200_000)
     engine = start_engine(destination.bootstrap_servers)
     engine.create_link("link", source_cluster.bootstrap_servers)
@@ -120,7 +121,7 @@ def test_three_replicas_are_cleaned_before_the_mirror_is_active(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
     """Each replica cleans for itself."""
-    destination = start_cluster(nodes=3)
+    destination = start_cluster(nodes=3, past=DESTINATION)
     visible = sources.many_holes(source_cluster, topic_name, 100_000)
     engine = start_engine(destination.bootstrap_servers)
     engine.create_link("link", source_cluster.bootstrap_servers)

@@ -19,6 +19,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import SASL
 from tests.support import topics
 from tests.support.chaos import LOCAL_EVENTS, SOURCE_EVENTS, USERS, Event, Scene
+from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.load import Load
@@ -44,15 +45,20 @@ _ROUNDS_COMPARED = 5
 @pytest.fixture(scope="module")
 def clusters(log_directory: object) -> Iterator[tuple[KafkaCluster, KafkaCluster]]:
     """Return a source of three brokers, and a destination that forgets producers of old records within a second."""
-    source = KafkaCluster(
+    source = AgedCluster(
         name="chaos-source",
         nodes=3,
         users=USERS,
-        settings={"log.cleaner.backoff.ms": 200, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500},
+        settings={
+            "log.flush.start.offset.checkpoint.interval.ms": 60_000,  # Kafka's default, with which a log start can go back.
+            "log.cleaner.backoff.ms": 200,
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500,
+        },
         log_directory=log_directory,  # type: ignore[arg-type]
     )
-    destination = KafkaCluster(
+    destination = AgedCluster(
         name="chaos-destination",
+        past=DESTINATION,
         users=USERS,
         settings={"producer.id.expiration.check.interval.ms": 1000},
         log_directory=log_directory,  # type: ignore[arg-type]

@@ -14,6 +14,7 @@ from clusterlink_engine.replication.gap_strategy import transactional_ids
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from tests.support import produce, sources, topics
+from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.proxy import (
@@ -256,7 +257,8 @@ def test_a_broker_that_ends_idle_connections(
 ) -> None:
     """A gap that comes after a long time does not put in doubt what is copied meanwhile."""
     busy, rare = f"{topic_name}-busy", f"{topic_name}-rare"
-    with KafkaCluster(settings={"connections.max.idle.ms": _IDLE_SECONDS * 1000}, name="impatient") as impatient:
+    settings = {"connections.max.idle.ms": _IDLE_SECONDS * 1000}
+    with AgedCluster(settings=settings, name="impatient", past=DESTINATION) as impatient:
         for topic in (busy, rare):
             topics.create(source_cluster.bootstrap_servers, topic)
         engine = start_engine(impatient.bootstrap_servers)

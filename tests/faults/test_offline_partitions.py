@@ -13,6 +13,7 @@ from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from tests.support import produce, sources, topics
+from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.proxy import END_TRANSACTION, FETCH, INIT_PRODUCER_ID, Proxy
@@ -24,7 +25,7 @@ _SECONDS = 90
 
 @pytest.fixture
 def destination(start_cluster: Callable[..., KafkaCluster]) -> KafkaCluster:
-    return start_cluster(nodes=_NODES)
+    return start_cluster(nodes=_NODES, past=DESTINATION)
 
 
 @pytest.fixture

@@ -22,6 +22,7 @@ from clusterlink_engine.state.transaction import RecordTooLargeError
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
 from tests.support import produce, reading, rights, sources, topics, ways
+from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.proxy import Proxy
@@ -38,10 +39,11 @@ _AGE, _OLDEST_MS = "metadata.max.age.ms", 5_000
 @pytest.fixture(scope="module")
 def creative() -> Iterator[KafkaCluster]:
     """Provide a local cluster that creates topics automatically, and has an authorizer."""
-    with KafkaCluster(
+    with AgedCluster(
         users={_USER: _PASSWORD},
         settings={"auto.create.topics.enable": True, "num.partitions": 3},
         name="creative",
+        past=DESTINATION,
     ) as cluster:
         yield cluster
 
@@ -49,7 +51,7 @@ def creative() -> Iterator[KafkaCluster]:
 @pytest.fixture
 def three() -> Iterator[KafkaCluster]:
     """Provide a local cluster whose brokers learn of a topic one after another."""
-    with KafkaCluster(nodes=3, name="three") as cluster:
+    with AgedCluster(nodes=3, name="three", past=DESTINATION) as cluster:
         yield cluster
 
 

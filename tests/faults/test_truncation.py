@@ -8,6 +8,7 @@ from confluent_kafka.cimpl import NewTopic
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import produce, topics
+from tests.support.clusters import DESTINATION
 from tests.support.compare import assert_mirrors
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -24,7 +25,9 @@ def test_a_source_that_lost_records_in_an_unclean_election(
     client = topics.admin(source.bootstrap_servers)
     config = {"unclean.leader.election.enable": "true", "min.insync.replicas": "1"}
     for name in (topic_name, f"{topic_name}-restarted"):
-        new = NewTopic(name, num_partitions=1, replica_assignment=[[1, 2]], config=config)
+        new = NewTopic(
+            name, num_partitions=1, replica_assignment=[[node.node_id for node in source.nodes[:2]]], config=config
+        )
         client.create_topics([new])[name].result(30)
     engine = start_engine()
     engine.create_link("link", source.bootstrap_servers)
@@ -61,7 +64,7 @@ def test_a_mirror_that_lost_its_tail_is_copied_again(
     topic_name: str,
 ) -> None:
     """The local broker loses the end of a log with its disk."""
-    destination = start_cluster()
+    destination = start_cluster(past=DESTINATION)
     topics.create(source_cluster.bootstrap_servers, topic_name)
     settings = {"batch.num.messages": 10, "linger.ms": 1}
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(1000), settings=settings)

@@ -23,6 +23,7 @@ from clusterlink_proto.channel import Tls
 from engine.deploy.kubernetes.generate import CHART
 from tests.support import cutover, reading, topics
 from tests.support.certificates import Authority
+from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.kubernetes import needs_helm, rendered, run_helm
 from tests.support.pods import Manifest, Secrets, certificate_secret
@@ -222,7 +223,10 @@ def test_a_gateway_with_the_command_and_the_files_of_the_chart(
 ) -> None:
     """With TLS to the clients, the engine and both clusters. Only its addresses and the root of its files differ."""
     broker = _CA.issue("broker", "127.0.0.1")
-    remote, local = (start_cluster(listeners={"TLS": Listener("SSL", broker.certificate, broker.key)}) for _ in "12")
+    remote, local = (
+        start_cluster(listeners={"TLS": Listener("SSL", broker.certificate, broker.key)}, past=past)
+        for past in (SOURCE, DESTINATION)
+    )
     for name, text in _SECRETS["clusterlink-api"].items():
         (tmp_path / name).write_text(text)
     api = {

@@ -6,6 +6,7 @@ from confluent_kafka.admin import AclOperation, AclPermissionType
 
 from clusterlink_engine.model.properties import OFFSET_WAIT_MS
 from tests.support import cutover, groups, rights, topics, ways
+from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.cutover import add_records, as_json, linked, offset_errors
 from tests.support.waiting import wait_until
 
@@ -102,7 +103,10 @@ def test_a_failover_asks_the_source_how_much_is_missing(source_cluster, secured_
 @pytest.mark.parametrize("side", ["source", "destination"])
 def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, start_engine, topic_name, side):
     """Its requests for groups get no response, while it stays in its cluster."""
-    clusters = {role: start_cluster(nodes=2 if role == side else 1, name=role) for role in ("source", "destination")}
+    clusters = {
+        role: start_cluster(nodes=2 if role == side else 1, name=role, past=past)
+        for role, past in (("source", SOURCE), ("destination", DESTINATION))
+    }
     here, there = (cluster.bootstrap_servers for cluster in clusters.values())
     names = [f"{topic_name}-{number}" for number in range(12)]
     with cutover.behind_proxies(clusters[side]) as proxies:

@@ -13,6 +13,7 @@ from clusterlink_engine.devkit.kafka import SMALL, KafkaCluster
 from clusterlink_engine.devkit.settings import Listener
 from clusterlink_proto import v1
 from tests.support import produce, topics, ways
+from tests.support.clusters import AgedCluster
 from tests.support.engine import EngineProcess
 from tests.support.kdc import REALM, Kdc, needs_kerberos
 from tests.support.waiting import wait_until
@@ -43,7 +44,7 @@ def cluster(kdc: Kdc, log_directory: Path) -> Iterator[KafkaCluster]:
         **{f"listener.name.{name.lower()}.gssapi.sasl.jaas.config": login for name in listeners},
     }
     options = (*SMALL, f"-Djava.security.krb5.conf={kdc.config}")
-    with KafkaCluster(
+    with AgedCluster(
         settings=settings, listeners=listeners, java_options=options, name="kerberos", log_directory=log_directory
     ) as running:
         yield running

@@ -17,6 +17,7 @@ from clusterlink_engine.wire.records.batch import patch, split
 from clusterlink_engine.wire.records.merging import merge
 from tests.fake_broker.mirroring import batch
 from tests.support import produce, raw, reading, sources, topics
+from tests.support.clusters import DESTINATION
 from tests.support.compare import compare_compacted
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal, caught_up
@@ -106,7 +107,7 @@ def test_merged_batches_are_compacted_like_others(
     source_cluster: KafkaCluster, start_engine: StartEngine, start_cluster: Callable[..., KafkaCluster], topic_name: str
 ) -> None:
     """Both cleaners work at their own times; what is on both sides is equal, and the last of each key is the same."""
-    destination = start_cluster(settings={"log.cleaner.backoff.ms": 200})
+    destination = start_cluster(settings={"log.cleaner.backoff.ms": 200}, past=DESTINATION)
     topics.create(source_cluster.bootstrap_servers, topic_name)
     records = [
         produce.Record(b"key-%d" % (number % 97), None if number % 11 == 0 else b"%d" % number)
@@ -178,7 +179,7 @@ def test_segments_smaller_than_merged_batches(
     start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
     """Kafka before 4.0 allows segments that hold no more than some batches: then each batch is copied as it is."""
-    source, destination = start_cluster("3.9.2"), start_cluster("3.9.2")
+    source, destination = start_cluster("3.9.2"), start_cluster("3.9.2", past=DESTINATION)
     topics.create(source.bootstrap_servers, topic_name)
     produce.write(source.bootstrap_servers, topic_name, produce.varied(3000), settings=_SINGLE)
     engine = start_engine(destination.bootstrap_servers)

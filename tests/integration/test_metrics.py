@@ -12,6 +12,7 @@ from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from tests.support import groups, produce, topics
+from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -35,7 +36,7 @@ def test_a_mirror_that_cannot_be_written_does_not_make_the_source_silent(
     topic_name: str,
 ) -> None:
     """The engine stops asking for a partition whose mirror has no leader, so the source has nothing to respond."""
-    destination = start_cluster(nodes=2)
+    destination = start_cluster(nodes=2, past=DESTINATION)
     topics.create(source_cluster.bootstrap_servers, topic_name, partitions=4)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(40, 4))
     engine = start_engine(destination.bootstrap_servers)

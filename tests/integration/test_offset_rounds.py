@@ -27,6 +27,7 @@ from clusterlink_engine.sync.task import (
 )
 from clusterlink_engine.wire.cluster import Cluster
 from tests.support import groups, topics
+from tests.support.clusters import DESTINATION
 from tests.support.waiting import wait_until_async
 
 LOG_START, LOG_END = 10, 100
@@ -256,7 +257,7 @@ async def test_one_refused_group_holds_up_no_other(
 ) -> None:
     """Its metadata is longer than the destination allows, so its offset is committed without."""
     here = source_cluster.bootstrap_servers
-    there = start_cluster(settings={"offset.metadata.max.bytes": 8}).bootstrap_servers
+    there = start_cluster(settings={"offset.metadata.max.bytes": 8}, past=DESTINATION).bootstrap_servers
     for bootstrap in (here, there):
         topics.create(bootstrap, topic_name)
     wordy, other = f"{topic_name}-a", f"{topic_name}-b"
@@ -282,7 +283,7 @@ async def test_offsets_of_a_group_that_rests_do_not_expire(
 ) -> None:
     """On a cluster that forgets after a minute, with rounds that repeat at once what they had committed."""
     settings = {"offsets.retention.minutes": 1, "offsets.retention.check.interval.ms": 1000}
-    here, there = source_cluster.bootstrap_servers, start_cluster(settings=settings).bootstrap_servers
+    here, there = source_cluster.bootstrap_servers, start_cluster(settings=settings, past=DESTINATION).bootstrap_servers
     for bootstrap in (here, there):
         topics.create(bootstrap, topic_name)
     rests, forgotten = f"{topic_name}-rests", "forgotten"

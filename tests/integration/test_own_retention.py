@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support import compare, reading, topics
+from tests.support.clusters import DESTINATION
 from tests.support.cutover import RECORDS, add_records, linked, wait_for_state
 from tests.support.mirrored import refused
 from tests.support.waiting import wait_until
@@ -76,7 +77,9 @@ def test_an_archive_that_follows_its_source_again(source_cluster, destination_cl
 
 
 def test_a_shorter_retention_is_no_damage(source_cluster, start_cluster, start_engine, topic_name):
-    destination = start_cluster(settings={"log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 500})
+    destination = start_cluster(
+        settings={"log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 500}, past=DESTINATION
+    )
     engine = _with_retention(source_cluster, start_engine(destination.bootstrap_servers), topic_name, "2s")
     for end in (RECORDS, 2 * RECORDS):
         wait_until(
@@ -106,7 +109,7 @@ def test_a_mirror_has_at_least_the_replicas_of_its_source(start_cluster, start_e
 
 
 def test_a_chain_and_a_fan_out(source_cluster, destination_cluster, start_cluster, start_engine, topic_name):
-    third = start_cluster()
+    third = start_cluster(past=DESTINATION)
     a, b, c = (cluster.bootstrap_servers for cluster in (source_cluster, destination_cluster, third))
     limits = {"retention.ms": "3600000", "retention.bytes": "5000000000"}
     topics.create(a, topic_name, config=limits)

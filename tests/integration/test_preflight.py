@@ -25,6 +25,7 @@ from clusterlink_engine.preflight.resources import Routed
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from tests.support import groups, rights, topics
+from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -67,8 +68,8 @@ _MOOT = [right for right in RIGHTS if right.scope in (Scope.STATE_TOPIC, Scope.E
 def clusters() -> Iterator[Clusters]:
     """Two clusters with authorizers, where users have the rights of one kind of link each, and no others."""
     with (
-        KafkaCluster(users=dict.fromkeys(_KINDS, _PASSWORD), name="checked-local") as local,
-        KafkaCluster(users=dict.fromkeys(_KINDS, _PASSWORD), name="checked-remote") as remote,
+        AgedCluster(users=dict.fromkeys(_KINDS, _PASSWORD), name="checked-local", past=DESTINATION) as local,
+        AgedCluster(users=dict.fromkeys(_KINDS, _PASSWORD), name="checked-remote") as remote,
     ):
         found = {Side.LOCAL: local, Side.REMOTE: remote}
         topics.create(local.bootstrap_servers, _STATE)
@@ -291,12 +292,12 @@ def test_brokers_that_advertise_what_leads_nowhere(
     assert found[Side.REMOTE, "bootstrap servers"].status is Status.PRESENT
     row = found[Side.REMOTE, "advertised brokers"]
     assert (row.status, row.is_required) == (Status.MISSING, True)
-    assert f"broker 1 is advertised at 127.0.0.1:{nowhere}" in row.detail
+    assert f"broker {cluster.nodes[0].node_id} is advertised at 127.0.0.1:{nowhere}" in row.detail
     assert "advertised.listeners" in row.detail
     with pytest.raises(grpc.RpcError) as refused:
         engine.create_link("link", cluster.servers("FAR"))
     assert refused.value.code() is grpc.StatusCode.FAILED_PRECONDITION
-    assert f"broker 1 is advertised at 127.0.0.1:{nowhere}" in (refused.value.details() or "")
+    assert f"broker {cluster.nodes[0].node_id} is advertised at 127.0.0.1:{nowhere}" in (refused.value.details() or "")
 
 
 def test_a_source_that_swallows_everything_does_not_hold_up_the_rest(clusters: Clusters) -> None:

@@ -15,6 +15,7 @@ from clusterlink_engine.security.librdkafka import librdkafka_settings
 from clusterlink_engine.security.proxy import Proxy
 from clusterlink_proto import v1
 from tests.support import sources, topics, ways
+from tests.support.clusters import AgedCluster
 from tests.support.engine import EngineProcess
 from tests.support.token_server import TokenServer
 from tests.support.tunnel_proxy import TunnelProxy
@@ -44,7 +45,7 @@ def cluster(server: TokenServer, tmp_path_factory: pytest.TempPathFactory) -> It
         "MTLS": Listener("SSL", *pair, ways.AUTHORITY.pem, advertised=f"{_BROKER}:3"),
         "DIRECT": Listener("SASL_SSL", *pair),
     }
-    with KafkaCluster(
+    with AgedCluster(
         users={ways.USER: ways.PASSWORD},
         listeners=listeners,
         issuer=server.issuer(tmp_path_factory.mktemp("keys")),

@@ -17,6 +17,7 @@ from clusterlink_engine.settings import State
 from clusterlink_engine.state.keyring import load_keyring, new_key
 from clusterlink_proto import v1
 from tests.support import produce, reading, topics, ways
+from tests.support.clusters import AgedCluster
 from tests.support.engine import STATE_KEY, EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -35,7 +36,7 @@ WRONG = "hidden-word-that-is-wrong"
 def secured() -> Iterator[KafkaCluster]:
     """One cluster that is source and destination, where all users may do everything."""
     settings = {"super.users": ";".join(f"User:{name}" for name in ("ANONYMOUS", *USERS))}
-    with KafkaCluster(users=USERS, settings=settings, name="secrets") as cluster:
+    with AgedCluster(users=USERS, settings=settings, name="secrets") as cluster:
         yield cluster
 
 

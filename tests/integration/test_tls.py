@@ -21,6 +21,7 @@ from clusterlink_engine.state.topic import StateTopic
 from clusterlink_proto import v1
 from tests.support import produce, sources, topics
 from tests.support.certificates import Authority, Certificate
+from tests.support.clusters import AgedCluster
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -54,7 +55,7 @@ def secured() -> Iterator[KafkaCluster]:
         "MISNAMED": _listener("SSL", AUTHORITY.issue("broker", "elsewhere.example")),
     }
     super_users = "User:ANONYMOUS;User:mirror;User:CN=mirror"
-    with KafkaCluster(
+    with AgedCluster(
         users={"mirror": _PASSWORD}, settings={"super.users": super_users}, listeners=listeners, name="tls"
     ) as cluster:
         yield cluster
@@ -213,7 +214,7 @@ def test_the_broker_gets_another_certificate(secured: KafkaCluster, start_engine
     other = STRANGER.issue("broker", *_HERE)
     prefix = "listener.name.changing.ssl.keystore"
     changes = {f"{prefix}.type": "PEM", f"{prefix}.certificate.chain": other.certificate, f"{prefix}.key": other.key}
-    topics.alter_broker(secured.bootstrap_servers, 1, changes)
+    topics.alter_broker(secured.bootstrap_servers, secured.nodes[0].node_id, changes)
     secured.nodes[0].restart()
 
     def link() -> v1.Link:
@@ -258,7 +259,7 @@ def test_the_files_of_the_local_cluster_change(
     engine.resume(mirror)
     change = {"listener.name.choosy.ssl.truststore.type": "PEM"}
     change["listener.name.choosy.ssl.truststore.certificates"] = STRANGER.pem
-    topics.alter_broker(secured.bootstrap_servers, 1, change)
+    topics.alter_broker(secured.bootstrap_servers, secured.nodes[0].node_id, change)
     secured.nodes[0].restart()
     _write(secured, topic_name)
     topics.alter(secured.bootstrap_servers, topic_name, {"max.compaction.lag.ms": "123456789"})

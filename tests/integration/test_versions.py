@@ -8,6 +8,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import produce, topics
+from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.zookeeper import ZooKeeperCluster
@@ -35,7 +36,9 @@ def test_two_versions(
     destination_version: str,
 ) -> None:
     tried(kafka_as_source=source_version, kafka_as_destination=destination_version, python=_PYTHON)
-    _mirror(start_cluster(source_version), start_cluster(destination_version), start_engine, topic_name)
+    _mirror(
+        start_cluster(source_version), start_cluster(destination_version, past=DESTINATION), start_engine, topic_name
+    )
 
 
 @pytest.mark.slow

@@ -11,6 +11,7 @@ from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, R
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from tests.support import produce, rights, sources, topics
+from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.points import around, in_part
@@ -29,7 +30,7 @@ _REFUSED = "TOPIC_AUTHORIZATION_FAILED"
 @pytest.fixture(scope="module")
 def secured() -> Iterator[KafkaCluster]:
     """Provide a destination with an authorizer. The user `super` and clients without a password are super users."""
-    with KafkaCluster(users=_USERS, settings=_SETTINGS, name="guarded") as cluster:
+    with AgedCluster(users=_USERS, settings=_SETTINGS, name="guarded", past=DESTINATION) as cluster:
         yield cluster
 
 
@@ -333,7 +334,7 @@ _CLUSTER_RIGHTS = [
 def test_an_engine_that_is_a_super_user_no_longer_removes_the_guard_and_goes_on(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
-    cluster = start_cluster(users=_USERS, settings=_SETTINGS)
+    cluster = start_cluster(users=_USERS, settings=_SETTINGS, past=DESTINATION)
     rights.grant(
         cluster.bootstrap_servers, "super", [*rights.local(topic_name, f"_state-{topic_name}"), *_CLUSTER_RIGHTS]
     )
@@ -352,7 +353,7 @@ def test_a_guard_that_the_cluster_does_not_let_go_holds_up_neither_promote_nor_f
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """The guard keeps out the engine as well, which names the ACL until it is gone."""
-    cluster = start_cluster(users=_USERS, settings=_SETTINGS)
+    cluster = start_cluster(users=_USERS, settings=_SETTINGS, past=DESTINATION)
     rights.grant(cluster.bootstrap_servers, "super", rights.local(topic_name, f"_state-{topic_name}"))
     engine = _start(start_engine, cluster, topic_name)
     other = f"{topic_name}-promoted"
@@ -381,7 +382,7 @@ def test_a_topic_is_sealed_although_its_cluster_has_lost_the_authorizer(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """The cluster keeps the ACL, but applies and deletes none. If the authorizer comes back, the engine deletes it."""
-    cluster = start_cluster(users=_USERS, settings=_SETTINGS)
+    cluster = start_cluster(users=_USERS, settings=_SETTINGS, past=DESTINATION)
     engine = _start(start_engine, cluster, topic_name)
     _mirrored(engine, source_cluster, cluster, topic_name)
     wait_until(lambda: _guard(topic_name) in _denials(cluster), 30, "the guard")
@@ -406,7 +407,9 @@ def test_a_guard_takes_nothing_but_writing_away_where_topics_are_open(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """All users may use a topic without ACLs there, and the first ACL would close it."""
-    cluster = start_cluster(users=_USERS, settings={**_SETTINGS, "allow.everyone.if.no.acl.found": True})
+    cluster = start_cluster(
+        users=_USERS, settings={**_SETTINGS, "allow.everyone.if.no.acl.found": True}, past=DESTINATION
+    )
     engine = _start(start_engine, cluster, topic_name)
     _mirrored(engine, source_cluster, cluster, topic_name)
     wait_until(lambda: _guard(topic_name) in _denials(cluster), 30, "the guard")

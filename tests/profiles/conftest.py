@@ -10,6 +10,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.profiles.profile import Profile
 from tests.profiles.proxy import limited
 from tests.profiles.scenario import Scenario
+from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.tried import PROFILE
 
@@ -39,7 +40,9 @@ def limited_destination(
     with ExitStack() as stack:
 
         def start(profile: Profile) -> Scenario:
-            cluster = start_cluster(nodes=profile.nodes, settings={**_SETTINGS, **profile.broker_settings})
+            cluster = start_cluster(
+                nodes=profile.nodes, settings={**_SETTINGS, **profile.broker_settings}, past=DESTINATION
+            )
             engine = start_engine(stack.enter_context(limited(cluster, profile)))
             stack.callback(engine.kill)
             return Scenario(source_cluster, cluster, engine, topic_name)

@@ -13,6 +13,7 @@ from tests.profiles.profile import Profile
 from tests.profiles.proxy import ProfileProxy, limited
 from tests.profiles.scenario import LINK, Scenario
 from tests.support import rights, ways
+from tests.support.clusters import DESTINATION
 from tests.support.cutover import add_records
 from tests.support.schemas import Codec
 from tests.support.waiting import wait_until
@@ -50,7 +51,7 @@ def _reasons(engine):
 def test_acl_sync_never_locks_the_engine_out(secured_clusters, start_cluster, start_engine, topic_name, tried_profile):
     source, cluster = (
         secured_clusters[0],
-        start_cluster(users={"alice": "s"}, settings={**_SETTINGS, **_OPEN.broker_settings}),
+        start_cluster(users={"alice": "s"}, settings={**_SETTINGS, **_OPEN.broker_settings}, past=DESTINATION),
     )
     login = {
         "security_protocol": "SASL_PLAINTEXT",
@@ -113,7 +114,7 @@ def test_with_iam_the_reports_are_true(
     file.write_text(issued.certificate + issued.key)
     monkeypatch.setattr(_Iam, "context", ssl.create_default_context(ssl.Purpose.CLIENT_AUTH))
     _Iam.context.load_cert_chain(file)
-    cluster = start_cluster(users={"alice": "s"}, settings=_SETTINGS)
+    cluster = start_cluster(users={"alice": "s"}, settings=_SETTINGS, past=DESTINATION)
     sasl = {"mechanism": "AWS_MSK_IAM", "aws_region": "eu-central-1", "username": "AKIAEXAMPLE", "password": "secret"}
     with limited(cluster, _IAM, _Iam) as servers:
         engine = start_engine(servers, settings=ways.Way("", "SASL_SSL", ways.TRUSTED, sasl).settings())
@@ -134,7 +135,7 @@ def test_with_iam_the_reports_are_true(
 def test_acls_that_keep_vanishing_are_reported(
     secured_clusters, start_cluster, start_engine, topic_name, tried_profile
 ):
-    cluster = start_cluster(users={"alice": "s"}, settings=_SETTINGS)
+    cluster = start_cluster(users={"alice": "s"}, settings=_SETTINGS, past=DESTINATION)
     engine, there = start_engine(cluster.bootstrap_servers), cluster.bootstrap_servers
     scenario = Scenario(secured_clusters[0], cluster, engine, topic_name)
     topic, _ = _mirror_with_acls(scenario)

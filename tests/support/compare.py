@@ -129,7 +129,7 @@ def compare_topics(
         mirror_bootstrap: Where the mirror is.
         source_topic: Name of the source topic.
         mirror_topic: Name of the mirror topic, if it is another.
-        raw: Whether batches are compared byte by byte, too; for sources without aborted transactions. Plain batches that are
+        raw: Whether batches are compared byte by byte, too. Plain batches that are
             one on the mirror are compared with what another encoder makes of their records.
         own_until: Below these offsets the mirror was the source once, and has what was aborted, too.
     """
@@ -210,9 +210,8 @@ def _compare_records(
 
 def _compare_batches(found: PartitionComparison, source: _Side, mirror: _Side) -> None:
     def kept(side: _Side, start: int, end: int) -> Iterator[memoryview]:
-        for _, batch in raw_batches.batches(side.leaders[found.partition], side.topic, found.partition, start, end):
-            if not raw_batches.attributes(batch) & raw_batches.CONTROL:
-                yield batch
+        batches = raw_batches.batches(side.leaders[found.partition], side.topic, found.partition, start, end)
+        return iter(raw_batches.committed(batch for _, batch in batches))
 
     ours = [(raw_batches.last_offset(batch), batch) for batch in kept(mirror, found.mirror_start, found.mirror_end)]
     actual = [(raw_batches.base_offset(batch), raw_batches.comparable(batch)) for _, batch in ours]

@@ -15,15 +15,15 @@ RECORDS = 100
 
 
 def linked(source, engine, prefix, names, *, bootstrap="", **fields):
-    """Mirror new topics with one partition and some records, and copy the groups with a prefix every second."""
+    """Mirror new topics whose only partition ends at `RECORDS`, and copy the groups with a prefix every second."""
     sync = v1.ConsumerOffsetSync(
         enable=True, interval_ms=1000, group_filters=[v1.Filter(name=prefix, pattern_type="PREFIXED")]
     )
     engine.create_link("link", bootstrap or source.bootstrap_servers, consumer_offset_sync=sync, **fields)
     for name in names:
-        if not topics.exists(source.bootstrap_servers, name):
+        if is_new := not topics.exists(source.bootstrap_servers, name):
             topics.create(source.bootstrap_servers, name)
-        add_records(source, name, RECORDS)
+        add_records(source, name, RECORDS - is_new * topics.log_ends(source.bootstrap_servers, name)[0])
         engine.create_mirror("link", name)
     for name in names:
         engine.wait_until_caught_up(name, source)

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from tests.support.waiting import wait_until
@@ -43,6 +43,13 @@ def delete(bootstrap: str, group: str) -> None:
 def committed(bootstrap: str, group: str, topic: str, partitions: int) -> dict[int, int]:
     """Return the committed offsets of a group by partition, without partitions that have none."""
     return {index: offset for index, (offset, *_) in _committed(bootstrap, group, topic, partitions).items()}
+
+
+def offsets(bootstrap: str, group: str) -> dict[tuple[str, int], int]:
+    """Return all committed offsets of a group, by topic and partition."""
+    admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
+    found = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(30)
+    return {(place.topic, place.partition): place.offset for place in found.topic_partitions}
 
 
 def metadata(bootstrap: str, group: str, topic: str, partitions: int) -> dict[int, tuple[str, int | None]]:
@@ -100,7 +107,11 @@ class MovingGroup:
         options = {"isolation.level": "read_committed", "enable.partition.eof": True}
         with member(bootstrap, self._group, self._topic, **options) as consumer:
             for place in consumer.committed(consumer.assignment(), timeout=30):
-                consumer.seek(TopicPartition(self._topic, place.partition, max(place.offset, 0)))
+                consumer.seek(
+                    TopicPartition(
+                        self._topic, place.partition, place.offset if place.offset >= 0 else OFFSET_BEGINNING
+                    )
+                )
             ended: set[int] = set()
             while len(ended) < self._partitions and most > 0:
                 message = consumer.poll(30)

@@ -33,6 +33,7 @@ def mirrored(
     write(source, topic, 1)
     engine.create_link("link", source.bootstrap_servers, mode=mode)
     engine.create_mirror("link", topic)
+    engine.wait_until_caught_up(topic, source)
     assert_becomes_equal(source, destination, topic, raw=False)
     return engine
 

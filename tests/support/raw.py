@@ -3,7 +3,7 @@
 import itertools
 import socket
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from types import TracebackType
 from typing import Any, Self
 
@@ -111,6 +111,19 @@ def split(records: bytes) -> Iterator[tuple[int, memoryview]]:
 def attributes(batch: memoryview) -> int:
     """Return the attributes field of a batch."""
     return int(struct.unpack_from(">h", batch, _ATTRIBUTES)[0])
+
+
+def committed(batches: Iterable[memoryview]) -> list[memoryview]:
+    """Return the batches with records, without those of aborted transactions."""
+    kept: list[memoryview] = []
+    is_aborted: dict[bytes, bool] = {}  # By producer id, for its batches before the marker that was seen last.
+    for batch in reversed(list(batches)):
+        producer = bytes(batch[_PRODUCER][:8])
+        if attributes(batch) & CONTROL:
+            is_aborted[producer] = any(marker.abort for marker in DefaultRecordBatch(bytes(batch)))
+        elif not (attributes(batch) & TRANSACTIONAL and is_aborted.get(producer)):
+            kept.append(batch)
+    return kept[::-1]
 
 
 def comparable(batch: memoryview) -> bytes:

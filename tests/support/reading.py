@@ -94,9 +94,10 @@ def _content(message: Any) -> Content:
 def visible(bootstrap: str, topic: str) -> list[tuple[int, int]]:
     """Partition and offset of each record that a consumer of committed records sees now, in order."""
     found: list[tuple[int, int]] = []
+    starts = topics.log_starts(bootstrap, topic)
     for index, end in sorted(topics.log_ends(bootstrap, topic).items()):
         with consumer(bootstrap, "read_committed") as reader:
-            found += [(index, offset) for offset, _ in records(reader, topic, index, 0, end)]
+            found += [(index, offset) for offset, _ in records(reader, topic, index, starts[index], end)]
     return found
 
 

@@ -159,14 +159,15 @@ def _left(cluster: KafkaCluster, topic: str) -> int:
     """Count the records that are in the log of partition 0, transaction markers included."""
     end = topics.log_ends(cluster.bootstrap_servers, topic)[0]
     address = raw.leaders(cluster.bootstrap_servers, topic)[0]
-    return sum(struct.unpack_from(">i", batch, 57)[0] for _, batch in raw.batches(address, topic, 0, 0, end))
+    start = topics.log_starts(cluster.bootstrap_servers, topic)[0]
+    return sum(struct.unpack_from(">i", batch, 57)[0] for _, batch in raw.batches(address, topic, 0, start, end))
 
 
 def head(start: int, more: int = 500) -> Callable[[KafkaCluster, str], int]:
     """Return the maker of a log that starts in the middle, with `more` records from there on."""
 
     def make(cluster: KafkaCluster, topic: str) -> int:
-        topics.create(cluster.bootstrap_servers, topic)
+        topics.create(cluster.bootstrap_servers, topic, is_empty=True)
         produce.write(cluster.bootstrap_servers, topic, _plain(start + more), "lz4")
         topics.delete_records(cluster.bootstrap_servers, topic, {0: start})
         assert topics.log_starts(cluster.bootstrap_servers, topic) == {0: start}
@@ -184,7 +185,7 @@ _MANY = 100_000
 
 def high_head(cluster: KafkaCluster, topic: str, start: int, more: int) -> None:
     """Create a log that starts at a high offset, a multiple of 100,000, with `more` records."""
-    topics.create(cluster.bootstrap_servers, topic, config={"retention.ms": "-1"})
+    topics.create(cluster.bootstrap_servers, topic, config={"retention.ms": "-1"}, is_empty=True)
     batch = raw.repeated(_MANY, None, None, int(time.time() * 1000))
     raw.write(cluster.bootstrap_servers, topic, batch, start // _MANY)
     topics.delete_records(cluster.bootstrap_servers, topic, {0: start})

@@ -14,9 +14,14 @@ from confluent_kafka.admin import (
 from confluent_kafka.admin._listoffsets import OffsetSpec
 from confluent_kafka.cimpl import NewTopic
 
+from tests.support import clusters
 from tests.support.waiting import wait_until
 
 _TIMEOUT = 30.0
+_POLICY = "cleanup.policy"
+
+are_empty = False
+"""Whether the running test has the marker `empty_topics`."""
 
 
 def admin(bootstrap: str) -> AdminClient:
@@ -25,11 +30,25 @@ def admin(bootstrap: str) -> AdminClient:
 
 
 def create(
-    bootstrap: str, topic: str, partitions: int = 1, replicas: int = 1, config: Mapping[str, str] | None = None
+    bootstrap: str,
+    topic: str,
+    partitions: int = 1,
+    replicas: int = 1,
+    config: Mapping[str, str] | None = None,
+    *,
+    is_empty: bool = False,
 ) -> None:
-    """Create a topic and wait until it has leaders."""
-    client = admin(bootstrap)
-    new = NewTopic(topic, num_partitions=partitions, replication_factor=replicas, config=dict(config or {}))
+    """Create a topic and wait until it has leaders.
+
+    On a source cluster it has a past: leader changes and old records (see `aging.write_past`). It has no records with
+    `is_empty`, or in a test with the marker `empty_topics`.
+    """
+    client, cluster, config = admin(bootstrap), clusters.at(bootstrap), dict(config or {})
+    is_empty = is_empty or are_empty or cluster is None or not cluster.past.leader_epochs
+    # Kafka deletes no records of a topic that is only compacted.
+    becomes_compacted = not is_empty and config.get(_POLICY) == "compact"
+    first = {**config, _POLICY: "delete"} if becomes_compacted else config
+    new = NewTopic(topic, num_partitions=partitions, replication_factor=replicas, config=first)
     client.create_topics([new])[topic].result(_TIMEOUT)
 
     def led() -> bool:
@@ -37,6 +56,11 @@ def create(
         return len(found) == partitions and all(p.leader >= 0 for p in found.values())
 
     wait_until(led, _TIMEOUT, f"leaders of {topic}")
+    if cluster is not None:
+        cluster.age_topic(topic, is_empty=is_empty)
+    if becomes_compacted:
+        alter(bootstrap, topic, {_POLICY: "compact"})
+        wait_until(lambda: settings(bootstrap, topic)[_POLICY] == "compact", _TIMEOUT, f"{topic} to be compacted")
 
 
 def create_many(bootstrap: str, names: Iterable[str], partitions: int = 1) -> None:

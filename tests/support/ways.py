@@ -10,6 +10,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import SASL, Listener, Value
 from clusterlink_proto import v1
 from tests.support.certificates import Authority
+from tests.support.clusters import AgedCluster
 from tests.support.token_server import TokenServer
 
 USER = "mirror"
@@ -96,7 +97,7 @@ def secured_cluster(
         "MTLS": Listener("SSL", good.certificate, good.key, AUTHORITY.pem),
     }
     super_users = f"User:ANONYMOUS;User:{USER};User:CN={USER}"
-    with KafkaCluster(
+    with AgedCluster(
         users={USER: PASSWORD},
         listeners=listeners,
         issuer=server.issuer(directory),

@@ -26,8 +26,8 @@ class ZooKeeperCluster(KafkaCluster):
         with (logs / f"{self.name}-zookeeper.log").open("ab") as log:
             self._keeper = subprocess.Popen(keeper, stdout=log, stderr=subprocess.STDOUT, start_new_session=True)
         addresses = [
-            Address(i + 1, ports.free_port(), ports.free_port(), {name: ports.free_port() for name in self._listeners})
-            for i in range(self._count)
+            Address(i, ports.free_port(), ports.free_port(), {name: ports.free_port() for name in self._listeners})
+            for i in self._ids
         ]
         for address in addresses:
             home = directory / f"node-{address.node_id}"

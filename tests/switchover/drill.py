@@ -19,7 +19,7 @@ from confluent_kafka.cimpl import NewTopic
 
 from clusterlink_engine.devkit import ports
 from clusterlink_proto import v1
-from tests.support import cutover, reading, topics
+from tests.support import aftermath, aging, clusters, cutover, groups, reading, topics
 from tests.support.equality import caught_up
 from tests.support.waiting import PATIENCE, wait_until
 from tests.switchover import judge
@@ -59,6 +59,7 @@ class Drill:
         self.bootstrap = f"127.0.0.1:{self._ports.start}"
         self._applications = []
         self._topics = {}
+        self._settings = {}
         self._switch = directory / "writing"
         self.periods = []
 
@@ -84,10 +85,14 @@ class Drill:
         for node in remote.nodes:
             known = topics.admin(node.address).list_topics
             wait_until(lambda known=known: known(timeout=10).topics.keys() >= {*names}, 60, "the topics")
+        if old := clusters.at(remote.bootstrap_servers):
+            for name in names:
+                old.age_topic(name, is_empty=topics.are_empty)
 
     def mirror(self, *names):
         for cluster in self.clusters.values():
             self._stack.callback(_delete, cluster, names)
+        self._settings |= aftermath.settings_of(self.clusters["remote"].bootstrap_servers, names)
         with ThreadPoolExecutor(_AT_ONCE) as pool:
             list(pool.map(partial(self.engine.create_mirror, LINK), names))
         cutover.wait_for_state(self.engine, names, "ACTIVE")
@@ -122,6 +127,8 @@ class Drill:
         for index, name in enumerate(sorted(roles, key=lambda name: not roles[name].has_group)):
             own = self.inputs if roles[name].writes else self.inputs[index % shares :: shares]
             self._topics[name] = random.Random(name).sample(own, len(own))
+        for name, role in roles.items():
+            self._age_clients(f"{self.name}-{name}", role)
         for each in applications:
             each.start(self.bootstrap, self.name, {"output": self.output, "switch": self._switch}, self._topics)
         self._wait_for_all(
@@ -129,6 +136,15 @@ class Drill:
         )
         self._switch.touch()
         self.wait_for_progress()
+
+    def _age_clients(self, name, role):
+        """Give the group and the transactional ids of a role other epochs on each cluster."""
+        for cluster in filter(None, (clusters.at(each.bootstrap_servers) for each in self.clusters.values())):
+            if role.has_group:
+                cluster.age_group(name, is_classic="group.protocol" not in role.settings)
+            if role.work in (Work.TRANSACT, Work.COPY):
+                for member in range(role.members):
+                    cluster.age_producer(f"{name}-{member}")
 
     def kill(self):
         for process in (*self._applications, *self.gateways):
@@ -199,6 +215,8 @@ class Drill:
     def finish(self, side, *, allows_errors=False):
         """Stop the writers, print the pauses, and assert that each role has handled each record once.
 
+        Also assert that each group has committed its end, and that the topics have the settings of their creation.
+
         Args:
             side: Side that is active.
             allows_errors: Whether applications may have seen errors from which they have recovered.
@@ -211,7 +229,8 @@ class Drill:
             return role.writes or all(seen.ends[at] >= end for at, end in ends.items() if at[0] in self._topics[name])
 
         self._wait_for_all(has_read_all, "read everything")
-        copies, faults = judge.copies(self.records(side, [self.output])), []
+        output = (record for record in self.records(side, [self.output]) if not record[3].startswith(f"{aging.OLD}:"))
+        copies, faults = judge.copies(output), []
         for name, role, seen in self.histories():
             if role.writes:
                 found = judge.of_writer(name, *judge.suspects(seen.runs, [run for run in log if run.writer == name]))
@@ -226,6 +245,21 @@ class Drill:
         faults += [f"engine: {line}" for line in cutover.logged_errors(self.engine)]
         faults += [f"{each.name} has failed" for each in self.gateways if not each.running or "Traceback" in each.log()]
         assert not faults, "\n".join(faults)
+        active = self.clusters[side].bootstrap_servers
+        assert not aftermath.changed_settings(self._settings, aftermath.settings_of(active, self._settings))
+        self._assert_committed(active, ends)
+
+    def _assert_committed(self, bootstrap, ends):
+        log_ends = {(name, at): end for name in self.inputs for at, end in topics.log_ends(bootstrap, name).items()}
+
+        def faults():
+            for name, role, _ in self.histories():
+                if role.has_group:
+                    own = {place: end for place, end in ends.items() if place[0] in self._topics[name]}
+                    committed = groups.offsets(bootstrap, f"{self.name}-{name}")
+                    yield from (f"{name}: {fault}" for fault in aftermath.wrong_offsets(committed, own, log_ends))
+
+        aftermath.assert_settle(lambda: list(faults()), "the groups to commit what they have read")
 
     def assert_sides_are_equal(self, *names):
         """End the applications, and compare the committed records of both clusters."""

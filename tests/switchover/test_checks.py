@@ -15,6 +15,7 @@ from clusterlink_proto import v1
 from tests.applications.streams import StreamsProtocol
 from tests.applications.tools import ShareGroup
 from tests.support import cutover, groups, raw, rights, topics, ways
+from tests.support.clusters import pair
 from tests.support.waiting import wait_until
 from tests.switchover import roles
 from tests.switchover.applications import PARTITIONS, Librdkafka
@@ -28,10 +29,7 @@ _PASSWORD = ways.PASSWORD
 @pytest.fixture(scope="module")
 def clusters(log_directory):
     users = {"engine": _PASSWORD, "app": _PASSWORD}
-    both = [
-        kafka.KafkaCluster(groups.SHARE_VERSION, users=users, name=f"checked-{side}", log_directory=log_directory)
-        for side in ("remote", "local")
-    ]
+    both = pair(groups.SHARE_VERSION, users=users, name="checked", log_directory=log_directory)
     with kafka.running(*both):
         yield both
 

@@ -24,6 +24,7 @@ from clusterlink_engine.model.topic_settings import BLOCK
 from clusterlink_proto import rpc, v1
 from clusterlink_proto.channel import open_channel
 from tests.support import raw, topics
+from tests.support.clusters import pair
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 from tests.switchover import judge, roles
@@ -196,10 +197,7 @@ def test_no_record_is_lost_if_a_process_is_killed(new_drill, source_cluster, des
 @pytest.fixture(scope="module")
 def replicated_clusters(log_directory):
     settings = {"broker.session.timeout.ms": 4000, "min.insync.replicas": 2}
-    clusters = [
-        kafka.KafkaCluster(nodes=3, settings=settings, name=f"crashing-{side}", log_directory=log_directory)
-        for side in _OTHER
-    ]
+    clusters = pair(nodes=3, settings=settings, name="crashing", log_directory=log_directory)
     with kafka.running(*clusters):
         yield clusters
 

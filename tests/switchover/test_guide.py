@@ -8,6 +8,7 @@ import pytest
 
 from clusterlink_engine.devkit import kafka
 from tests.support import cutover, groups, topics
+from tests.support.clusters import pair
 from tests.support.runbooks import Runbook
 from tests.support.waiting import wait_until
 from tests.switchover import roles
@@ -21,7 +22,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.kafka]
 @pytest.fixture(scope="module")
 def clusters(log_directory):
     """Provide clusters without the topics of other tests, because the guide mirrors all topics."""
-    both = [kafka.KafkaCluster(name=f"guide-{side}", log_directory=log_directory) for side in ("remote", "local")]
+    both = pair(name="guide", log_directory=log_directory)
     with kafka.running(*both):
         yield both
 

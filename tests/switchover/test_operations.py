@@ -7,6 +7,7 @@ from clusterlink_engine.api.access import hash_of
 from clusterlink_engine.devkit import kafka, ports
 from clusterlink_engine.devkit.settings import Listener
 from tests.support.certificates import Authority
+from tests.support.clusters import pair
 from tests.support.runbooks import Runbook
 from tests.support.waiting import wait_until
 from tests.switchover import roles
@@ -60,15 +61,12 @@ def test_a_gateway_has_a_role_of_its_own_and_serves_without_the_engine(
 def test_a_client_logs_in_at_both_clusters_through_a_gateway_with_tls(new_drill, log_directory):
     authority, password = Authority("test"), "password-of-app"
     issued = authority.issue("server", "127.0.0.1")
-    remote, local = (
-        kafka.KafkaCluster(
-            name=f"secured-{side}",
-            users={"app": password},
-            listeners={"CLIENTS": Listener("SASL_SSL", issued.certificate, issued.key)},
-            settings={"super.users": "User:ANONYMOUS;User:app"},
-            log_directory=log_directory,
-        )
-        for side in ("remote", "local")
+    remote, local = pair(
+        name="secured",
+        users={"app": password},
+        listeners={"CLIENTS": Listener("SASL_SSL", issued.certificate, issued.key)},
+        settings={"super.users": "User:ANONYMOUS;User:app"},
+        log_directory=log_directory,
     )
     with kafka.running(remote, local):
         drill = new_drill(remote, local)

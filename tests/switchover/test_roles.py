@@ -5,6 +5,7 @@ import itertools
 import pytest
 
 from clusterlink_engine.devkit import kafka
+from tests.support.clusters import pair
 from tests.switchover import roles
 from tests.switchover.applications import FranzGo, Java, Librdkafka
 from tests.switchover.drill import SWITCHOVERS
@@ -37,10 +38,7 @@ def test_all_roles_of_all_libraries_move_several_times(drill):
 
 @pytest.fixture
 def large_clusters(log_directory):
-    clusters = [
-        kafka.KafkaCluster(nodes=3, settings=_BUSY_BROKERS, name=f"{side}-of-3", log_directory=log_directory)
-        for side in ("remote", "local")
-    ]
+    clusters = pair(nodes=3, settings=_BUSY_BROKERS, name="three", log_directory=log_directory)
     with kafka.running(*clusters):
         yield clusters
 

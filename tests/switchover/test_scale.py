@@ -13,6 +13,7 @@ from statistics import median
 import pytest
 
 from clusterlink_engine.devkit import kafka
+from tests.support.clusters import DESTINATION, SOURCE, AgedCluster
 from tests.switchover import roles
 from tests.switchover.applications import FranzGo, Java, Librdkafka
 from tests.switchover.drill import SWITCHOVERS
@@ -52,8 +53,8 @@ _BROKERS = {
 def clusters(log_directory):
     """Provide two clusters that have one broker id in common."""
     created = [
-        kafka.KafkaCluster(nodes=3, first_id=first, settings=_BROKERS, name=name, log_directory=log_directory)
-        for name, first in (("scale-remote", 1), ("scale-local", 3))
+        AgedCluster(nodes=3, past=past, first_id=first, settings=_BROKERS, name=name, log_directory=log_directory)
+        for name, past, first in (("scale-remote", SOURCE, 1), ("scale-local", DESTINATION, 3))
     ]
     with kafka.running(*created):
         yield created

@@ -1,11 +1,43 @@
 """Running applications move to the other cluster and back. `-s` shows their pauses."""
 
+import pytest
+
+from clusterlink_engine.devkit import kafka
+from tests.support.clusters import NEWBORN
 from tests.switchover import roles
-from tests.switchover.applications import Librdkafka
+from tests.switchover.applications import Java, Librdkafka
+
+_ROLES = (roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.EAGER, roles.COOPERATIVE, roles.KIP_848)
 
 
-def test_applications_move_there_and_back(drill):
-    drill.start(Librdkafka((roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.EAGER, roles.KIP_848), drill.directory))
+def _there_and_back(drill, applications):
+    drill.start(applications)
     drill.switch("local")
     drill.switch("remote")
     drill.finish("remote")
+
+
+def test_applications_move_there_and_back(drill):
+    """The failback leads to lower leader epochs, as a migration does."""
+    drill.clusters["local"].change_leaders(drill.inputs[0], 2 * drill.clusters["remote"].past.leader_epochs)
+    _there_and_back(drill, Librdkafka(_ROLES, drill.directory))
+
+
+@pytest.mark.slow
+def test_applications_migrate_to_a_cluster_with_lower_leader_epochs(drill):
+    drill.start(Librdkafka((*_ROLES, roles.COPY), drill.directory))
+    drill.switch("local")
+    drill.finish("local")
+
+
+@pytest.mark.slow
+def test_java_applications_move_there_and_back(drill):
+    _there_and_back(drill, Java(kafka.DEFAULT_VERSION, _ROLES, drill.directory))
+
+
+@pytest.mark.slow
+def test_applications_move_between_twins_that_give_out_the_same_ids(start_cluster, new_drill):
+    drill = new_drill(start_cluster(past=NEWBORN), start_cluster(past=NEWBORN))
+    drill.link()
+    drill.serve()
+    _there_and_back(drill, Librdkafka((*_ROLES, roles.COPY), drill.directory))

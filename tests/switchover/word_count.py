@@ -11,6 +11,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 
 from tests.applications.application import PARTITIONS
 from tests.applications.streams import Streams
+from tests.support import aging
 from tests.support.waiting import PATIENCE, wait_until
 
 _LINES, _FEED_SECONDS = 6, 0.5
@@ -47,6 +48,7 @@ class WordCount(Streams):
                 yield self
                 self._is_fed.clear()
                 self._wait(lambda: self._counts == self.expected(self.lines), "the counts of all lines")
+                self.assert_has_committed()
             finally:
                 self._has_ended.set()
                 self.kill()
@@ -75,6 +77,8 @@ class WordCount(Streams):
         assert self._producer.flush(PATIENCE) == 0
 
     def _follow(self, message):
+        if not message.error() and message.key().decode().startswith(f"{aging.OLD}:"):
+            return
         # The cache of Kafka Streams may skip a count, but it never repeats one.
         if message.error() or int(message.value()) <= self._counts[message.key().decode()]:
             self._faults.append(

@@ -24,6 +24,7 @@ class KafkaNode:
     Attributes:
         node_id: Id in the cluster.
         port: Port for clients.
+        controller_port: Port for the other nodes' requests to its controller.
         ports: Ports of its further listeners, by name.
         log_file: Log of all its runs.
     """
@@ -31,6 +32,7 @@ class KafkaNode:
     def __init__(self, command: Sequence[str], address: Address, directory: Path, log_file: Path) -> None:
         self.node_id = address.node_id
         self.port = address.port
+        self.controller_port = address.controller_port
         self.ports = dict(address.ports)
         self.log_file = log_file
         self._command = list(command)
