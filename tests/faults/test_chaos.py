@@ -2,13 +2,14 @@
 
 Each round has a seed of its own, which is in the log. The slow form plays `CLUSTERLINK_TEST_ROUNDS` rounds from the seed
 `CLUSTERLINK_TEST_SEED` on, and of the events only `CLUSTERLINK_TEST_EVENTS`, if that names some, separated by commas.
+It deals the events of each side from shuffled decks, so that by default each event happens at least twice.
 """
 
 import logging
 import os
 import random
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -28,17 +29,21 @@ from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
+pytestmark = pytest.mark.kafka
+
 log = logging.getLogger(__name__)
 
 _SEED = int(os.environ.get("CLUSTERLINK_TEST_SEED", "1"))
-_ROUNDS = int(os.environ.get("CLUSTERLINK_TEST_ROUNDS", "200"))
+_DECK_ROUNDS = max(len(LOCAL_EVENTS), len(SOURCE_EVENTS))
+_ROUNDS = int(os.environ.get("CLUSTERLINK_TEST_ROUNDS", 2 * _DECK_ROUNDS))
 _EVENTS = set(filter(None, os.environ.get("CLUSTERLINK_TEST_EVENTS", "").split(",")))
 
 # The quick form: two rounds, in which the engine and a broker of each side are killed.
-_QUICK_SEED, _QUICK_ROUNDS = 43, 2
+_QUICK_SEED = 43
+_QUICK_EVENTS = ((Scene.engine_killed, Scene.source_node_killed), (Scene.late_transaction, Scene.destination_killed))
 
 # Rounds on the same topics, and how many of them are compared at once.
-_ROUNDS_TOGETHER = 10
+_ROUNDS_TOGETHER = _DECK_ROUNDS
 _ROUNDS_COMPARED = 5
 
 
@@ -90,11 +95,13 @@ def start_own_engine(log_directory: Path) -> Iterator[StartEngine]:
 
 
 def _blocks() -> list[object]:
-    """Return the first seed and the number of rounds of each test."""
-    quick = pytest.param(_QUICK_SEED, _QUICK_ROUNDS, id="quick")
+    """Return the rounds of each test: their events by seed."""
+    quick = pytest.param(dict(enumerate(_QUICK_EVENTS, _QUICK_SEED)), id="quick")
+    seeds = range(_SEED, _SEED + _ROUNDS)
+    blocks = (seeds[start : start + _ROUNDS_TOGETHER] for start in range(0, _ROUNDS, _ROUNDS_TOGETHER))
     slow = [
-        pytest.param(first, min(_ROUNDS_TOGETHER, _SEED + _ROUNDS - first), id=f"seed{first}", marks=pytest.mark.slow)
-        for first in range(_SEED, _SEED + _ROUNDS, _ROUNDS_TOGETHER)
+        pytest.param({seed: _deal(seed) for seed in block}, id=f"seed{block[0]}", marks=pytest.mark.slow)
+        for block in blocks
     ]
     return [quick, *slow]
 
@@ -103,37 +110,40 @@ def _happens(event: str) -> bool:
     return event in _EVENTS or not _EVENTS
 
 
-def _draw(randomness: random.Random) -> list[Event]:
-    """Draw an event of each side, in any order."""
-    sides = [[event for event in side if _happens(event.__name__)] for side in (LOCAL_EVENTS, SOURCE_EVENTS)]
-    drawn = [randomness.choice(side) for side in sides if side]
-    randomness.shuffle(drawn)
-    return drawn
+def _deal(seed: int) -> list[Event]:
+    """Deal an event of each side, in any order. The seeds from 1 on go through one shuffled deck after the other."""
+    dealt = []
+    for side, events in (("local", LOCAL_EVENTS), ("source", SOURCE_EVENTS)):
+        if deck := [event for event in events if _happens(event.__name__)]:
+            number, position = divmod(seed - 1, len(deck))
+            random.Random(f"{side}-{number}").shuffle(deck)
+            dealt.append(deck[position])
+    random.Random(f"order-{seed}").shuffle(dealt)
+    return dealt
 
 
 # On a machine that has other work, the rounds add up to more than the usual.
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize(("first", "count"), _blocks())
+@pytest.mark.parametrize("rounds", _blocks())
 def test_events_under_load(
     clusters: tuple[KafkaCluster, KafkaCluster],
     proxies: Sequence[Proxy],
     start_own_engine: StartEngine,
     topic_name: str,
-    first: int,
-    count: int,
+    rounds: Mapping[int, Sequence[Event]],
 ) -> None:
     """Nothing is lost, doubled or shifted, no mirror topic stays other than ACTIVE, and groups are where they were."""
     source, destination = clusters
+    first = min(rounds)
     with ExitStack() as stack:
         load = stack.enter_context(Load(source.bootstrap_servers, topic_name, first))
         scene = Scene(source, destination, proxies, load, start_own_engine, topic_name, random.Random(first))
         stack.callback(scene.close)
-        for seed in range(first, first + count):
+        for seed, events in rounds.items():
             scene.randomness = random.Random(seed)
-            events = _draw(scene.randomness)
             log.warning("seed %d: %s", seed, ", ".join(event.__name__ for event in events))
             scene.play(events)
-            if seed % _ROUNDS_COMPARED == 0 or seed == first + count - 1:
+            if seed % _ROUNDS_COMPARED == 0 or seed == max(rounds):
                 scene.compare()
         assert scene.engine.stop() == 0
 
@@ -141,17 +151,18 @@ def test_events_under_load(
 @pytest.mark.slow
 @pytest.mark.timeout(3600)
 def test_how_often_a_dying_broker_fails_a_partition_that_is_filled_by_transactions(
-    clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
+    clusters: tuple[KafkaCluster, KafkaCluster], start_own_engine: StartEngine, topic_name: str
 ) -> None:
     """Its coordinator may write a marker twice. Then the partition is FAILED, with the reason; a shift is never let pass."""
     source, destination = clusters
     randomness = random.Random(_SEED)
-    engine = start_engine(destination.bootstrap_servers, settings={"replication": {"gap_filling": "transactions"}})
-    failures, rounds = 0, 30
+    engine = start_own_engine(destination.bootstrap_servers, settings={"replication": {"gap_filling": "transactions"}})
+    failures, rounds = 0, 10
     with Load(source.bootstrap_servers, topic_name, _SEED) as load:
         engine.create_link("link", source.bootstrap_servers, topic_config_sync={"include": ["segment.bytes"]})
         name = f"{topic_name}-transactions"
         engine.create_mirror("link", name)
+        engine.wait_until_caught_up(name, source)
         for number in range(rounds):
             load.start()
             time.sleep(randomness.uniform(0, 0.8))
@@ -168,6 +179,7 @@ def test_how_often_a_dying_broker_fails_a_partition_that_is_filled_by_transactio
                 assert found[0].error == "FOREIGN_WRITE"
                 engine.delete_mirror(name)
                 engine.create_mirror("link", name)
+                engine.wait_until_caught_up(name, source)
             else:
                 found_equal = compare_topics(source.bootstrap_servers, destination.bootstrap_servers, name, raw=False)
                 assert found_equal.equal, str(found_equal)

@@ -91,6 +91,7 @@ def test_a_bad_connection(
     engine = start_engine(addresses["destination"])
     engine.create_link("link", addresses["source"])
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     proxy.make_faults(keys, **what)
     for seed in range(_MAX_ROUNDS):
         if seed >= _ROUNDS and (proxy.faults >= _FAULTS or "delay" in what):
@@ -204,7 +205,7 @@ def test_a_connection_can_break_after_transactions_have_filled_the_first_gap(
     source, proxy = source_cluster.bootstrap_servers, behind("destination", 1)
     engine = start_engine(proxy.bootstrap_servers, settings={"replication": {"gap_filling": "transactions"}})
     engine.create_link("link", source)
-    topics.create(source, topic_name)
+    topics.create(source, topic_name, is_empty=True)  # Old records would bring an earlier gap.
     produce.write(source, topic_name, produce.varied(3))
     sources.abort(source, topic_name, partitions=1, records=1)
     engine.create_mirror("link", topic_name)
@@ -231,7 +232,7 @@ def test_a_surplus_marker_is_noticed_although_the_broker_does_not_know_the_produ
         destination_cluster.bootstrap_servers, settings={"replication": {"gap_filling": "transactions"}}
     )
     engine.create_link("link", proxy.bootstrap_servers)
-    topics.create(source, topic_name)
+    topics.create(source, topic_name, is_empty=True)  # Old records would make the producer known.
     sources.abort(source, topic_name, partitions=1, records=1)
     engine.create_mirror("link", topic_name)
     engine.wait_until_caught_up(topic_name, source_cluster)

@@ -46,7 +46,7 @@ def test_create_mirror_topic(
 ) -> None:
     """The same create with the same token completes it; left alone, it completes by itself or was never begun.
 
-    The first write is the intent, the second one says ACTIVE.
+    The first write is the intent, the second one says SEEDING.
     """
     engine, topic = mirrored
     engine.crash_at(point)
@@ -73,6 +73,7 @@ def test_delete_mirror_topic(
     """A deletion that was stored goes on by itself; one that was not has changed nothing."""
     engine, topic = mirrored
     engine.create_mirror("link", topic)
+    engine.wait_until_caught_up(topic, source_cluster)  # The end of the seeding is a write, too.
     assert_becomes_equal(source_cluster, destination_cluster, topic)
     engine.crash_at(point)
     with pytest.raises(grpc.RpcError):
@@ -93,6 +94,7 @@ def test_detach_mirror_topic(
     """A detach did not happen, or is finished by the next process; in both cases the topic can be mirrored on."""
     engine, topic = mirrored
     engine.create_mirror("link", topic)
+    engine.wait_until_caught_up(topic, source_cluster)  # The end of the seeding is a write, too.
     assert_becomes_equal(source_cluster, destination_cluster, topic)
     engine.crash_at(point)
     with pytest.raises(grpc.RpcError):

@@ -19,7 +19,7 @@ import pytest
 import clusterlink_engine
 from clusterlink_engine.wire.protocol.api_names import API_NAMES
 from clusterlink_proto import v1
-from tests.support import compare, cutover, groups, rights, topics
+from tests.support import aging, compare, cutover, groups, rights, topics
 from tests.support.engine import EngineProcess
 from tests.support.request_faults import ERROR_NAME, NO_EFFECT, FaultyProxy, faults_of
 from tests.support.waiting import wait_until
@@ -28,6 +28,9 @@ log = logging.getLogger(__name__)
 
 _BOUND_SECONDS = 60
 _AT_ONCE = 10
+
+# The work moves the log start here, which is after the one that the source topic has from its past.
+_LOG_START = aging.LOG_END + 5
 
 # What the engine sees of some requests that are acknowledged without effect.
 _EFFECTS = {"Produce": "lost records", "AddPartitionsToTxn": "Cannot write the state"}
@@ -99,7 +102,7 @@ class _Scene:
         producer.produce(self.busy, b"followed by a gap")
         producer.commit_transaction(60)
         cutover.add_records(self.source, self.busy, 10)
-        topics.delete_records(self.here, self.busy, {0: 5})
+        topics.delete_records(self.here, self.busy, {0: _LOG_START})
         topics.alter(self.here, self.busy, {"delete.retention.ms": "77777777"})
         topics.grow(self.here, self.busy, 2)
         groups.commit(self.here, self.name, self.busy, {0: 50})
@@ -128,8 +131,10 @@ class _Scene:
         here, there = self.here, self.there
         checks = {
             "records": lambda: topics.log_ends(there, self.busy) == topics.log_ends(here, self.busy),
-            "new topic": lambda: topics.exists(there, self.new) and topics.log_ends(there, self.new) == {0: 10},
-            "log start": lambda: topics.log_starts(there, self.busy)[0] == 5,
+            "new topic": lambda: (
+                topics.exists(there, self.new) and topics.log_ends(there, self.new) == {0: aging.LOG_END + 10}
+            ),
+            "log start": lambda: topics.log_starts(there, self.busy)[0] == _LOG_START,
             "setting": lambda: topics.settings(there, self.busy)["delete.retention.ms"] == "77777777",
             "ACLs": lambda: rights.present(there, self.busy) & {self.old_acl, self.new_acl} == {self.new_acl},
             "offsets": lambda: groups.committed(there, self.name, self.busy, 1) == {0: 50},

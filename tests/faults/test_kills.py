@@ -11,7 +11,7 @@ from collections.abc import Callable
 import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from tests.support import produce, topics
+from tests.support import aging, produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal, caught_up
 from tests.support.waiting import wait_until
@@ -60,6 +60,7 @@ def test_the_engine_is_killed_ten_times(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     hit = 0
     for number in range(_KILLS):
         before = _copied(destination_cluster, topic_name)
@@ -92,6 +93,7 @@ def test_a_broker_is_killed_ten_times(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     victim = (destination_cluster if role == "destination" else source_cluster).nodes[0]
     for number in range(_KILLS):
         before = _copied(destination_cluster, topic_name)
@@ -105,5 +107,12 @@ def test_a_broker_is_killed_ten_times(
         time.sleep(randomness.uniform(0, 0.1))  # the random moment itself
         victim.kill()
         victim.start()
+    # A killed source broker forgets a log start that it has not written to disk yet.
+    starts = dict.fromkeys(range(_PARTITIONS), aging.LOG_START)
+    wait_until(
+        lambda: topics.delete_records(source_cluster.bootstrap_servers, topic_name, starts) or True,
+        30,
+        "the old records to be deleted again",
+    )
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     assert engine.state(topic_name) == "ACTIVE"

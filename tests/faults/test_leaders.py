@@ -7,6 +7,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import produce, sources, topics
+from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -27,7 +28,7 @@ def test_each_node_is_killed_in_turn(
     role: str,
 ) -> None:
     """One node after the other dies under load, transactions among it, and comes back; all is exact, nothing FAILED."""
-    three = start_cluster(nodes=3)
+    three = start_cluster(nodes=3, past=DESTINATION if role == "destination" else SOURCE)
     source, destination = (source_cluster, three) if role == "destination" else (three, destination_cluster)
     config = {"min.insync.replicas": "2"} if role == "source" else {}
     replicas = 3 if role == "source" else 1
@@ -36,6 +37,7 @@ def test_each_node_is_killed_in_turn(
     engine.create_link("link", source.bootstrap_servers)
     mirror = engine.create_mirror("link", topic_name, replication_factor=3 if role == "destination" else 1)
     assert mirror.replication_factor == (3 if role == "destination" else 1)
+    engine.wait_until_caught_up(topic_name, source)
     small = {"batch.num.messages": 10, "linger.ms": 1, "enable.idempotence": True}
     for number, node in enumerate(three.nodes):
         before = sum(topics.log_ends(destination.bootstrap_servers, topic_name).values())
@@ -70,11 +72,12 @@ def test_replicas_fall_out_and_leaders_move_while_gaps_are_filled(
     topic_name: str,
 ) -> None:
     """A follower sleeps until it is out of the in-sync replicas and wakes up; then a leader dies. Six times."""
-    three = start_cluster(nodes=3, settings={"replica.lag.time.max.ms": 2000})
+    three = start_cluster(nodes=3, settings={"replica.lag.time.max.ms": 2000}, past=DESTINATION)
     topics.create(source_cluster.bootstrap_servers, topic_name, partitions=_PARTITIONS)
     engine = start_engine(three.bootstrap_servers)
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name, replication_factor=3)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     writing = threading.Event()
     writing.set()
 

@@ -7,7 +7,8 @@ import pytest
 
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from tests.support import produce, topics
+from tests.support import aging, produce, topics
+from tests.support.clusters import DESTINATION
 from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.proxy import PRODUCE, Proxy
@@ -25,7 +26,7 @@ _RECORDS, _VALUE_BYTES = 24_000, 1000
 @pytest.fixture
 def two_nodes(start_cluster: Callable[..., KafkaCluster]) -> Iterator[tuple[KafkaCluster, dict[int, Proxy]]]:
     """Return a cluster of two brokers, and a proxy before each of them, by node id."""
-    cluster = start_cluster(nodes=2)
+    cluster = start_cluster(nodes=2, past=DESTINATION)
     before = {node.port: ports.free_port() for node in cluster.nodes}
     with ExitStack() as stack:
         yield (
@@ -76,7 +77,7 @@ def test_the_partitions_of_the_other_broker_go_on(
     wait_until(there, 60, f"partitions {others} to be copied while {stalled} stall")
     ends = topics.log_ends(destination.bootstrap_servers, topic_name)
     for number in stalled:
-        assert ends[number] == 1, f"partition {number} did not stall"
+        assert ends[number] == aging.LOG_END + 1, f"partition {number} did not stall"
     for proxy in proxies.values():
         proxy.heal()
     engine.wait_until_caught_up(topic_name, source_cluster)

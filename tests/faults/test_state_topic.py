@@ -137,6 +137,7 @@ def test_another_client_re_creates_it_with_another_policy(
 
 
 @pytest.mark.slow
+@pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_an_engine_that_may_not_make_it_waits_for_an_operator_who_does(
     source_cluster: KafkaCluster, creative: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -265,6 +266,7 @@ async def test_a_missing_permission_delays_changes_and_ends_nothing(
 
 
 @pytest.mark.slow
+@pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_a_process_that_may_not_take_over_yet_tries_again(
     source_cluster: KafkaCluster, creative: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -17,7 +17,7 @@ from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from tests.support import produce, topics
-from tests.support.clusters import DESTINATION
+from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.compare import assert_mirrors
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -31,7 +31,7 @@ _IN_1971 = 40_000_000_000
 @pytest.fixture(scope="module")
 def forgetful(log_directory: object) -> Iterator[KafkaCluster]:
     """Return a cluster that looks for producers to forget each second."""
-    cluster = Cluster(
+    cluster = AgedCluster(
         name="forgetful",
         past=DESTINATION,
         settings={"producer.id.expiration.check.interval.ms": 1000},

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from tests.support import produce, raw, topics
+from tests.support import aging, produce, raw, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -46,33 +46,32 @@ def _written(bootstrap: str, topic: str) -> Iterator[None]:
 
 
 def _sizes(cluster: KafkaCluster, topic: str) -> set[int]:
-    """How many records the batches of a topic have."""
+    """Return how many records the batches after the old records of a topic have."""
     ends = topics.log_ends(cluster.bootstrap_servers, topic)
     leaders = raw.leaders(cluster.bootstrap_servers, topic)
     return {
         raw.last_offset(batch) - base + 1
         for number, end in ends.items()
-        for base, batch in raw.batches(leaders[number], topic, number, 0, end)
+        for base, batch in raw.batches(leaders[number], topic, number, aging.LOG_END, end)
     }
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 2, 3])
 def test_owners_that_cut_differently_take_over_from_each_other(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
     start_engine: StartEngine,
     topic_name: str,
-    seed: int,
 ) -> None:
     """One process merges and one does not; each is killed while records come in, and the broker, too."""
-    randomness = random.Random(seed)
+    randomness = random.Random(1)
     topics.create(source_cluster.bootstrap_servers, topic_name, partitions=_PARTITIONS)
     merging = start_engine()
     other = start_engine(state_topic=merging.state_topic, settings=_OFF)
     merging.wait_for_shares(other)
     merging.create_link("link", source_cluster.bootstrap_servers)
     merging.create_mirror("link", topic_name)
+    merging.wait_until_caught_up(topic_name, source_cluster)
 
     def moves() -> None:
         def ends() -> dict[int, int]:

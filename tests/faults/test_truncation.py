@@ -73,7 +73,7 @@ def test_a_mirror_that_lost_its_tail_is_copied_again(
     engine.create_mirror("link", topic_name)
     engine.wait_until_caught_up(topic_name, source_cluster)
     destination.nodes[0].kill()
-    log = next(Path(destination.directory).rglob(f"{topic_name}-0/00000000000000000000.log"))
+    log = max(Path(destination.directory).rglob(f"{topic_name}-0/*.log"))  # The newest segment.
     size = log.stat().st_size
     with log.open("r+b") as file:
         file.truncate(size - 2000)

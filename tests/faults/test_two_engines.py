@@ -53,6 +53,7 @@ def _two_engines(
     first.create_mirror("link", topic)
     second = start_engine(state_topic=first.state_topic, **options)
     first.wait_for_shares(second)
+    first.wait_until_caught_up(topic, source)
     return first, second
 
 

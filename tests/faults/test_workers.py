@@ -48,6 +48,7 @@ def engine(source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: 
     started.create_link("link", source_cluster.bootstrap_servers)
     started.create_mirror("link", topic_name)
     _wait_for_shares(started)
+    started.wait_until_caught_up(topic_name, source_cluster)
     return started
 
 

@@ -59,6 +59,7 @@ def test_other_links_do_not_notice_an_attack(
         engine.create_link("bad", proxy.bootstrap_servers, topic_prefix="bad.", config=config)
         engine.create_mirror("bad", bad)
         produce.write(source, bad, produce.varied(_RECORDS, 3))
+        engine.wait_until_caught_up(f"bad.{bad}", source_cluster)
         before = list(rounds(time.monotonic() + seconds / 5))
         memory = process.memory_info().rss
         proxy.damage(0.7, damaged)

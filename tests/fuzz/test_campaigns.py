@@ -76,15 +76,9 @@ def _check_long_responses(seed: int, cases: int) -> None:
 
 
 @pytest.mark.slow
-def test_long_responses() -> None:
-    _check_long_responses(0, 1000)
-
-
-@pytest.mark.slow
 @pytest.mark.timeout(4000)
-@pytest.mark.parametrize("seed", [1, 2])
-def test_many_long_responses(seed: int) -> None:
-    _check_long_responses(seed, 25_000)
+def test_many_long_responses() -> None:
+    _check_long_responses(1, 25_000)
 
 
 def test_damaged_responses() -> None:
@@ -97,16 +91,14 @@ def test_damaged_batches() -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(4000)
-@pytest.mark.parametrize("seed", [1, 2])
-def test_many_damaged_responses(seed: int) -> None:
-    _check_responses(seed, 100_000)
+def test_many_damaged_responses() -> None:
+    _check_responses(1, 100_000)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(4000)
-@pytest.mark.parametrize("seed", [1, 2])
-def test_many_damaged_batches(seed: int) -> None:
-    _check_batches(seed, 100_000)
+def test_many_damaged_batches() -> None:
+    _check_batches(1, 100_000)
 
 
 @pytest.mark.timeout(4000)

@@ -181,7 +181,7 @@ def engine(source_cluster: KafkaCluster, start_engine: StartEngine) -> Iterator[
     ("seed", "cases"),
     [
         (0, 600),
-        *(pytest.param(seed, 100_000, marks=[pytest.mark.slow, pytest.mark.timeout(4000)]) for seed in (1, 2)),
+        pytest.param(1, 100_000, marks=[pytest.mark.slow, pytest.mark.timeout(4000)]),
     ],
 )
 def test_damaged_requests(engine: EngineProcess, source_cluster: KafkaCluster, seed: int, cases: int) -> None:

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AclOperation
@@ -69,7 +70,11 @@ class Scene:
         self._here = Observer(self.destination.bootstrap_servers)
         self._there = Observer(self.source.bootstrap_servers)
         wait_until(lambda: self._learn_bounds() or True, 60, "all brokers to know the new topics")  # type: ignore[func-returns-value]
-        self._log_start = 0  # of the one source topic whose old records are deleted
+        self._log_starts = {
+            name: wait_until(partial(topics.log_starts, self.source.bootstrap_servers, name), 60, "the log starts")
+            for name in self.load.topics
+            if name not in self.load.compacted
+        }
         self.state_topic = f"_state-{self.prefix}"
         self.local_rights = [
             *rights.local(self.prefix, self.state_topic),
@@ -88,6 +93,8 @@ class Scene:
         self.engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=_SECONDS)
         for name in self.load.topics:
             self.engine.create_mirror("link", name)
+        for name in self.load.topics:
+            self.engine.wait_until_caught_up(name, self.source)
 
     def _another_engine(self) -> EngineProcess:
         settings = ways.plain_text("engine", USERS["engine"]).settings()
@@ -332,7 +339,7 @@ class Scene:
     def source_log_start_back(self) -> Iterator[None]:
         """Delete records and kill the broker, which has not written the new log start to disk: it goes back."""
         there, topic = self.source.bootstrap_servers, self.topic("append-time")
-        (self._log_start,) = topics.log_ends(there, topic).values()
+        self._log_starts[topic] = topics.log_ends(there, topic)
         self._retain()
         self.moment(3.0)
         leader = topics.admin(there).list_topics(topic, timeout=_SECONDS).topics[topic].partitions[0].leader
@@ -347,8 +354,8 @@ class Scene:
 
         A broker writes log starts to disk once a minute. If it is killed before, the log start goes back, in later rounds too.
         """
-        there, topic = self.source.bootstrap_servers, self.topic("append-time")
-        _repeat(lambda: topics.delete_records(there, topic, {0: self._log_start}))
+        for topic, starts in self._log_starts.items():
+            _repeat(partial(topics.delete_records, self.source.bootstrap_servers, topic, starts))
 
     @contextmanager
     def source_right_missing(self) -> Iterator[None]:

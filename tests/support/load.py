@@ -43,7 +43,8 @@ class Load:
         self._threads = []
         for kind, (write, config, partitions) in kinds.items():
             name = f"{prefix}-{kind}"
-            topics.create(bootstrap, name, partitions=partitions, config=config)
+            # Kafka refuses to delete records of a compacted topic, so that one cannot get a log start.
+            topics.create(bootstrap, name, partitions=partitions, config=config, is_empty=name in self.compacted)
             self._threads.append(threading.Thread(target=self._run, args=(write, name), name=f"load {kind}"))
         self._working = len(self._threads)
         self._changed = threading.Condition()
