@@ -39,13 +39,33 @@ class RealEngine:
     remote_bootstrap: str
     source_topics: list[str] = field(default_factory=list)
 
-    def create_source_topic(self, name: str, partitions: int = 1) -> None:
-        """Create a topic on the remote cluster."""
-        topics.create(self.remote_bootstrap, name, partitions)
+    def create_source_topic(self, name: str, partitions: int = 1, *, is_empty: bool = False) -> None:
+        """Create a topic on the remote cluster.
+
+        A topic that a link is waiting for must be empty. Otherwise the link can find it while its past is written, and lose
+        the records that are deleted then.
+        """
+        topics.create(self.remote_bootstrap, name, partitions, is_empty=is_empty)
         self.source_topics.append(name)
+
+    def wait_until_active(self, *names: str) -> None:
+        """Wait until these mirror topics are ACTIVE, or all of them.
+
+        Apply ends while the mirror of an old topic is SEEDING. It cannot be promoted or reversed then, and a destroy
+        deletes its topic.
+        """
+        client = EngineClient(self.endpoint)
+
+        def are_active() -> bool:
+            states = {topic.name: topic.state for topic in client.list_mirror_topics()}
+            assert {states.get(name) for name in names or states} == {v1.MIRROR_TOPIC_STATE_ACTIVE}, states
+            return True
+
+        wait_until(are_active, 60, "the mirror topics to be ACTIVE")
 
     def fail_mirror_topic(self, name: str) -> None:
         """Write a record into a mirror topic, and wait until the engine has noticed."""
+        self.wait_until_active(name)
         produce.write(self.local_bootstrap, name, [produce.Record(b"key", b"foreign")])
         client = EngineClient(self.endpoint)
 
@@ -65,7 +85,8 @@ class RealEngine:
                 is_stopped = state == v1.MIRROR_TOPIC_STATE_STOPPED
                 disposal = v1.TOPIC_DISPOSAL_KEEP_TOPIC if is_stopped else v1.TOPIC_DISPOSAL_DELETE_TOPIC
                 client.delete_mirror_topic(name, link.name, disposal, seconds=60)
-            client.delete_link(link.name, seconds=60)
+            # The link may have created its automatic mirror topics again.
+            client.delete_link(link.name, seconds=60, detach=True)
         local = topics.admin(self.local_bootstrap).list_topics(timeout=30).topics
         for name in self.source_topics:
             if topics.exists(self.remote_bootstrap, name):

@@ -218,6 +218,10 @@ class Terraform:
         """Apply without confirmation."""
         return self.run("apply", "-json", "-auto-approve", "-input=false", *arguments, check=check)
 
+    def refresh(self, *arguments: str) -> None:
+        """Store the present values of attributes that change by themselves, such as `observed_status`."""
+        self.apply("-refresh-only", *arguments)
+
     def step(self, config: str, expect: Mapping[str, str]) -> Run:
         """Apply a configuration.
 

@@ -24,7 +24,7 @@ from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.engine import RealEngine
 from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Run, Terraform
-from tests.support import produce
+from tests.support import aging, produce
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.gate import Gate
@@ -277,8 +277,10 @@ def test_each_action_in_the_middle(
     is_stopped = kind in ("failover", "promote")
     assert states(client) == {"STOPPED" if is_stopped else "ACTIVE"}
     source, mirror = (destination_cluster, source_cluster) if is_turned else (source_cluster, destination_cluster)
+    # A reverse keeps the former source, which has an aborted record in its past.
+    own_until = {0: aging.LOG_END} if kind == "reverse" else None
     for name in () if is_stopped else _TOPICS:
-        assert_becomes_equal(source, mirror, name, raw=False)
+        assert_becomes_equal(source, mirror, name, raw=False, own_until=own_until)
 
 
 @pytest.mark.parametrize("file", sorted((_EXAMPLES / "actions").glob("*/*.tf")), ids=lambda path: f"{path.parent.name}")

@@ -13,7 +13,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.engine import Engine
 from tests.acceptance.terraform import Terraform
-from tests.support import commands, groups, produce, topics
+from tests.support import aging, commands, groups, produce, topics
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
@@ -59,9 +59,8 @@ def test_the_result_replaces_a_running_mirror_maker(
     skipped = ["mm.orders-test", "mm-pay-asia", "mm.checkpoints.internal", "mm.destination-production.orders"]
     for topic in (*copied, *skipped):
         engine.create_source_topic(topic)
-        for count in (10, 90):
-            produce.write(source, topic, produce.varied(count))
-        topics.delete_records(source, topic, {0: 10})  # So the offsets of MirrorMaker's copies differ.
+        produce.write(source, topic, produce.varied(90))
+        topics.delete_records(source, topic, {0: aging.LOG_END})  # So the offsets of MirrorMaker's copies differ.
     groups.commit(source, "mm-billing", "mm.orders", {0: 42})
     settings = {
         "topics.exclude": ".*-test",

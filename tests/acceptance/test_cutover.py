@@ -9,7 +9,7 @@ from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.engine import RealEngine
 from tests.acceptance.terraform import Run, Terraform
-from tests.support import groups, produce, reading, topics
+from tests.support import aging, groups, produce, reading, topics
 from tests.support.cutover import commit
 from tests.support.waiting import wait_until
 
@@ -48,12 +48,14 @@ def warnings(run: Run) -> str:
 
 
 def _fill(engine: RealEngine, topic: str) -> None:
+    """Create a source topic that ends at `RECORDS`."""
     engine.create_source_topic(topic)
-    produce.write(engine.remote_bootstrap, topic, produce.random_bytes(RECORDS, size=20))
+    produce.write(engine.remote_bootstrap, topic, produce.random_bytes(RECORDS - aging.LOG_END, size=20))
 
 
 def _wait_for_records(engine: RealEngine, topic: str) -> None:
     wait_until(lambda: topics.log_ends(engine.local_bootstrap, topic) == {0: RECORDS}, 60, f"the records of {topic}")
+    engine.wait_until_active(topic)
 
 
 def _process(member: Consumer, producer: Producer, inbox: str, outputs: list[str], offsets: range) -> None:
@@ -95,6 +97,7 @@ def test_several_resources_are_promoted_while_a_group_works_off_a_backlog(
 
     terraform.write(config("ACTIVE", is_blocked=True))
     terraform.apply()
+    engine.wait_until_active()
     producer = Producer({"bootstrap.servers": engine.remote_bootstrap})
     with groups.member(engine.remote_bootstrap, topic_name, inbox) as member:
         _process(member, producer, inbox, outputs, range(20))
@@ -112,7 +115,9 @@ def test_several_resources_are_promoted_while_a_group_works_off_a_backlog(
     assert "The last write to the source was" in warnings(applied)
     assert "GROUPS_STILL_ACTIVE" not in warnings(applied)
     assert groups.committed(engine.local_bootstrap, topic_name, inbox, 1) == {0: RECORDS}
-    assert [len(reading.visible(engine.local_bootstrap, name)) for name in outputs] == [RECORDS, RECORDS]
+    assert [len(reading.visible(engine.local_bootstrap, name)) for name in outputs] == [
+        aging.VISIBLE_RECORDS + RECORDS
+    ] * 2
     assert terraform.state["clusterlink_mirror_topic.in"]["producers_blocked"]
     assert not _accepts(engine, inbox)
     terraform.write(config("PROMOTED", is_blocked=False))
@@ -130,6 +135,7 @@ def test_a_group_that_never_finishes(terraform: Terraform, engine: RealEngine, t
     base = link(engine, topic_name, 'config = { "promote.group.wait.ms" = "2000" }')
     terraform.write(base + mirror("a", first) + mirror("b", second))
     terraform.apply()
+    engine.wait_until_active()
     with groups.member(engine.remote_bootstrap, topic_name, first) as member:
         commit(member, first, 40)
         base += mirror("a", first, 'status = "PROMOTED"')
@@ -193,5 +199,5 @@ def test_a_link_is_destroyed_by_detaching_its_automatic_mirror_topics(
     terraform.apply()
     assert "keep their data, and unlimited retention" in warnings(terraform.apply("-destroy"))
     assert not client.list_links()
-    assert len(reading.visible(engine.local_bootstrap, topic_name)) == RECORDS
+    assert len(reading.visible(engine.local_bootstrap, topic_name)) == aging.VISIBLE_RECORDS + RECORDS - aging.LOG_END
     assert topics.settings(engine.local_bootstrap, topic_name)["retention.ms"] == "-1"

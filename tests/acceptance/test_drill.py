@@ -77,6 +77,7 @@ def test_failover_restore_and_return(
         _write(primary, 1)
         billing.read(primary.bootstrap_servers, most=150)
         for topic in TOPICS:
+            engine.wait_until_caught_up(topic, primary)
             assert_becomes_equal(primary, dr, topic, raw=False)
         wait_until(
             is_in_step,

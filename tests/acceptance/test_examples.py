@@ -16,7 +16,7 @@ from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.engine import RealEngine
 from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Run, Terraform, program
-from tests.support import produce, reading, topics
+from tests.support import aging, produce, reading, topics
 from tests.support.compare import assert_mirrors
 from tests.support.waiting import wait_until
 
@@ -50,6 +50,8 @@ def test_migration(terraform: Terraform, engine: RealEngine, example: str, serve
     given = variables({"engine_endpoint": engine.endpoint, servers: [remote], "topics": TOPICS})
     given += ["-var=quiet_for=100ms"] if example == "migration" else []
     terraform.apply(*given)
+    engine.wait_until_active()
+    terraform.refresh(*given)  # An output has the states of the mirror topics.
     assert terraform.plan(*given).code == 0
     ends = {name: topics.log_ends(remote, name) for name in TOPICS}
     if example == "disaster-recovery":  # it imports existing objects
@@ -136,7 +138,7 @@ def test_disaster_recovery_includes_automatic_mirror_topics(terraform: Terraform
         }
     )
     terraform.apply(*given)
-    engine.create_source_topic(f"{prefix}later")
+    engine.create_source_topic(f"{prefix}later", is_empty=True)
     wait_until(lambda: topics.exists(engine.local_bootstrap, f"{prefix}later"), 60, "the later topic to be mirrored")
     names = (f"{prefix}later", f"{prefix}orders")
     wait_until(lambda: _are_active(engine, *names), 60, "both topics to be ACTIVE")
@@ -329,7 +331,7 @@ def test_hundreds_of_mirror_topics_are_found_and_imported_as_they_are(
     assert terraform.plan(*given).code == 0
 
     # Later, only what is new is found.
-    topics.create(source.bootstrap_servers, "bulk-later")
+    topics.create(source.bootstrap_servers, "bulk-later", is_empty=True)
     later = [f"{prefix}.bulk-later" for prefix in "abc"]
     wait_until(lambda: _are_active(engine, *later), 120, "the later topic to be mirrored")
     (terraform.directory / "managed.json").write_text(terraform.run("state", "pull").output)
@@ -385,7 +387,7 @@ def test_read_replica_mirrors_new_topics(terraform: Terraform, engine: RealEngin
     )
     terraform.apply(*given)
     wait_until(lambda: _are_active(engine, f"{prefix}orders"), 60, "the topic to be mirrored")
-    engine.create_source_topic(f"{prefix}later")
+    engine.create_source_topic(f"{prefix}later", is_empty=True)
     wait_until(lambda: _are_active(engine, f"{prefix}later"), 60, "the later topic to be mirrored")
     terraform.apply(*given)
     assert _outputs(terraform)["topics"] == [f"{prefix}later", f"{prefix}orders"]
@@ -441,7 +443,8 @@ def test_operations_with_the_commands_of_the_readme(
 def test_schemas_can_be_read_at_the_destination(terraform: Terraform, engine: RealEngine) -> None:
     """A record contains the id of its schema, and `_schemas` is written as a Schema Registry does it."""
     local, remote = engine.local_bootstrap, engine.remote_bootstrap
-    topics.create(remote, "_schemas", config={"cleanup.policy": "compact"})
+    # A registry could not read the old records of the tests.
+    topics.create(remote, "_schemas", config={"cleanup.policy": "compact"}, is_empty=True)
     engine.source_topics.append("_schemas")
     engine.create_source_topic("orders")
     schemas = [_schema("orders-value", 1, "string"), _schema("orders-value", 2, "long"), _schema("old-value", 3, "int")]
@@ -455,8 +458,9 @@ def test_schemas_can_be_read_at_the_destination(terraform: Terraform, engine: Re
     _wait_until_caught_up(local, {name: topics.log_ends(remote, name) for name in ("_schemas", "orders")})
     assert topics.settings(local, "_schemas")["cleanup.policy"] == "compact"
     assert _read_schemas(local) == {1: '"string"', 2: '"long"'}
-    ((_, value),) = _contents(local, "orders")
+    ((_, value),) = _contents(local, "orders")[aging.VISIBLE_RECORDS :]
     assert _read_schemas(local)[int.from_bytes((value or b"")[1:5])] == '"long"'
+    engine.wait_until_active()
     # After the failover, a registry can add schemas.
     terraform.apply(*given, "-var=primary_is_lost=true")
     produce.write(local, "_schemas", [_schema("orders-value", 4, "bytes")])
@@ -480,7 +484,8 @@ def _read_schemas(bootstrap: str) -> dict[int, str]:
 def _contents(bootstrap: str, topic: str) -> list[tuple[bytes | None, bytes | None]]:
     """Return key and value of each record in the first partition."""
     with reading.consumer(bootstrap, "read_committed") as consumer:
-        records = reading.records(consumer, topic, 0, 0, topics.log_ends(bootstrap, topic)[0])
+        start, end = topics.log_starts(bootstrap, topic)[0], topics.log_ends(bootstrap, topic)[0]
+        records = reading.records(consumer, topic, 0, start, end)
         return [content[:2] for _, content in records]
 
 

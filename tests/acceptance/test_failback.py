@@ -37,6 +37,7 @@ def reversed_topic(terraform: Terraform, engine: RealEngine, client: EngineClien
     engine.create_source_topic("orders", 2)
     produce.write(engine.remote_bootstrap, "orders", produce.varied(100, 2))
     terraform.step(config(engine), {LINK: "create", ORDERS: "create"})
+    engine.wait_until_active()
     with EngineApi(engine.endpoint) as api:
         api.mirror_topics.ReverseMirrorTopic(v1.ReverseMirrorTopicRequest(name="orders"), timeout=60)
 

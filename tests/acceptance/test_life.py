@@ -7,7 +7,7 @@ import pytest
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineClient
-from tests.acceptance.engine import Engine
+from tests.acceptance.engine import Engine, RealEngine
 from tests.acceptance.terraform import Terraform, blamed, require_generated_configuration
 from tests.support.waiting import wait_until
 
@@ -42,6 +42,14 @@ def applied(terraform: Terraform, engine: Engine) -> Terraform:
     engine.create_source_topic("orders", 3)
     terraform.step(link(engine) + mirror(), {LINK: "create", ORDERS: "create"})
     return terraform
+
+
+@pytest.fixture
+def active(applied: Terraform, engine: RealEngine) -> Terraform:
+    """Provide the same when the mirror topic is no longer SEEDING, and the state says so."""
+    engine.wait_until_active()
+    applied.refresh()
+    return applied
 
 
 def test_create_and_destroy(applied: Terraform, client: EngineClient) -> None:
@@ -173,18 +181,18 @@ def test_prefix_gives_the_name(terraform: Terraform, engine: Engine) -> None:
     assert terraform.state[ORDERS]["name"] == "p2.orders"
 
 
-def test_replacement_names_the_attribute(applied: Terraform, engine: Engine) -> None:
+def test_replacement_names_the_attribute(active: Terraform, engine: Engine) -> None:
     engine.create_source_topic("payments")
-    applied.write(link(engine) + mirror(source="payments"))
-    assert applied.replace_paths(ORDERS) == [["name"], ["source_topic"]]
-    applied.step(link(engine) + mirror(source="payments"), {ORDERS: "replace"})
-    applied.step(link(engine, name="other") + mirror(source="payments"), {LINK: "replace", ORDERS: "replace"})
-    assert applied.state[ORDERS]["id"] == "other/payments"
+    active.write(link(engine) + mirror(source="payments"))
+    assert active.replace_paths(ORDERS) == [["name"], ["source_topic"]]
+    active.step(link(engine) + mirror(source="payments"), {ORDERS: "replace"})
+    active.step(link(engine, name="other") + mirror(source="payments"), {LINK: "replace", ORDERS: "replace"})
+    assert active.state[ORDERS]["id"] == "other/payments"
 
 
-def test_forced_replacement(applied: Terraform) -> None:
-    assert applied.apply(f"-replace={ORDERS}").code == 0
-    applied.expect_no_changes()
+def test_forced_replacement(active: Terraform) -> None:
+    assert active.apply(f"-replace={ORDERS}").code == 0
+    active.expect_no_changes()
 
 
 def test_drift_paused(applied: Terraform, client: EngineClient) -> None:
@@ -211,12 +219,12 @@ def test_drift_link_changed(applied: Terraform, client: EngineClient) -> None:
     applied.expect_no_changes()
 
 
-def test_drift_deleted(applied: Terraform, client: EngineClient) -> None:
+def test_drift_deleted(active: Terraform, client: EngineClient) -> None:
     client.delete_mirror_topic("orders", "from-primary", KEEP, seconds=60)
-    planned = applied.plan()
+    planned = active.plan()
     assert (planned.code, planned.actions) == (2, {ORDERS: "create"})
-    applied.apply()
-    applied.expect_no_changes()
+    active.apply()
+    active.expect_no_changes()
 
 
 def test_drift_failed(applied: Terraform, engine: Engine) -> None:
@@ -246,13 +254,13 @@ def test_failed_mirror_topic_is_replaced(applied: Terraform, engine: Engine) -> 
     applied.expect_no_changes()
 
 
-def test_import_command(applied: Terraform) -> None:
-    before = applied.state
+def test_import_command(active: Terraform) -> None:
+    before = active.state
     for address, identifier in ((ORDERS, "from-primary/orders"), (LINK, "from-primary")):
-        applied.run("state", "rm", address)
-        applied.run("import", "-input=false", address, identifier)
-    assert applied.state == before
-    applied.expect_no_changes()
+        active.run("state", "rm", address)
+        active.run("import", "-input=false", address, identifier)
+    assert active.state == before
+    active.expect_no_changes()
 
 
 def test_import_of_a_wrong_id(terraform: Terraform, engine: Engine) -> None:
@@ -362,7 +370,7 @@ resource "clusterlink_mirror_topic" "automatic" {
     terraform.step(link(engine, automatic) + imported, {'clusterlink_mirror_topic.automatic["auto-orders"]': "import"})
 
 
-def test_a_source_topic_may_appear_during_apply(terraform: Terraform, engine: Engine, client: EngineClient) -> None:
+def test_a_source_topic_may_appear_during_apply(terraform: Terraform, engine: RealEngine, client: EngineClient) -> None:
     """Terraform does not know that something else in the run creates the topic, so apply waits for it."""
     terraform.write(link(engine) + mirror())
     planned = terraform.plan()
@@ -373,7 +381,7 @@ def test_a_source_topic_may_appear_during_apply(terraform: Terraform, engine: En
     arguments = ("apply", "-json", "-auto-approve", "-input=false")
     process = terraform.start(*arguments)
     wait_until(lambda: client.get_link("from-primary") is not None, 60, "the link")
-    engine.create_source_topic("orders")
+    engine.create_source_topic("orders", is_empty=True)
     assert terraform.finish(process, arguments).code == 0
     terraform.expect_no_changes()
 
@@ -419,41 +427,41 @@ def test_a_source_topic_can_be_paused_from_the_start(
     assert topic.paused
 
 
-def test_promote_warns_and_cannot_be_undone(applied: Terraform, engine: Engine, client: EngineClient) -> None:
+def test_promote_warns_and_cannot_be_undone(active: Terraform, engine: Engine, client: EngineClient) -> None:
     promoted = link(engine) + mirror('status = "PROMOTED"')
-    applied.write(promoted)
-    planned = applied.plan()
+    active.write(promoted)
+    planned = active.plan()
     assert planned.code == 2
     assert planned.diagnostics("warning")[0]["summary"] == "Terraform cannot undo this"
-    applied.step(promoted, {ORDERS: "update"})
-    assert (applied.state[ORDERS]["status"], applied.state[ORDERS]["observed_status"]) == ("PROMOTED", "STOPPED")
+    active.step(promoted, {ORDERS: "update"})
+    assert (active.state[ORDERS]["status"], active.state[ORDERS]["observed_status"]) == ("PROMOTED", "STOPPED")
     # The configuration asks for something impossible, so nothing may change.
-    applied.write(link(engine) + mirror())
-    planned = applied.plan()
+    active.write(link(engine) + mirror())
+    planned = active.plan()
     assert planned.code == 1
     refused = planned.error("permanently stopped", "Terraform cannot turn it back into a mirror topic")
     assert refused["address"] == ORDERS
-    applied.step(promoted, {})
-    applied.destroy()
+    active.step(promoted, {})
+    active.destroy()
     assert client.get_mirror_topic("orders") is None
 
 
 def test_a_failover_by_an_operator_is_drift_and_its_status_ends_it(
-    applied: Terraform, engine: Engine, client: EngineClient
+    active: Terraform, engine: Engine, client: EngineClient
 ) -> None:
     client.stop_mirror_topic("orders", "from-primary", v1.MIRROR_TOPIC_STOP_FAILOVER, seconds=30)
-    planned = applied.plan()
+    planned = active.plan()
     assert (planned.code, planned.actions) == (2, {ORDERS: "update"})
     assert "Apply will refuse" in planned.diagnostics("warning")[0]["detail"]
-    refused = applied.apply(check=False)
+    refused = active.apply(check=False)
     assert refused.code == 1
     assert (
         refused.error("permanently stopped", "Terraform cannot turn it back into a mirror topic")["address"] == ORDERS
     )
-    assert applied.plan().code == 2  # still a warning, because the configuration has not changed
-    applied.write(link(engine) + mirror('status = "PAUSED"'))
-    assert applied.plan().error("permanently stopped", "cannot become PAUSED")["address"] == ORDERS
-    applied.step(link(engine) + mirror('status = "FAILED_OVER"'), {})
+    assert active.plan().code == 2  # still a warning, because the configuration has not changed
+    active.write(link(engine) + mirror('status = "PAUSED"'))
+    assert active.plan().error("permanently stopped", "cannot become PAUSED")["address"] == ORDERS
+    active.step(link(engine) + mirror('status = "FAILED_OVER"'), {})
 
 
 def test_a_mirror_topic_cannot_begin_as_a_stopped_one(terraform: Terraform, engine: Engine) -> None:

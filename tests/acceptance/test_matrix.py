@@ -19,7 +19,7 @@ from clusterlink_provider.resources.link import schema as link_schema
 from clusterlink_provider.resources.mirror_topic import convert as mirror_topic_convert
 from clusterlink_provider.resources.mirror_topic import schema as mirror_topic_schema
 from clusterlink_provider.resources.route import schema as route_schema
-from tests.acceptance.engine import Engine
+from tests.acceptance.engine import Engine, RealEngine
 from tests.acceptance.terraform import Terraform, blamed, require_generated_configuration
 from tests.support.fake_engine import FakeEngine
 from tests.support.fake_routes import FakeRoutes
@@ -103,7 +103,7 @@ SECURITY_UPDATES_APART = {
 MIRROR_UPDATES: Values = {
     "status": "PAUSED",
     "config": {"min.insync.replicas": "1"},
-    "retention_ms": 86_400_000,
+    "retention_ms": 30 * 86_400_000,  # Longer than the age of the old records, so the mirror topic keeps them.
     "on_destroy": "DELETE_TOPIC",
     "on_failed": "REBUILD",
     "timeouts.create": "3m",
@@ -270,12 +270,14 @@ def test_the_prefix_of_groups_in_place(terraform: Terraform, engine: Engine, cli
 
 
 def test_a_mirror_topic_in_place_and_back_imported_and_written(
-    terraform: Terraform, engine: Engine, client: EngineClient, tmp_path: Path
+    terraform: Terraform, engine: RealEngine, client: EngineClient, tmp_path: Path
 ) -> None:
     engine.create_source_topic("orders", 2)
     link = {**_link(engine.remote_bootstrap), "topic_config_sync": {"include": ["retention.ms"]}}
     _write(terraform, link, _mirror())
     terraform.apply()
+    engine.wait_until_active()
+    terraform.refresh()
     made = terraform.state[ORDERS]
     values = _mirror()
     for path, value in MIRROR_UPDATES.items():
@@ -331,7 +333,7 @@ def test_changes_that_replace_a_link(terraform: Terraform, engine: Engine, clien
     assert len(client.list_links()) == 1
 
 
-def test_changes_that_replace_a_mirror_topic(terraform: Terraform, engine: Engine) -> None:
+def test_changes_that_replace_a_mirror_topic(terraform: Terraform, engine: RealEngine) -> None:
     for name in ("orders", "payments"):
         engine.create_source_topic(name)
     link = _link(engine.remote_bootstrap)
@@ -342,6 +344,7 @@ def test_changes_that_replace_a_mirror_topic(terraform: Terraform, engine: Engin
     assert terraform.replace_paths(ORDERS) == [["name"], ["source_topic"]]
     assert terraform.apply().actions == {ORDERS: "replace"}
     terraform.expect_no_changes()
+    engine.wait_until_active()  # The other link continues the topic only if it is kept.
     _write(terraform, link, _mirror(source_topic="payments", link="${clusterlink_link.y.name}"), links=other)
     assert terraform.replace_paths(ORDERS) == [["link"]]
     assert terraform.apply().actions == {ORDERS: "replace"}

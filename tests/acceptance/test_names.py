@@ -56,6 +56,7 @@ def test_the_life_of_a_mirror_topic_with_another_name(terraform, engine, client,
     terraform.step(link + _mirror(topic_name, f'name = "{first}"'), {LINK: "create", MIRROR: "create"})
     assert terraform.state[MIRROR]["id"] == f"x/{first}"
     assert not topics.exists(engine.local_bootstrap, topic_name)
+    engine.wait_until_active()
 
     config = link + _mirror(topic_name, f'name = "{second}"')
     warnings = terraform.step(config, {MIRROR: "replace"}).diagnostics("warning")
@@ -68,6 +69,7 @@ def test_the_life_of_a_mirror_topic_with_another_name(terraform, engine, client,
     terraform.write(config)
     terraform.expect_no_changes()
 
+    engine.wait_until_active()
     client.delete_mirror_topic(second, "x", v1.TOPIC_DISPOSAL_KEEP_TOPIC, seconds=60)
     terraform.step(config, {MIRROR: "create"})
     terraform.step(link + _mirror(topic_name, f'name = "{second}"\n  status = "PROMOTED"'), {MIRROR: "update"})

@@ -72,6 +72,7 @@ def test_the_command_of_the_message_moves_the_replicas(
     try:
         terraform.write(_config(source_cluster, 1))
         terraform.apply()
+        engine.wait_until_caught_up("orders", source_cluster)
         terraform.write(_config(source_cluster, 3))
         planned = terraform.plan()
         assert planned.actions == {ORDERS: "update"}
@@ -123,12 +124,12 @@ def test_replicas_that_are_being_moved_are_no_drift(
         produce.write(source_cluster.bootstrap_servers, "orders", produce.random_bytes(5000))
         terraform.write(_config(source_cluster, 1))
         terraform.apply()
-        ends = topics.log_ends(source_cluster.bootstrap_servers, "orders")
-        wait_until(lambda: topics.log_ends(local.bootstrap_servers, "orders") == ends, 60, "the records")
+        engine.wait_until_caught_up("orders", source_cluster)
         found = topics.admin(local.bootstrap_servers).list_topics("orders", timeout=30).topics["orders"]
         (here,) = found.partitions[0].replicas
+        other = next(node.node_id for node in local.nodes if node.node_id != here)
         plan = tmp_path / "plan.json"
-        move = {"topic": "orders", "partition": 0, "replicas": [here % 3 + 1]}
+        move = {"topic": "orders", "partition": 0, "replicas": [other]}
         plan.write_text(json.dumps({"version": 1, "partitions": [move]}))
         tool = [str(tmp_path / "kafka-reassign-partitions.sh"), "--bootstrap-server", local.bootstrap_servers]
         # One byte per second, so that it does not end.

@@ -242,8 +242,9 @@ def test_the_example_with_tokens(
     }
     given = [f"-var={key}={value}" for key, value in values.items()]
     terraform.apply(*given)
-    assert terraform.plan(*given).code == 0
     _wait_until_caught_up(secured, engine, name)
+    terraform.refresh(*given)  # An output has the states of the mirror topics.
+    assert terraform.plan(*given).code == 0
     assert_mirrors(secured.bootstrap_servers, engine.local_bootstrap, name)
     try:
         server.clients[ways.USER] = OTHER
@@ -304,3 +305,4 @@ def test_a_proxy_with_a_login_is_added_and_removed(terraform: Terraform, secured
 def _wait_until_caught_up(secured: KafkaCluster, engine: RealEngine, name: str) -> None:
     ends = topics.log_ends(secured.bootstrap_servers, name)
     wait_until(lambda: topics.log_ends(engine.local_bootstrap, name) == ends, 60, f"{name} to be mirrored")
+    engine.wait_until_active(name)

@@ -24,10 +24,12 @@ REBUILD = 'on_failed = "REBUILD"'
 
 @pytest.fixture
 def applied(terraform: Terraform, engine: RealEngine) -> Terraform:
-    """Provide a link with a mirror topic of three partitions and some records, applied."""
+    """Provide a link with a mirror topic of three partitions and some records, applied and ACTIVE."""
     engine.create_source_topic("orders", 3)
     produce.write(engine.remote_bootstrap, "orders", produce.varied(30, partitions=3))
     terraform.step(link(engine, SOON) + mirror(), {LINK: "create", ORDERS: "create"})
+    engine.wait_until_active()
+    terraform.refresh()
     return terraform
 
 
@@ -136,6 +138,7 @@ def test_mirror_topic_without_a_source_can_only_be_failed_over(
     with Proxy(port, seed=1) as proxy:
         base = link(engine).replace(engine.remote_bootstrap, proxy.bootstrap_servers)
         terraform.step(base + mirror(), {LINK: "create", ORDERS: "create"})
+        engine.wait_until_active()
     wait_until(
         lambda: (
             (found := client.get_mirror_topic("orders")) and found.state == v1.MIRROR_TOPIC_STATE_SOURCE_UNAVAILABLE
@@ -208,6 +211,7 @@ def test_destroying_a_link_fails_over_the_remaining_mirror_topics(
     for name in ("auto-a", "auto-b"):
         wait_until(lambda name=name: client.get_mirror_topic(name), 60, f"{name} to be made")  # type: ignore[misc]
         has_everything(name)
+    engine.wait_until_active()
     planned = terraform.plan("-destroy")
     warnings = {one["summary"]: one["detail"] for one in planned.diagnostics("warning")}
     assert warnings.keys() == {"Mirror topics will be failed over", "Topic keeps unlimited retention"}
@@ -227,6 +231,7 @@ def test_destroy_uses_the_applied_settings(terraform: Terraform, engine: RealEng
     """If a changed `on_destroy` was never applied, the engine still refuses to delete the link."""
     engine.create_source_topic("orders")
     terraform.step(link(engine) + mirror(), {LINK: "create", ORDERS: "create"})
+    engine.wait_until_active()
     terraform.run("state", "rm", ORDERS)
     terraform.write(link(engine, 'on_destroy = "FAILOVER"'))
     refused = terraform.run("destroy", "-json", "-auto-approve", check=False)

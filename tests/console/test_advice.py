@@ -13,7 +13,7 @@ from clusterlink_engine.model.states import LOST_AT_SOURCE, ONLY_COPY, MirrorErr
 from clusterlink_proto import v1
 from clusterlink_provider.resources.provider import ClusterlinkProvider
 from tests.console.responses import LINK, showing, status_of
-from tests.support import commands, produce, topics
+from tests.support import aging, commands, produce, topics
 from tests.support.browser import Browser
 from tests.support.engine import EngineProcess
 from tests.support.fake_engine import FakeEngine
@@ -153,7 +153,7 @@ def test_no_client_offers_to_rebuild_the_only_copy(
     browser.click("Fail over …")
     browser.click("Fail over 1 mirror topic")
     wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the failover")
-    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name)[0] >= 40
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name)[0] >= aging.LOG_END + 40
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from selenium.webdriver.common.by import By
 from clusterlink_engine.api.access import hash_of
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import groups, produce, topics
+from tests.support import aging, groups, produce, topics
 from tests.support.browser import Browser
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -20,13 +20,13 @@ _RECORDS = 40
 
 
 def _mirror(engine: EngineProcess, source: KafkaCluster, names: list[str], group: str = "none") -> None:
-    """Create the link "dr" with mirror topics that have all records."""
+    """Create the link "dr" with mirror topics that have all records, and end at `_RECORDS`."""
     sync = v1.ConsumerOffsetSync(enable=True, interval_ms=1000, group_filters=[v1.Filter(name=group)])
     engine.create_link("dr", source.bootstrap_servers, consumer_offset_sync=sync)
     for name in names:
         topics.create(source.bootstrap_servers, name)
         engine.create_mirror("dr", name)
-        produce.write(source.bootstrap_servers, name, produce.varied(_RECORDS))
+        produce.write(source.bootstrap_servers, name, produce.varied(_RECORDS - aging.LOG_END))
         engine.wait_until_caught_up(name, source)
 
 

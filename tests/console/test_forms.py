@@ -73,6 +73,7 @@ def test_the_life_of_a_link(
     browser.click("Preview")
     browser.wait_for("3 partitions")
     browser.click("Create the mirror topic")
+    engine.wait_until_caught_up(topic_name, source_cluster)
     browser.click(topic_name)
     browser.click("Change settings …")
     browser.fill("Own settings of the topic", "segment.ms=7200000")

@@ -93,6 +93,8 @@ def test_only_mirror_topics_that_were_previewed_are_changed(
     engine.create_link("from-primary", source_cluster.bootstrap_servers)
     for name in names[:2]:
         engine.create_mirror("from-primary", name)
+    for name in names[:2]:
+        engine.wait_until_caught_up(name, source_cluster)
     browser.open(f"{engine.http_address}/#/links/from-primary")
     browser.click("Fail over all …")
     browser.wait_for("Fail over 2 mirror topics")

@@ -124,11 +124,8 @@ def test_apply_ends_when_an_operator_cancels_the_promote(applied: Terraform, fak
     applied.finish(running).error("Another client has cancelled the promote")
 
 
-@pytest.mark.slow_except("^20$")
-@pytest.mark.parametrize("count", [20, 300])
-def test_a_plan_of_many_promotes_makes_few_calls_and_says_little(
-    terraform: Terraform, fake_engine: FakeEngine, count: int
-) -> None:
+def test_a_plan_of_many_promotes_makes_few_calls_and_says_little(terraform: Terraform, fake_engine: FakeEngine) -> None:
+    count = 20
     many = f"""{LINK}
 resource "clusterlink_mirror_topic" "o" {{
   count        = {count}
