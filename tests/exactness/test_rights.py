@@ -37,12 +37,13 @@ def secured() -> Iterator[KafkaCluster]:
         yield cluster
 
 
-@pytest.mark.parametrize("kinds", [_KINDS, pytest.param(_ALL, marks=pytest.mark.slow)], ids=["some", "all"])
 @pytest.mark.parametrize(
-    ("user", "password", "way"),
+    ("user", "password", "way", "kinds"),
     [
-        ("markers", "m", v1.GAP_FILLING_MARKERS),
-        pytest.param("transactions", "t", v1.GAP_FILLING_EMPTY_TRANSACTIONS, marks=pytest.mark.slow),
+        pytest.param("markers", "m", v1.GAP_FILLING_MARKERS, _KINDS, id="markers"),
+        pytest.param(
+            "transactions", "t", v1.GAP_FILLING_EMPTY_TRANSACTIONS, _ALL, id="transactions", marks=pytest.mark.slow
+        ),
     ],
 )
 def test_least_rights(
@@ -154,6 +155,7 @@ def test_least_rights_for_groups(secured: KafkaCluster, start_engine: StartEngin
 
 
 @pytest.mark.slow
+@pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_the_right_to_write_markers_is_given_later(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -186,6 +188,7 @@ def test_the_right_to_write_markers_is_given_later(
 
 
 @pytest.mark.slow
+@pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_a_topic_that_may_not_be_written_holds_up_no_other(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

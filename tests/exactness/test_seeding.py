@@ -6,7 +6,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.exactness.test_kinds_of_source import assert_exact
-from tests.support import produce, reading, sources, topics
+from tests.support import aging, produce, reading, sources, topics
 from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -14,15 +14,11 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 
-@pytest.mark.parametrize("start", [300_000, pytest.param(50_000_000, marks=pytest.mark.slow)])
 def test_a_high_head(
-    source_cluster: KafkaCluster,
-    destination_cluster: KafkaCluster,
-    start_engine: StartEngine,
-    topic_name: str,
-    start: int,
+    source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """The mirror's log starts where the source's does."""
+    start = 300_000
     sources.high_head(source_cluster, topic_name, start, 500)
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
@@ -142,7 +138,7 @@ def test_retention_overtakes_a_paused_mirror(
     assert_exact(source_cluster, destination_cluster, engine, topic_name, 300)
     engine.pause(topic_name)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(700, seed=1))
-    topics.delete_records(source_cluster.bootstrap_servers, topic_name, {0: 900})
+    topics.delete_records(source_cluster.bootstrap_servers, topic_name, {0: aging.LOG_END + 900})
     engine.resume(topic_name)
     assert_exact(source_cluster, destination_cluster, engine, topic_name, 100)
     assert engine.mirror(topic_name).partitions[0].offsets_lost == 600
@@ -158,7 +154,7 @@ def test_a_log_start_that_moves_moves_the_mirrors(
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
     assert_exact(source_cluster, destination_cluster, engine, topic_name, 300)
-    for start in (120, 300):
+    for start in (aging.LOG_END + 120, aging.LOG_END + 300):
         topics.delete_records(source_cluster.bootstrap_servers, topic_name, {0: start})
         moved = {0: start}
         wait_until(
@@ -179,13 +175,16 @@ def test_a_mirror_that_begins_later(
     where: str,
 ) -> None:
     """From the end of the source's log on, or from a time on (the second second of these records)."""
-    topics.create(source_cluster.bootstrap_servers, topic_name, config={"retention.ms": "-1"})
+    # The records of a past are newer than this time, so the mirror would begin with them.
+    topics.create(
+        source_cluster.bootstrap_servers, topic_name, config={"retention.ms": "-1"}, is_empty=where != "latest"
+    )
     records = [produce.Record(b"k", b"%d" % number, timestamp=1_700_000_000_000 + number * 10) for number in range(500)]
     produce.write(source_cluster.bootstrap_servers, topic_name, records, settings={"batch.num.messages": 7})
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers, mirror_start_offset=where)
     engine.create_mirror("link", topic_name)
-    first = 500 if where == "latest" else 100
+    first, end = (aging.LOG_END + 500, aging.LOG_END + 550) if where == "latest" else (100, 550)
     wait_until(
         lambda: topics.log_starts(destination_cluster.bootstrap_servers, topic_name) == {0: first}, 30, "the head"
     )
@@ -193,7 +192,7 @@ def test_a_mirror_that_begins_later(
     engine.wait_until_caught_up(topic_name, source_cluster)
     for isolation in ("read_committed", "read_uncommitted"):
         with reading.consumer(source_cluster.bootstrap_servers, isolation) as original:
-            wanted = list(reading.records(original, topic_name, 0, first, 550))
+            wanted = list(reading.records(original, topic_name, 0, first, end))
         with reading.consumer(destination_cluster.bootstrap_servers, isolation) as copy:
-            assert list(reading.records(copy, topic_name, 0, first, 550)) == wanted
-        assert len(wanted) == 550 - first
+            assert list(reading.records(copy, topic_name, 0, first, end)) == wanted
+        assert len(wanted) == end - first

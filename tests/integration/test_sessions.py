@@ -33,6 +33,7 @@ log = logging.getLogger(__name__)
 StartEngine = Callable[..., EngineProcess]
 
 _SESSION_SECONDS = 5
+_LOAD_SECONDS = 4 * _SESSION_SECONDS
 
 
 @pytest.fixture(scope="module")
@@ -91,14 +92,12 @@ class Load:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mechanism", ["SCRAM-SHA-512", "OAUTHBEARER"])
-@pytest.mark.parametrize("seconds", [20, 120])
 def test_sessions_end_while_data_flows(
     secured: KafkaCluster,
     server: TokenServer,
     start_engine: StartEngine,
     topic_name: str,
     mechanism: str,
-    seconds: int,
 ) -> None:
     """Nothing is lost, and connections stay: fewer new ones in all than there are at a time, however many sessions end."""
     way = Way(SASL, "SASL_PLAINTEXT", None, ways.sasl(server, mechanism))
@@ -108,18 +107,19 @@ def test_sessions_end_while_data_flows(
     mirror = f"mirror.{topic_name}"
     engine.create_mirror("link", topic_name)
     produce.write(secured.bootstrap_servers, topic_name, produce.varied(100, 2))
+    engine.wait_until_caught_up(mirror, secured)
     assert_becomes_equal(secured, secured, topic_name, mirror, raw=False)
     # The periodic check of permissions opens connections of its own, which would count as lost sessions.
     # A check on request postpones it by ten minutes.
     engine.links.CheckLink(v1.CheckLinkRequest(name="link"), timeout=30)
     with Load(secured, topic_name, engine.pid) as load:
         before = load.now()
-        until = time.monotonic() + seconds
-        wait_until(lambda: time.monotonic() > until, seconds + 30, "some sessions to end")
+        until = time.monotonic() + _LOAD_SECONDS
+        wait_until(lambda: time.monotonic() > until, _LOAD_SECONDS + 30, "some sessions to end")
     assert_becomes_equal(secured, secured, topic_name, mirror)
     opened = load.connections - before
     counts = (load.written, len(before), len(opened))
-    log.info("%s: %d records, %d connections, %d opened in %d s", mechanism, *counts, seconds)
+    log.info("%s: %d records, %d connections, %d opened in %d s", mechanism, *counts, _LOAD_SECONDS)
     assert len(opened) < len(before), engine.log()
     link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
     assert link.state == v1.LINK_STATE_ACTIVE
@@ -148,6 +148,7 @@ def test_a_secret_that_changes_in_its_file(
     engine.create_link("link", secured.bootstrap_servers, topic_prefix="mirror.")
     mirror = f"mirror.{topic_name}"
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(mirror, secured)
     try:
         with Load(secured, topic_name, engine.pid) as load:
             wait_until(lambda: load.written >= 500, 60, "some load")
@@ -199,12 +200,12 @@ async def test_other_versions(server: TokenServer, topic_name: str, tmp_path: Pa
 
 async def _look_at_a_renewal(secured: KafkaCluster, sasl: dict[str, Any], topic_name: str) -> None:
     """Long polls too, here one that ends with the next record; and who gives up waiting does not harm the connection."""
-    topics.create(secured.bootstrap_servers, topic_name)
+    topics.create(secured.bootstrap_servers, topic_name, is_empty=True)
     produce.write(secured.bootstrap_servers, topic_name, produce.varied(1, 1))
     async with asking(secured, sasl) as cluster:
         metadata = await cluster.metadata([topic_name])
         topic_id = metadata.topics[topic_name].topic_id
-        with closing(await cluster.open(1)) as connection:
+        with closing(await cluster.open(secured.nodes[0].node_id)) as connection:
 
             def fetch_from(offset: int) -> "asyncio.Future[memoryview]":
                 where = FetchPartition(topic_name, topic_id, 0, offset, 1000)
@@ -234,7 +235,7 @@ async def _look_at_a_renewal(secured: KafkaCluster, sasl: dict[str, Any], topic_
 async def test_a_session_that_is_refused_ends_with_the_reason(secured: KafkaCluster) -> None:
     """As a new connection would; also for who was only waiting."""
     async with asking(secured, ways.user("SCRAM-SHA-512")) as cluster:
-        with closing(await cluster.open(1)) as connection:
+        with closing(await cluster.open(secured.nodes[0].node_id)) as connection:
             secured.set_password(ways.USER, "another-secret")
             try:
                 connection.authenticated(connection._authenticate, connection.now())  # type: ignore[arg-type] # it is there

@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_proto import v1
-from tests.support import produce, topics
+from tests.support import aging, produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -24,12 +24,14 @@ def test_an_open_transaction_holds_a_mirror_topic_and_says_so(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    end = aging.LOG_END + 10
     writer = Producer({"bootstrap.servers": source_cluster.bootstrap_servers, "transactional.id": topic_name})
     writer.init_transactions(30)
     writer.begin_transaction()
     writer.produce(topic_name, b"not yet", partition=0)
     writer.flush(30)
-    sentence = "waiting for an open transaction at the last stable offset 10 of partition 0"
+    sentence = f"waiting for an open transaction at the last stable offset {end} of partition 0"
     wait_until(lambda: engine.mirror(topic_name).state_detail == sentence, 30, "the mirror topic to be held")
     held = engine.mirror(topic_name).partitions
     labels = f'{{link="link",partition="0",topic="{topic_name}"}}'
@@ -37,7 +39,7 @@ def test_an_open_transaction_holds_a_mirror_topic_and_says_so(
     assert f"{blocked} 1.0" in engine.metrics()
     assert f"clusterlink_mirror_lag_offsets{labels} 1.0" in engine.metrics()
     assert [partition.held_by_open_transaction for partition in held] == [True, False]
-    assert (held[0].source_last_stable_offset, held[0].source_high_watermark, held[0].lag) == (10, 11, 1)
+    assert (held[0].source_last_stable_offset, held[0].source_high_watermark, held[0].lag) == (end, end + 1, 1)
     writer.commit_transaction(30)
     wait_until(lambda: not engine.mirror(topic_name).state_detail, 30, "the mirror topic to go on")
     assert engine.state(topic_name) == "ACTIVE"

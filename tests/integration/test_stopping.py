@@ -10,7 +10,7 @@ from google.protobuf.field_mask_pb2 import FieldMask
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND
 from clusterlink_proto import v1
-from tests.support import produce, raw, reading, sources, topics
+from tests.support import aging, produce, raw, reading, sources, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal, caught_up
 from tests.support.mirrored import PARTITIONS, StartEngine, mirrored, refused, write
@@ -21,9 +21,10 @@ from tests.support.waiting import wait_until
 def _contents(cluster: KafkaCluster, topic: str, ends: dict[int, int]) -> dict[int, list[tuple[int, reading.Content]]]:
     """Return the records below these offsets that consumers of both isolation levels see."""
     seen: dict[int, list[tuple[int, reading.Content]]] = {}
+    starts = topics.log_starts(cluster.bootstrap_servers, topic)
     for index, end in ends.items():
         with reading.consumer(cluster.bootstrap_servers, "read_committed") as reader:
-            seen[index] = list(reading.records(reader, topic, index, 0, end))
+            seen[index] = list(reading.records(reader, topic, index, starts[index], end))
     return seen
 
 
@@ -93,11 +94,12 @@ def test_what_an_earlier_owner_sent_late_is_refused_after_the_seal(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     engine.promote(topic_name)
     _wait_until_stopped(engine, topic_name)
     leader = raw.leaders(destination_cluster.bootstrap_servers, topic_name)[0]
-    _, batch = next(raw.batches(leader, topic_name, 0, 0, 1))
+    _, batch = next(raw.batches(leader, topic_name, 0, aging.LOG_END, aging.LOG_END + 1))
     late = bytes(8) + bytes(batch)[8:]  # as a producer sends it: the offset is the broker's
     with pytest.raises(AssertionError, match="error 47"):  # INVALID_PRODUCER_EPOCH
         raw.write(destination_cluster.bootstrap_servers, topic_name, late, 1)

@@ -16,7 +16,7 @@ from confluent_kafka.admin import (
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import groups, produce, rights, topics, ways
+from tests.support import aging, groups, produce, rights, topics, ways
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -46,8 +46,8 @@ def _link(
     )
 
 
-def _create_topic(cluster: KafkaCluster, topic: str) -> None:
-    topics.create(cluster.bootstrap_servers, topic)
+def _create_topic(cluster: KafkaCluster, topic: str, *, is_empty: bool = False) -> None:
+    topics.create(cluster.bootstrap_servers, topic, is_empty=is_empty)
     produce.write(cluster.bootstrap_servers, topic, produce.varied(20))
 
 
@@ -143,14 +143,15 @@ def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
 
     def change(number: int) -> None:
         _set(source, first, number << 20)
-        groups.commit(source.bootstrap_servers, group, first, {0: number})
+        groups.commit(source.bootstrap_servers, group, first, {0: aging.LOG_END + number})
         _allow_reading(source, topic_name, f"acl-{number}")
-        _create_topic(source, f"{topic_name}-{number}")
+        # The link may find the topic at once, and would report the deleted records of a past as lost.
+        _create_topic(source, f"{topic_name}-{number}", is_empty=True)
 
     def is_there(number: int) -> bool:
         return (
             _has(destination, first, number << 20)
-            and _is_at(destination, group, first, number)
+            and _is_at(destination, group, first, aging.LOG_END + number)
             and _has_acl(destination, topic_name, f"acl-{number}")
             and engine.is_caught_up(f"{topic_name}-{number}", source)
         )
@@ -162,7 +163,7 @@ def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
     wait_until(
         lambda: (
             _has(destination, first, 1 << 20)
-            and _is_at(destination, group, first, 1)
+            and _is_at(destination, group, first, aging.LOG_END + 1)
             and _has_acl(destination, topic_name, "acl-1")
         ),
         _SECONDS,
@@ -203,6 +204,7 @@ def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
 
 
 @pytest.mark.slow
+@pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_a_right_that_is_missing_for_one_thing_is_told_and_the_others_go_on(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -210,6 +210,7 @@ def test_the_broker_gets_another_certificate(secured: KafkaCluster, start_engine
     way = Way("SSL", {"ca_pem": AUTHORITY.pem})
     made = engine.links.CreateLink(v1.CreateLinkRequest(link=_link(secured.servers("CHANGING"), way)), timeout=30)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(f"mirror.{topic_name}", secured)
     assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}", raw=False)
     other = STRANGER.issue("broker", *_HERE)
     prefix = "listener.name.changing.ssl.keystore"
@@ -252,6 +253,7 @@ def test_the_files_of_the_local_cluster_change(
     engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
     mirror = f"mirror.{topic_name}"
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(mirror, secured)
     assert_becomes_equal(secured, secured, topic_name, mirror, raw=False)
     files["certificate"].write_text(after.certificate)
     engine.pause(mirror)
@@ -276,7 +278,7 @@ def test_the_files_of_the_local_cluster_change(
 
 async def test_new_certificates_do_not_repeat_a_claim(secured: KafkaCluster, topic_name: str, tmp_path: Path) -> None:
     """A process that has lost the state writes nothing, although its new producer is newer."""
-    topics.create(secured.bootstrap_servers, topic_name, config={"cleanup.policy": "compact"})
+    topics.create(secured.bootstrap_servers, topic_name, config={"cleanup.policy": "compact"}, is_empty=True)
     files = {part: tmp_path / f"{part}.pem" for part in ("ca", "certificate", "key")}
 
     def write(certificate: Certificate) -> None:
@@ -311,6 +313,8 @@ def test_credentials_change_under_load(secured: KafkaCluster, start_engine: Star
     wanted = _link(servers, WAYS["SASL_SSL"])
     made = engine.links.CreateLink(v1.CreateLinkRequest(link=wanted), timeout=30)
     engine.create_mirror("link", topic_name)
+    # The link must have its connections before its password becomes invalid.
+    engine.wait_until_caught_up(f"mirror.{topic_name}", secured)
     ended = threading.Event()
 
     def write() -> None:

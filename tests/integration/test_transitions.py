@@ -76,11 +76,13 @@ def test_what_a_state_refuses(
 ) -> None:
     engine = start_engine()
     engine.create_link("both", source_cluster.bootstrap_servers, mode=v1.LINK_MODE_BIDIRECTIONAL)
-    for state, refused in REFUSED.items():
-        name = f"{topic_name}-{state}"
+    names = {state: f"{topic_name}-{state}" for state in REFUSED}
+    for name in names.values():
         topics.create(source_cluster.bootstrap_servers, name)
         produce.write(source_cluster.bootstrap_servers, name, produce.varied(20))
         engine.create_mirror("both", name)
+    for state, refused in REFUSED.items():
+        name = names[state]
         engine.wait_until_caught_up(name, source_cluster)
         _bring_about(engine, destination_cluster, name, state)
         for verb in sorted(refused):

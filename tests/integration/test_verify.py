@@ -19,7 +19,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.model.resources import Link, MirrorTopic, Phase, RemoteCluster, Stored
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
-from tests.support import produce, sources, topics
+from tests.support import aging, produce, sources, topics
 from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -31,6 +31,9 @@ _GOOD = [
     produce.Record(b"key-%d" % (number % 7), b"value-%d" % number, [("h", b"%d" % number)], 1_700_000_000_000 + number)
     for number in range(40)
 ]
+
+# The defaults of the destination would change or delete the records.
+_AS_WRITTEN = {"retention.ms": "-1", "message.timestamp.type": "CreateTime", "compression.type": "producer"}
 
 
 @dataclass(frozen=True)
@@ -90,7 +93,7 @@ class ByHand:
 
     def write(self, source: Records, mirror: Records, config: dict[str, str] | None = None) -> None:
         for bootstrap, content in ((self.source, source), (self.destination, mirror)):
-            topics.create(bootstrap, self.topic, config={"retention.ms": "-1", **(config or {})})
+            topics.create(bootstrap, self.topic, config={**_AS_WRITTEN, **(config or {})}, is_empty=True)
             produce.write(bootstrap, self.topic, content)
 
 
@@ -254,14 +257,16 @@ def test_the_engine_compares(
         engine.wait_until_caught_up(name, source_cluster)
     found = engine.verify_by_engine("link", at_rest=True)
     assert (found.state, found.detail, found.compared_count) == (v1.VERIFICATION_STATE_EQUAL, "", 2)
-    assert (found.records_compared, found.offset_count) == (2 * len(_GOOD), 2 * len(_GOOD))
+    end = aging.LOG_END + len(_GOOD)
+    assert found.records_compared == 2 * (aging.VISIBLE_RECORDS + len(_GOOD))
+    assert found.offset_count == 2 * (end - aging.LOG_START)
     assert not engine.workers()
 
     engine.pause(other)
     produce.write(destination_cluster.bootstrap_servers, other, _GOOD[:1])
     found = engine.verify_by_engine("link")
     assert (found.state, found.compared_count, found.difference_count) == (v1.VERIFICATION_STATE_DIFFERENT, 2, 1)
-    assert [(one.mirror_topic, one.kind, one.offset) for one in found.differences] == [(other, "log end", len(_GOOD))]
+    assert [(one.mirror_topic, one.kind, one.offset) for one in found.differences] == [(other, "log end", end)]
 
     def events() -> list[str]:
         with engine.api() as api:
@@ -308,7 +313,7 @@ def test_the_leader_dies_while_it_compares(
     update.link.config.clear()
     engine.links.UpdateLink(update, timeout=60)
     found = engine.verify_by_engine("link", id="mine")
-    assert (found.state, found.records_compared) == (v1.VERIFICATION_STATE_EQUAL, 5_000)
+    assert (found.state, found.records_compared) == (v1.VERIFICATION_STATE_EQUAL, aging.VISIBLE_RECORDS + 5_000)
 
 
 @pytest.mark.slow

@@ -13,9 +13,8 @@ from confluent_kafka import Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import produce, sources, topics
+from tests.support import aging, produce, sources, topics
 from tests.support.engine import EngineProcess
-from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
@@ -97,6 +96,8 @@ def test_only_damage_is_found_under_load(
     engine.create_link("link", source_cluster.bootstrap_servers)
     for name in names:
         engine.create_mirror("link", name)
+    for name in names:
+        engine.wait_until_caught_up(name, source_cluster)
     with changes.running():
         records = 0
         for number in range(count):
@@ -131,10 +132,10 @@ def test_purged_records_of_kafka_streams_are_no_difference_at_rest(
     sync = v1.ConsumerOffsetSync(enable=True, group_filters=[v1.Filter(name=topic_name)])
     engine.create_link("link", source, consumer_offset_sync=sync)
     engine.create_mirror("link", name)
-    wait_until(lambda: topics.log_ends(destination_cluster.bootstrap_servers, name) == {0: 20}, 30, "the copy")
-    topics.delete_records(source, name, {0: 15})
+    engine.wait_until_caught_up(name, source_cluster)
+    topics.delete_records(source, name, {0: aging.LOG_END + 15})
     engine.verify("link", "--at-rest")
-    assert topics.log_starts(destination_cluster.bootstrap_servers, name) == {0: 0}
+    assert topics.log_starts(destination_cluster.bootstrap_servers, name) == {0: aging.LOG_START}
 
 
 @pytest.mark.slow

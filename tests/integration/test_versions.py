@@ -8,7 +8,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import produce, topics
-from tests.support.clusters import DESTINATION
+from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.zookeeper import ZooKeeperCluster
@@ -53,7 +53,7 @@ def test_a_cluster_with_zookeeper(
     version: str,
     is_source: bool,
 ) -> None:
-    other = start_cluster()
+    other = start_cluster(past=DESTINATION if is_source else SOURCE)
     with ZooKeeperCluster(version, name=f"zookeeper-{version}", log_directory=log_directory) as old:
         source, destination = (old, other) if is_source else (other, old)
         tried(kafka_as_source=source.version, kafka_as_destination=destination.version)
@@ -68,6 +68,7 @@ def _mirror(source: KafkaCluster, destination: KafkaCluster, start_engine: Start
     engine = start_engine(destination.bootstrap_servers)
     engine.create_link("link", source.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source)
     assert_becomes_equal(source, destination, topic_name)
     engine.kill()
     produce.write_every_kind(source.bootstrap_servers, topic_name, 5_000, partitions=3, seed=2)

@@ -15,6 +15,7 @@ from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_proto import v1
 from tests.support import produce, reading, rights, sources, topics, ways
+from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.mirrored import PARTITIONS, StartEngine, mirrored, refused, write
@@ -42,7 +43,7 @@ def test_neither_a_detach_nor_a_failover_waits_for_a_partition_without_a_leader(
 
     A detached topic can be taken up again, unless another client has written to the partition by then.
     """
-    cluster = start_cluster(nodes=3, settings={"auto.leader.rebalance.enable": False})
+    cluster = start_cluster(nodes=3, settings={"auto.leader.rebalance.enable": False}, past=DESTINATION)
     here = cluster.bootstrap_servers
     engine = start_engine(here)
     config = {"retention.ms": "8640000000000"}
@@ -54,6 +55,7 @@ def test_neither_a_detach_nor_a_failover_waits_for_a_partition_without_a_leader(
     for topic in (topic_name, detached, changed, late):
         write(source_cluster, topic, 1)
         engine.create_mirror("link", topic, replication_factor=1)
+    for topic in (topic_name, detached, changed, late):
         engine.wait_until_caught_up(topic, source_cluster)
     ends = topics.log_ends(here, topic_name)
     leaders = {
@@ -61,7 +63,7 @@ def test_neither_a_detach_nor_a_failover_waits_for_a_partition_without_a_leader(
         for index, part in topics.admin(here).list_topics(topic_name).topics[topic_name].partitions.items()
     }
     gone = [index for index, leader in leaders.items() if leader == leaders[0]]
-    node = cluster.nodes[leaders[0] - 1]
+    node = next(node for node in cluster.nodes if node.node_id == leaders[0])
     node.kill()
     for topic in (detached, changed):
         engine.delete_mirror(topic, keep=True)

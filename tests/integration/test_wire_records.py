@@ -19,8 +19,16 @@ from tests.support import produce as producing
 from tests.support import raw, reading, topics
 from tests.support.markers import write_markers
 
-NODE, EPOCH = 1, 0
+EPOCH = 0
 BY_NAME = 12  # version of Produce
+
+# The defaults of the destination would change, refuse or delete the records.
+AS_WRITTEN = {
+    "retention.ms": "-1",
+    "compression.type": "producer",
+    "message.timestamp.type": "CreateTime",
+    "message.timestamp.after.max.ms": str(2**63 - 1),
+}
 
 
 def write(bootstrap: str, topic: str, codec: str) -> None:
@@ -40,8 +48,8 @@ async def cluster(destination_cluster: KafkaCluster) -> AsyncIterator[Cluster]:
 
 
 @pytest.fixture
-async def connection(cluster: Cluster) -> AsyncIterator[Connection]:
-    opened = await cluster.open(NODE)
+async def connection(cluster: Cluster, destination_cluster: KafkaCluster) -> AsyncIterator[Connection]:
+    opened = await cluster.open(destination_cluster.nodes[0].node_id)
     yield opened
     opened.close()
 
@@ -59,10 +67,8 @@ async def test_encoded_again(
 ) -> None:
     """Of every third batch that has several records the first ones are left out; markers take their offsets."""
     source, destination = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
-    topics.create(source, topic_name, config={"message.timestamp.type": stamp, "retention.ms": "-1"})
-    topics.create(
-        destination, topic_name, config={"retention.ms": "-1", "message.timestamp.after.max.ms": str(2**63 - 1)}
-    )
+    topics.create(source, topic_name, config={"message.timestamp.type": stamp, "retention.ms": "-1"}, is_empty=True)
+    topics.create(destination, topic_name, config=AS_WRITTEN)
     write(source, topic_name, codec)
     (end,) = topics.log_ends(source, topic_name).values()
     (leader,) = raw.leaders(source, topic_name).values()

@@ -3,6 +3,7 @@
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from pathlib import Path
 
 import grpc
 import pytest
@@ -317,9 +318,13 @@ def test_an_engine_that_dies_beside_its_canary_removes_it(
     rights.wait_for(secured.bootstrap_servers, canary.name)
 
 
+def _properties_file(cluster: KafkaCluster) -> Path:
+    return cluster.directory / f"node-{cluster.nodes[0].node_id}" / "server.properties"
+
+
 def _demote(cluster: KafkaCluster) -> None:
     """Remove `super` from the super users. It keeps the permissions that ACLs grant."""
-    settings = cluster.directory / "node-1" / "server.properties"
+    settings = _properties_file(cluster)
     settings.write_text(settings.read_text().replace(_SETTINGS["super.users"], "User:ANONYMOUS"))
     cluster.nodes[0].restart()
 
@@ -386,7 +391,7 @@ def test_a_topic_is_sealed_although_its_cluster_has_lost_the_authorizer(
     engine = _start(start_engine, cluster, topic_name)
     _mirrored(engine, source_cluster, cluster, topic_name)
     wait_until(lambda: _guard(topic_name) in _denials(cluster), 30, "the guard")
-    properties = cluster.directory / "node-1" / "server.properties"
+    properties = _properties_file(cluster)
     secured = properties.read_text()
     properties.write_text("\n".join(line for line in secured.splitlines() if "authorizer" not in line))
     cluster.nodes[0].restart()
@@ -453,6 +458,7 @@ def test_acl_sync_neither_copies_nor_deletes_a_guard(
     engine.create_link("link", source.bootstrap_servers, acl_sync=sync)
     rights.wait_for(secured.bootstrap_servers, topic_name, _may_write(topic_name))
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source)
     rights.wait_for(secured.bootstrap_servers, topic_name, _may_write(topic_name), _guard(topic_name))
     rights.delete(source.bootstrap_servers, _guard(topic_name))
     late = rights.acl(topic_name, "User:late")
