@@ -85,6 +85,7 @@ def test_a_way_on_both_sides(
         secured.nodes[0].restart()
     produce.write(secured.bootstrap_servers, topic_name, produce.varied(500, seed=1))
     assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}")
+    engine.wait_until_caught_up(f"mirror.{topic_name}", secured)
     verified = engine.verify("link").stdout
     assert topic_name in verified
     metrics = engine.metrics()
@@ -239,7 +240,7 @@ def test_a_link_whose_tokens_end(
         engine = start_engine(secured.bootstrap_servers)
         way = _way(server, SASL, "OAUTHBEARER")
         engine.links.CreateLink(v1.CreateLinkRequest(link=way.link(secured)), timeout=30)
-        topics.create(secured.bootstrap_servers, topic_name)
+        topics.create(secured.bootstrap_servers, topic_name, is_empty=True)  # Seeding could outlast the token.
         engine.create_mirror("link", topic_name)
         server.stop()
 
@@ -269,7 +270,7 @@ async def test_a_session_ends_with_its_token_or_not_at_all(secured: KafkaCluster
         security = Security(security_protocol="SASL_PLAINTEXT", sasl=sasl)
         with closing(Cluster(Side.REMOTE, [secured.sasl_bootstrap_servers], security)) as cluster:
             await cluster.metadata([])
-            with closing(await cluster.open(1)) as connection:
+            with closing(await cluster.open(secured.nodes[0].node_id)) as connection:
                 ends.append(connection._renew_at)
                 if connection._renew_at is not None:
                     assert 0 < connection._renew_at - connection.now() < server.lifetime

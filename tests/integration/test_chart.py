@@ -17,6 +17,7 @@ from clusterlink_engine.devkit.settings import Listener
 from engine.deploy.kubernetes.generate import CHART
 from tests.support import produce, rights, topics
 from tests.support.certificates import Authority
+from tests.support.clusters import DESTINATION
 from tests.support.engine import STATE_KEY
 from tests.support.equality import assert_becomes_equal
 from tests.support.kubernetes import ApiServer, api_server, needs_api_server, needs_helm, rendered, run_helm
@@ -202,7 +203,9 @@ def test_a_single_pod_gets_company(start_cluster: Callable[..., KafkaCluster], t
 
     The old pod was started without `peers`, as for a first try.
     """
-    cluster = start_cluster(listeners={"PODS": Listener("PLAINTEXT", advertised="dr-kafka-bootstrap:9092")})
+    cluster = start_cluster(
+        listeners={"PODS": Listener("PLAINTEXT", advertised="dr-kafka-bootstrap:9092")}, past=DESTINATION
+    )
     values = ("--values", _ROOT / "examples/helm/one-process.yaml")
     before, after = rendered(*values), rendered(*values, "--set", "replicaCount=2,peers.certManager.enabled=true")
     content = secrets_of(after)

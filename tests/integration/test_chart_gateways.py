@@ -21,7 +21,7 @@ from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
 from engine.deploy.kubernetes.generate import CHART
-from tests.support import cutover, reading, topics
+from tests.support import aging, cutover, reading, topics
 from tests.support.certificates import Authority
 from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
@@ -303,7 +303,7 @@ def test_a_gateway_with_the_command_and_the_files_of_the_chart(
         moved = cutover.as_json(engine, "switchover", "apps", "--to", "local", "--max-pause", "20s", *login)
         assert moved["route"]["active"] == "LOCAL"
         write()
-        assert len(reading.visible(local.bootstrap_servers, topic_name)) == 3
+        assert len(reading.visible(local.bootstrap_servers, topic_name)) == aging.VISIBLE_RECORDS + 3
 
         # A pod that is deleted leaves the route in time.
         spec = _template(manifests)["spec"]

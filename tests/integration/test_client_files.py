@@ -14,6 +14,7 @@ from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.devkit import java
 from tests.applications.programs import compiled
 from tests.support import produce, topics, ways
+from tests.support.clusters import DESTINATION
 from tests.support.compare import assert_mirrors
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow]
@@ -121,7 +122,7 @@ def test_both_clusters_are_opened_by_the_files_of_their_clients(
     with (
         ways.token_server() as server,
         ways.secured_cluster(server, tmp_path) as source,
-        ways.secured_cluster(server, tmp_path) as destination,
+        ways.secured_cluster(server, tmp_path, past=DESTINATION) as destination,
     ):
         local = write("local.properties", destination, "MTLS", "security.protocol=ssl", *of_stores("jks"))
         engine = start_engine(destination.servers("MTLS"), settings={"local_cluster": {"properties_file": local}})

@@ -11,7 +11,7 @@ from confluent_kafka import Producer
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.model.properties import CLIENTS_FIRST, MAX_BYTES_PER_SECOND
 from clusterlink_proto import v1
-from tests.support import produce, topics
+from tests.support import aging, produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -111,4 +111,4 @@ def test_a_backlog_gives_way_to_a_client_until_a_promote_waits(
         _assert_not_slowed(engine, copied)
         _configure(engine, {MAX_BYTES_PER_SECOND: "0"})
         wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the promote to end")
-    assert copied() == _RECORDS + _PARTITIONS, "each partition has its records and its seal"
+    assert copied() == _RECORDS + _PARTITIONS * (aging.LOG_END + 1), "each partition has its records and its seal"

@@ -26,6 +26,7 @@ def test_looking_pausing_promoting_and_failing_over(
         topics.create(source_cluster.bootstrap_servers, name, partitions=2)
         produce.write(source_cluster.bootstrap_servers, name, produce.varied(100, 2))
         engine.create_mirror("link", name)
+        engine.wait_until_caught_up(name, source_cluster)
         assert_becomes_equal(source_cluster, destination_cluster, name)
     assert engine.run("link", "list").stdout.splitlines()[1].split()[:2] == ["link", "ACTIVE"]
     described = dict(line.split(None, 1) for line in engine.run("link", "describe", "link").stdout.splitlines())
@@ -123,6 +124,7 @@ def test_making_changing_and_deleting(
     assert name in engine.run(*mirror, "--dry-run").stdout
     assert engine.run("mirror", "list").stdout.splitlines()[1:] == []
     engine.run(*mirror)
+    engine.wait_until_caught_up(name, source_cluster)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name, name)
     listed_mirror = engine.run("mirror", "list").stdout.splitlines()[1].split()
     assert listed_mirror[:5] == [name, "link", topic_name, "REMOTE_TO_LOCAL", "ACTIVE"]
@@ -149,6 +151,7 @@ def test_failback(
     engine = start_engine()
     engine.run("link", "create", "link", "--remote-bootstrap-server", here, "--mode", "BIDIRECTIONAL")
     engine.run("mirror", "create", topic_name, "--link", "link")
+    engine.wait_until_caught_up(topic_name, source_cluster)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     engine.run("mirror", "pause", topic_name)
     produce.write(here, topic_name, [produce.Record(b"key", b"never mirrored", partition=1)] * 3)

@@ -18,6 +18,9 @@ BROKEN = 20  # index of the record that is broken; at offset 10 of partition 0
 # Batches of one record each are the same however they are timed; and a repeated one must not be overtaken.
 ONE_BY_ONE = {"batch.num.messages": 1, "max.in.flight.requests.per.connection": 1}
 
+# The defaults of the destination would delete or change records.
+AS_WRITTEN = {"retention.ms": "-1", "message.timestamp.type": "CreateTime", "compression.type": "producer"}
+
 Records = list[Record]
 
 
@@ -36,9 +39,8 @@ class Pair:
         self.topic = topic
 
     def create(self, partitions: int = PARTITIONS, mirror_config: Mapping[str, str] | None = None) -> None:
-        topics.create(self.source, self.topic, PARTITIONS)
-        config = {"retention.ms": "-1", **(mirror_config or {})}
-        topics.create(self.mirror, self.topic, partitions, config=config)
+        topics.create(self.source, self.topic, PARTITIONS, is_empty=True)
+        topics.create(self.mirror, self.topic, partitions, config={**AS_WRITTEN, **(mirror_config or {})})
 
     def fill(self, bootstrap: str, records: Sequence[Record], codec: str = "none") -> None:
         write(bootstrap, self.topic, records, codec, ONE_BY_ONE)

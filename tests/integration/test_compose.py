@@ -14,6 +14,7 @@ from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import Listener
 from tests.support import kafka_scripts, topics
+from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.networks import Container, Network, needs_networks
 from tests.support.tutorial import FILE, SWITCHOVER_FILE, commands, services
@@ -21,8 +22,10 @@ from tests.support.waiting import PATIENCE, wait_until
 
 pytestmark = pytest.mark.slow
 
-# The test clusters have other ports, and are formatted already.
-_OF_THE_PLACE = ("LISTENERS", "QUORUM", "PROTOCOL_MAP", "HEAP_OPTS")
+# The test clusters have other ids and ports, and are formatted already.
+_OF_THE_PLACE = ("NODE_ID", "LISTENERS", "QUORUM", "PROTOCOL_MAP", "HEAP_OPTS")
+
+_PASTS = {"source": SOURCE, "destination": DESTINATION}
 
 
 @pytest.mark.needs("docker-compose")
@@ -50,8 +53,9 @@ def test_the_tutorial(start_cluster: Callable[..., KafkaCluster], tmp_path: Path
             settings=_kafka_settings(defined[name]["environment"]),
             listeners={"OUTSIDE": Listener("PLAINTEXT", advertised=f"{name}:9092")},
             name=name,
+            past=past,
         )
-        for name in ("source", "destination")
+        for name, past in _PASTS.items()
     }
     programs, hosts = tmp_path / "programs", tmp_path / "hosts"
     programs.mkdir()
@@ -105,8 +109,8 @@ def test_the_tutorial_of_the_switchover(
 ) -> None:
     """With loopback addresses in place of the names of the services."""
     source, destination = (
-        start_cluster(settings=_kafka_settings(services()[name]["environment"]), name=name)
-        for name in ("source", "destination")
+        start_cluster(settings=_kafka_settings(services()[name]["environment"]), name=name, past=past)
+        for name, past in _PASTS.items()
     )
     kafka_scripts.install(tmp_path)
     port = ports.free_ports(3).start

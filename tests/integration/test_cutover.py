@@ -9,7 +9,7 @@ import pytest
 from clusterlink_engine.model.properties import GROUP_WAIT_MS
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
-from tests.support import cutover, groups, produce, reading, topics
+from tests.support import aging, cutover, groups, produce, reading, topics
 from tests.support.cutover import RECORDS, add_records, as_json, commit, linked, wait_for_detail, wait_for_state
 from tests.support.points import around, in_part
 from tests.support.waiting import wait_until
@@ -78,7 +78,7 @@ def test_a_group_without_progress_is_named_after_a_while_unless_groups_are_ignor
         member.subscribe([ignored])
         wait_until(lambda: member.poll(0.2) and member.assignment()[0].topic == ignored, 60, "the other topic")
         engine.run("mirror", "promote", ignored, "--timeout", "0", code=3)
-        wait_for_detail(engine, ignored, "has not processed 100 records")
+        wait_for_detail(engine, ignored, f"has not processed {RECORDS - aging.LOG_START} records")
         engine.run("mirror", "promote", ignored, "--ignore-groups", "--timeout", "60")
     assert not engine.mirror(ignored).warnings
 
@@ -166,10 +166,11 @@ def test_topics_that_are_reversed_together_never_have_different_phases(
     engine.start()
     assert not any(result.reason for result in engine.mirror_topics.ChangeMirrorTopics(request, timeout=60).results)
     wait_for_state(engine, names, "ACTIVE")
+    visible = aging.VISIBLE_RECORDS + RECORDS - aging.LOG_END
     for name in names:
         add_records(destination_cluster, name, 5)
         engine.wait_until_caught_up(name, destination_cluster)
-        assert len(reading.visible(source_cluster.bootstrap_servers, name)) == RECORDS + 5
+        assert len(reading.visible(source_cluster.bootstrap_servers, name)) == visible + 5
 
 
 @pytest.mark.slow

@@ -56,6 +56,7 @@ def test_selected_topics_are_mirrored_and_those_that_come_later_too(
     )
     wait_until(lambda: set(_mirrors(engine)) == {first}, 30, "the first topic to be mirrored")
     assert _mirrors(engine)[first].automatic
+    engine.wait_until_caught_up(first, here)
     assert_becomes_equal(here, destination_cluster, first)
 
     def told() -> bool:
@@ -70,6 +71,7 @@ def test_selected_topics_are_mirrored_and_those_that_come_later_too(
     topics.delete(destination_cluster.bootstrap_servers, taken)
     wait_until(lambda: set(_mirrors(engine)) == {first, later, taken}, 30, "the free name to be taken")
     for name in (later, taken):
+        engine.wait_until_caught_up(name, here)
         assert_becomes_equal(here, destination_cluster, name)
     wait_until(lambda: _task(engine).state == v1.TASK_STATE_ACTIVE, 30, "the task to be without errors")
     # The end that a user gives a mirror topic is one.

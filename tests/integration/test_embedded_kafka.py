@@ -13,7 +13,7 @@ import pytest
 
 from clusterlink_engine.devkit import guard, processes
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from tests.support import produce, topics
+from tests.support import aging, produce, topics
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.kafka
@@ -34,7 +34,7 @@ def test_every_version_starts_and_takes_records(
     cluster = start_cluster(version)
     topics.create(cluster.bootstrap_servers, topic_name)
     write(cluster.bootstrap_servers, topic_name, b"x", 1000)
-    assert sum(topics.log_ends(cluster.bootstrap_servers, topic_name).values()) == 1000
+    assert sum(topics.log_ends(cluster.bootstrap_servers, topic_name).values()) == aging.LOG_END + 1000
     metadata = topics.admin(cluster.bootstrap_servers).list_topics(timeout=10)
     assert metadata.cluster_id == cluster.cluster_id
 
@@ -50,7 +50,7 @@ def test_three_nodes_survive_the_loss_of_a_leader(start_cluster: Callable[..., K
     node = next(node for node in cluster.nodes if node.node_id == leader)
     node.kill()
     write(cluster.bootstrap_servers, topic_name, b"after", 100)
-    assert topics.log_ends(cluster.bootstrap_servers, topic_name) == {0: 200}
+    assert topics.log_ends(cluster.bootstrap_servers, topic_name) == {0: aging.LOG_END + 200}
 
     node.start()
 
@@ -77,14 +77,14 @@ def test_killed_suspended_and_restarted_nodes_keep_their_data(
     write(cluster.bootstrap_servers, topic_name, b"2", 10)
 
     node.restart()
-    assert topics.log_ends(cluster.bootstrap_servers, topic_name) == {0: 20}
+    assert topics.log_ends(cluster.bootstrap_servers, topic_name) == {0: aging.LOG_END + 20}
 
     node.suspend()
     with pytest.raises(RuntimeError, match="is not ready after 1 s"):
         node.wait_ready(deadline_seconds=1)
     node.resume()
     node.wait_ready()
-    assert topics.log_ends(cluster.bootstrap_servers, topic_name) == {0: 20}
+    assert topics.log_ends(cluster.bootstrap_servers, topic_name) == {0: aging.LOG_END + 20}
 
 
 def test_broker_that_cannot_start_says_why(start_cluster: Callable[..., KafkaCluster]) -> None:

@@ -24,12 +24,13 @@ from tests.support import topics
     ],
 )
 async def test_events_are_stored_although_the_clocks_of_engine_and_brokers_differ(
-    destination_cluster: KafkaCluster, topic_name: str, exists: bool
+    source_cluster: KafkaCluster, topic_name: str, exists: bool
 ) -> None:
     """A broker refuses records whose own time is an hour ahead, and deletes those that seem to be old."""
-    bootstrap, name = destination_cluster.bootstrap_servers, f"_{topic_name}"
+    # On the destination, the topic would have LogAppendTime by default.
+    bootstrap, name = source_cluster.bootstrap_servers, f"_{topic_name}"
     if exists:
-        topics.create(bootstrap, name)
+        topics.create(bootstrap, name, is_empty=True)
     local = {"bootstrap_servers": bootstrap}
     settings = Settings.model_validate({"local_cluster": local, "events": {"topic": name}})
     cluster = Cluster(Side.LOCAL, settings.local_cluster.bootstrap_servers, settings.local_cluster)

@@ -49,8 +49,8 @@ def test_the_story_of_a_failover(
     monkeypatch.setenv("CLUSTERLINK_TOKEN", VIEWER)
     bootstrap = source_cluster.bootstrap_servers
     orders, payments = f"{topic_name}-orders", f"{topic_name}-payments"
-    for name in (orders, payments):
-        topics.create(bootstrap, name)
+    topics.create(bootstrap, orders, is_empty=True)  # The end of a seeding would be an event at an uncertain place.
+    topics.create(bootstrap, payments)
     leader = start_engine(token=ADMIN, settings={"api": API})
     other = start_engine(token=OPERATOR, settings={"api": API}, state_topic=leader.state_topic)
     leader.create_link("dr", bootstrap)
@@ -69,9 +69,14 @@ def test_the_story_of_a_failover(
     wait_until(lambda: leader.state(orders) == "STOPPED", 60, "the failover to be complete")
 
     # Another client writes to a mirror topic.
+    leader.wait_until_caught_up(payments, source_cluster)
     produce.write(destination_cluster.bootstrap_servers, payments, produce.varied(1))
     wait_until(lambda: leader.state(payments) == "FAILED", 60, "the foreign write to be noticed")
-    wait_until(lambda: events(other)[-1].state == "FOREIGN_WRITE", 60, "the failure to be an event")
+    wait_until(
+        lambda: ("FOREIGN_WRITE", [payments]) in [(one.state, list(one.mirror_topics)) for one in events(other)],
+        60,
+        "the failure to be an event",
+    )
 
     def story(engine: EngineProcess) -> list[tuple[str, str, str, str]]:
         # The watch on the former source adds its event some seconds after the failover.
@@ -98,6 +103,7 @@ def test_the_story_of_a_failover(
 
 
 @pytest.mark.slow
+@pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_without_permission_for_the_topic_events_stay_in_memory_until_it_is_granted(
     secured_clusters: tuple[KafkaCluster, KafkaCluster],
     start_cluster: Callable[..., KafkaCluster],

@@ -200,6 +200,7 @@ def test_who_may_not_turn(
     engine = start_engine()
     engine.create_link("one-way", source_cluster.bootstrap_servers)
     engine.create_mirror("one-way", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     with refused("LINK_NOT_BIDIRECTIONAL"):
         engine.reverse(topic_name)
     engine.failover(topic_name)
@@ -340,6 +341,7 @@ def test_an_engine_that_dies_at_any_step_of_a_restore_ends_in_the_same_place(
 
 
 def _values(cluster: KafkaCluster, topic: str) -> Iterator[bytes | None]:
+    starts = topics.log_starts(cluster.bootstrap_servers, topic)
     for index, end in topics.log_ends(cluster.bootstrap_servers, topic).items():
         with reading.consumer(cluster.bootstrap_servers, "read_committed") as reader:
-            yield from (content[1] for _, content in reading.records(reader, topic, index, 0, end))
+            yield from (content[1] for _, content in reading.records(reader, topic, index, starts[index], end))

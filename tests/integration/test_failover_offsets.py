@@ -77,6 +77,7 @@ def test_the_last_committed_offset_is_copied_while_the_next_transaction_is_open(
 
 
 @pytest.mark.slow
+@pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_a_failover_asks_the_source_how_much_is_missing(source_cluster, secured_clusters, start_engine, topic_name):
     """The engine has stopped fetching, because it has lost its permissions on the mirror."""
     local, state_topic = secured_clusters[1], f"_state-{topic_name}"
@@ -118,8 +119,8 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
             return {name for name in names if groups.committed(there, name, topic_name, 1) == {0: offset}}
 
         for name in names:
-            groups.commit(here, name, topic_name, {0: 1})
-        wait_until(lambda: at(1) == set(names), 60, "all groups")
+            groups.commit(here, name, topic_name, {0: 11})
+        wait_until(lambda: at(11) == set(names), 60, "all groups")
         admin = topics.admin(clusters[side].bootstrap_servers)
         nodes = {name: found.result(30).coordinator.id for name, found in admin.describe_consumer_groups(names).items()}
         hanging = nodes[names[0]]
@@ -127,7 +128,7 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
         assert others
         proxies[hanging].stall(frozenset({8, 9, 16}))  # OffsetCommit, OffsetFetch and ListGroups
         wait_until(lambda: proxies[hanging].held, 30, "a request to hang")
-        for offset in (2, 3, 4):
+        for offset in (12, 13, 14):
             for name in names:
                 groups.commit(here, name, topic_name, {0: offset})
             wait_until(lambda offset=offset: at(offset) == others, 25, "the groups of the other coordinator")
@@ -136,7 +137,7 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
         }
         assert ages[names[0]] > max(ages[name] for name in others)
         proxies[hanging].heal()
-        wait_until(lambda: at(4) == set(names), 60, "all groups")
+        wait_until(lambda: at(14) == set(names), 60, "all groups")
 
 
 def _with_held_output(source, destination, engine, name, **link):

@@ -8,12 +8,15 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import produce, topics
+from tests.support import aging, produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
+
+# Log end of a source topic after a test has written 20 records.
+_END = aging.LOG_END + 20
 
 
 def _assert_fails(engine: EngineProcess, topic: str, error: str, message: str) -> None:
@@ -41,11 +44,14 @@ def test_a_foreign_write_to_an_idle_mirror(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(20))
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     foreign = [produce.Record(b"k", b"foreign")] * 3
     produce.write(destination_cluster.bootstrap_servers, topic_name, foreign)
-    _assert_fails(engine, topic_name, "FOREIGN_WRITE", f"Another client wrote offsets 20 to 22 of {topic_name}-0")
+    _assert_fails(
+        engine, topic_name, "FOREIGN_WRITE", f"Another client wrote offsets {_END} to {_END + 2} of {topic_name}-0"
+    )
 
 
 @pytest.mark.slow
@@ -59,6 +65,7 @@ def test_a_foreign_write_while_the_engine_is_away(
         engine = start_engine()
         engine.create_link("link", source_cluster.bootstrap_servers)
         engine.create_mirror("link", topic)
+        engine.wait_until_caught_up(topic, source_cluster)
         now = int(time.time() * 1000)
         old = [produce.Record(b"k", b"v", timestamp=now - age_ms)] * 20
         produce.write(source_cluster.bootstrap_servers, topic, old)
@@ -69,8 +76,8 @@ def test_a_foreign_write_while_the_engine_is_away(
         if age_ms:
             destination_cluster.nodes[0].restart()  # the producer's state is read again, and has expired
         engine.start()
-        _assert_fails(engine, topic, "FOREIGN_WRITE", f"Another client wrote offset 20 of {topic}-0")
-        assert topics.log_ends(destination_cluster.bootstrap_servers, topic) == {0: 21}
+        _assert_fails(engine, topic, "FOREIGN_WRITE", f"Another client wrote offset {_END} of {topic}-0")
+        assert topics.log_ends(destination_cluster.bootstrap_servers, topic) == {0: _END + 1}
 
 
 def test_a_foreign_write_while_records_are_copied(
@@ -82,6 +89,7 @@ def test_a_foreign_write_while_records_are_copied(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(2000), settings=settings)
     produce.write(destination_cluster.bootstrap_servers, topic_name, [produce.Record(b"k", b"foreign")])
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(2000), settings=settings)
@@ -102,12 +110,13 @@ def test_the_source_topic_is_re_created(
     config = {"cluster.link.retry.timeout.ms": "500", "metadata.max.age.ms": "200"}
     engine.create_link("link", source_cluster.bootstrap_servers, config=config)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     topics.delete(source_cluster.bootstrap_servers, topic_name)
     topics.create(source_cluster.bootstrap_servers, topic_name)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(40))
     _assert_fails(engine, topic_name, "SOURCE_TOPIC_ID_CHANGED", "was re-created")
-    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 20}
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: _END}
 
 
 @pytest.mark.slow
@@ -121,10 +130,11 @@ def test_the_source_topic_is_deleted(
     config = {"cluster.link.retry.timeout.ms": "500", "metadata.max.age.ms": "200"}
     engine.create_link("link", source_cluster.bootstrap_servers, config=config)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     topics.delete(source_cluster.bootstrap_servers, topic_name)
     _assert_fails(engine, topic_name, "SOURCE_TOPIC_MAY_BE_DELETED", "is missing")
-    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 20}
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: _END}
 
 
 @pytest.mark.slow
@@ -136,6 +146,7 @@ def test_a_deleted_source_topic_does_not_look_like_a_source_that_is_down(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     wait_until(lambda: engine.mirror(topic_name).HasField("lag"), 30, "the source to be heard")
     topics.delete(source_cluster.bootstrap_servers, topic_name)
     wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 15_000, 60, "the lag to be old")
@@ -161,6 +172,7 @@ def test_the_mirror_topic_is_deleted_by_another_client(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     topics.delete(destination_cluster.bootstrap_servers, topic_name)
     if recreated:
@@ -188,6 +200,7 @@ def test_the_source_comes_and_goes(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     source_cluster.nodes[0].kill()
     try:
         wait_until(lambda: engine.state(topic_name) == "SOURCE_UNAVAILABLE", 30, "the source to be missed")

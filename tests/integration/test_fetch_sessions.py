@@ -14,7 +14,6 @@ from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.protocol.fetch_session import FetchRequest, FetchSession
 from tests.support import produce, topics
 
-_NODE = 1
 _PARTITIONS = 3
 
 pytestmark = pytest.mark.parametrize("version", [12, 13])
@@ -29,8 +28,8 @@ async def cluster(source_cluster: KafkaCluster) -> AsyncIterator[Cluster]:
 
 
 @pytest.fixture
-async def leader(cluster: Cluster) -> AsyncIterator[Connection]:
-    connection = await cluster.open(_NODE)
+async def leader(source_cluster: KafkaCluster, cluster: Cluster) -> AsyncIterator[Connection]:
+    connection = await cluster.open(source_cluster.nodes[0].node_id)
     yield connection
     connection.close()
 
@@ -80,7 +79,7 @@ async def reader(
 ) -> Reader:
     """At the ends of the partitions, which have ten records each."""
     servers = source_cluster.bootstrap_servers
-    topics.create(servers, topic_name, partitions=_PARTITIONS)
+    topics.create(servers, topic_name, partitions=_PARTITIONS, is_empty=True)
     produce.write(servers, topic_name, produce.random_bytes(30, 10, _PARTITIONS))
     known = (await cluster.metadata([topic_name])).topics[topic_name]
     made = Reader(leader, version, topic_name, known.topic_id)
@@ -135,10 +134,12 @@ async def test_a_session_that_the_broker_does_not_know_is_started_again(reader: 
     assert await reader.fetch() == {}
 
 
-async def test_a_session_that_is_over_is_replaced_over_another_connection(cluster: Cluster, reader: Reader) -> None:
+async def test_a_session_that_is_over_is_replaced_over_another_connection(
+    source_cluster: KafkaCluster, cluster: Cluster, reader: Reader
+) -> None:
     await reader.fetch()
     over = reader.session.id
-    reader.leader = await cluster.open(_NODE)
+    reader.leader = await cluster.open(source_cluster.nodes[0].node_id)
     try:
         reader.session = FetchSession(reader.version, over)
         reader.want(0, 0)
