@@ -7,7 +7,7 @@ import grpc
 import pytest
 
 from clusterlink_proto import v1
-from tests.support import cutover, produce, reading, topics
+from tests.support import aging, cutover, produce, reading, topics
 from tests.support.cutover import RECORDS, add_records, as_json, linked, wait_for_state
 from tests.support.mirrored import refused
 from tests.support.waiting import wait_until
@@ -108,6 +108,7 @@ def test_old_records_that_the_other_topic_never_had_are_saved(source_cluster, st
     engine, here = start_engine(), source_cluster.bootstrap_servers
     topics.create(here, topic_name)
     add_records(source_cluster, topic_name, 100)
+    older, start = [offset for _, offset in reading.visible(here, topic_name)], aging.LOG_END + 100
     engine.create_link("link", here, mirror_start_offset="latest", mode=v1.LINK_MODE_BIDIRECTIONAL)
     engine.create_mirror("link", topic_name)
     wait_for_state(engine, [topic_name], "ACTIVE")
@@ -116,13 +117,14 @@ def test_old_records_that_the_other_topic_never_had_are_saved(source_cluster, st
     engine.run("mirror", "failover", topic_name)
     add_records(source_cluster, topic_name, 2)
     run = engine.run("mirror", "truncate-and-restore", topic_name, "--save-to", str(tmp_path), "--yes", "--no-wait")
-    assert "102 offsets that only this topic has" in run.stderr
-    assert [line[0] for line in _saved(tmp_path / f"{topic_name}.jsonl")] == [*range(100), 105, 106]
+    assert f"{start - aging.LOG_START + 2} offsets that only this topic has" in run.stderr
+    assert [line[0] for line in _saved(tmp_path / f"{topic_name}.jsonl")] == [*older, start + 5, start + 6]
 
 
 @pytest.mark.slow
 def test_records_that_arrive_before_the_deletion_end_a_restore_that_has_saved(source_cluster, start_engine, topic_name):
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
+    mirrored = len(reading.visible(source_cluster.bootstrap_servers, topic_name))
     engine.run("mirror", "failover", topic_name)
     add_records(source_cluster, topic_name, 3)
     restore, request = engine.mirror_topics.TruncateAndRestoreMirrorTopic, v1.TruncateAndRestoreMirrorTopicRequest
@@ -135,4 +137,4 @@ def test_records_that_arrive_before_the_deletion_end_a_restore_that_has_saved(so
     engine.start()
     wait_until(lambda: "more records since they were saved" in engine.log(), 60, "the refusal")
     wait_for_state(engine, [topic_name], "STOPPED")
-    assert len(reading.visible(source_cluster.bootstrap_servers, topic_name)) == RECORDS + 53
+    assert len(reading.visible(source_cluster.bootstrap_servers, topic_name)) == mirrored + 53

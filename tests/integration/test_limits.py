@@ -52,6 +52,7 @@ def _assert_kept(cluster: KafkaCluster, topic: str, began: float, seconds: float
         time.sleep(0.1)  # between two looks
 
 
+@pytest.mark.empty_topics  # Seeding would use up the seconds in which the limit is watched.
 def test_a_link_keeps_its_limit_which_changes_live_and_holds_up_no_other(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -79,6 +80,7 @@ def test_a_link_keeps_its_limit_which_changes_live_and_holds_up_no_other(
 
 
 @pytest.mark.slow
+@pytest.mark.empty_topics  # Seeding would use up the seconds in which the limit is watched.
 def test_processes_share_the_limit_of_the_engine_by_their_partitions(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

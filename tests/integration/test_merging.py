@@ -16,7 +16,7 @@ from clusterlink_engine.wire.records import splitting
 from clusterlink_engine.wire.records.batch import patch, split
 from clusterlink_engine.wire.records.merging import merge
 from tests.fake_broker.mirroring import batch
-from tests.support import produce, raw, reading, sources, topics
+from tests.support import aging, produce, raw, reading, sources, topics
 from tests.support.clusters import DESTINATION
 from tests.support.compare import compare_compacted
 from tests.support.engine import EngineProcess
@@ -25,7 +25,7 @@ from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
-_NODE, _BY_NAME = 1, 12  # the only broker; version of Produce
+_BY_NAME = 12  # Version of Produce.
 _OUT_OF_ORDER = 45
 _SINGLE = {"batch.num.messages": 1, "linger.ms": 0}
 _OFF = {"replication": {"merge_batches": "off"}}
@@ -43,9 +43,12 @@ def _write(bootstrap: str, topic: str, count: int, partitions: int, seed: int) -
 
 def _batches(cluster: KafkaCluster, topic: str) -> int:
     """How many batches a topic has."""
-    ends = topics.log_ends(cluster.bootstrap_servers, topic)
+    starts, ends = (
+        topics.log_starts(cluster.bootstrap_servers, topic),
+        topics.log_ends(cluster.bootstrap_servers, topic),
+    )
     leaders = raw.leaders(cluster.bootstrap_servers, topic)
-    return sum(sum(1 for _ in raw.batches(leaders[p], topic, p, 0, end)) for p, end in ends.items())
+    return sum(sum(1 for _ in raw.batches(leaders[p], topic, p, starts[p], end)) for p, end in ends.items())
 
 
 def _places_by_time(cluster: KafkaCluster, topic: str, times: list[int]) -> list[int]:
@@ -57,6 +60,7 @@ def _places_by_time(cluster: KafkaCluster, topic: str, times: list[int]) -> list
         client.close()
 
 
+@pytest.mark.empty_topics  # Markers have the time of the copy, so a lookup by time is only equal in a log without gaps.
 @pytest.mark.parametrize("code", ["auto", pytest.param("python", marks=pytest.mark.slow)])
 def test_tiny_batches_are_merged_and_consumers_see_no_difference(
     source_cluster: KafkaCluster,
@@ -117,7 +121,7 @@ def test_merged_batches_are_compacted_like_others(
     engine = start_engine(destination.bootstrap_servers)
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
-    wait_until(lambda: caught_up(source_cluster, destination, topic_name), 60, "the mirror to catch up")
+    engine.wait_until_caught_up(topic_name, source_cluster)
     assert _batches(destination, topic_name) < len(records) / 10
     # Only now: a source that is cleaned before it is read has holes, and nothing to merge between them.
     topics.alter(source_cluster.bootstrap_servers, topic_name, sources.COMPACTED)
@@ -127,7 +131,7 @@ def test_merged_batches_are_compacted_like_others(
         produce.write(source_cluster.bootstrap_servers, topic_name, [produce.Record(b"newer", b"")])
         (end,) = topics.log_ends(destination.bootstrap_servers, topic_name).values()
         with reading.consumer(destination.bootstrap_servers, "read_uncommitted") as reader:
-            return sum(1 for _ in reading.records(reader, topic_name, 0, 0, end)) < len(records) / 2
+            return sum(1 for _ in reading.records(reader, topic_name, 0, aging.LOG_START, end)) < len(records) / 2
 
     wait_until(is_cleaned, 60, "the mirror to be cleaned")
     wait_until(lambda: caught_up(source_cluster, destination, topic_name), 60, "the mirror to catch up")
@@ -139,10 +143,11 @@ async def test_a_broker_takes_another_cut_of_the_same_records_at_its_place_only(
     destination_cluster: KafkaCluster, topic_name: str
 ) -> None:
     """What the core relies on if the next owner merges differently. Each row: first and end offset, and the response."""
-    topics.create(destination_cluster.bootstrap_servers, topic_name, config={"retention.ms": "-1"})
+    config = {"retention.ms": "-1", "message.timestamp.type": "CreateTime", "compression.type": "producer"}
+    topics.create(destination_cluster.bootstrap_servers, topic_name, config=config)
     cluster = Cluster(Side.LOCAL, [destination_cluster.bootstrap_servers], Security())
     await cluster.metadata([])
-    connection = await cluster.open(_NODE)
+    connection = await cluster.open(destination_cluster.nodes[0].node_id)
     producer_id = await logs.init_producer_id(cluster)
     for first, end, error, base in [
         (0, 4, 0, 0),

@@ -11,7 +11,7 @@ from clusterlink_engine import __version__
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import groups, produce, topics
+from tests.support import aging, groups, produce, topics
 from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -69,7 +69,8 @@ def test_written_records_offset_syncs_and_the_process_are_measured(
     engine.wait_until_caught_up(topic_name, source_cluster)
 
     totals = _totals(engine)
-    assert totals["clusterlink_mirror_written_records_total"] == 300
+    fillers = aging.LOG_START
+    assert totals["clusterlink_mirror_written_records_total"] == 300 + 2 * (fillers + aging.VISIBLE_RECORDS)
     assert 300_000 < totals["clusterlink_mirror_written_bytes_total"] < 400_000
     assert totals["clusterlink_buffer_limit_bytes"] > totals["clusterlink_buffer_used_bytes"] >= 0
     assert totals["process_cpu_seconds_total"] > 0

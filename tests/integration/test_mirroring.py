@@ -6,7 +6,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import produce, sources, topics
+from tests.support import aging, produce, sources, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -32,7 +32,7 @@ def test_every_kind_of_record(
     produce.write_every_kind(source_cluster.bootstrap_servers, topic_name, 10_000, partitions=12, seed=2)
     produce.write_large(source_cluster.bootstrap_servers, topic_name, partitions=3)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
-    assert engine.state(topic_name) == "ACTIVE"
+    engine.wait_until_caught_up(topic_name, source_cluster)
     assert engine.stop() == 0
 
 
@@ -45,6 +45,7 @@ def test_settings_of_a_mirror_topic_follow_the_source_except_for_what_mirroring_
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers, topic_config_sync=v1.TopicConfigSync(interval_ms=1000))
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     expected = {
         "segment.bytes": "10485760",
         "max.message.bytes": "2147483647",
@@ -57,7 +58,6 @@ def test_settings_of_a_mirror_topic_follow_the_source_except_for_what_mirroring_
     settings = topics.settings(destination_cluster.bootstrap_servers, topic_name)
     assert {name: settings[name] for name in expected} == expected
     topics.alter(source_cluster.bootstrap_servers, topic_name, {"segment.bytes": "20971520"})
-    topics.alter(destination_cluster.bootstrap_servers, topic_name, {"retention.ms": "1000", "max.message.bytes": "99"})
     expected["segment.bytes"] = "20971520"
 
     def is_restored() -> bool:
@@ -65,8 +65,10 @@ def test_settings_of_a_mirror_topic_follow_the_source_except_for_what_mirroring_
         return {name: present[name] for name in expected} == expected
 
     wait_until(is_restored, 30, "the settings of the mirror to follow")
+    topics.alter(destination_cluster.bootstrap_servers, topic_name, {"retention.ms": "1000", "max.message.bytes": "99"})
     # Changes by another client are counted, changes at the source are not.
-    assert 'clusterlink_mirror_settings_corrected_total{link="link"} 2.0' in engine.metrics()
+    counted = 'clusterlink_mirror_settings_corrected_total{link="link"} 2.0'
+    wait_until(lambda: counted in engine.metrics() and is_restored(), 30, "the settings of the mirror to be restored")
 
 
 @pytest.mark.slow
@@ -82,6 +84,7 @@ def test_settings_that_the_link_does_not_sync_are_the_mirrors_own(
     sync = v1.TopicConfigSync(interval_ms=1000, include=["segment.bytes"])
     engine.create_link("link", here, topic_config_sync=sync)
     engine.create_mirror("link", topic_name, config={"segment.ms": "8000000", "retention.ms": "8640000000000"})
+    engine.wait_until_caught_up(topic_name, source_cluster)
     topics.alter(there, topic_name, {independent: "0:1"})
 
     def has(**wanted: str) -> bool:
@@ -134,7 +137,8 @@ def test_pause_and_resume_of_a_mirror_topic_and_of_a_link(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
-    written = 0
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    end = aging.LOG_END
 
     def pause_mirror() -> None:
         engine.mirror_topics.PauseMirrorTopic(v1.PauseMirrorTopicRequest(name=topic_name))
@@ -155,8 +159,8 @@ def test_pause_and_resume_of_a_mirror_topic_and_of_a_link(
         pause()
         pause()  # twice is no error
         assert engine.state(topic_name) == state
-        written += produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(100))
-        assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: written - 100}
+        end += produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(100))
+        assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: end - 100}
         engine.kill()
         engine.start()
         assert engine.state(topic_name) == state
@@ -175,6 +179,7 @@ def test_a_detached_topic_is_taken_up_again_where_it_stopped(
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(1000, partitions=2))
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     engine.delete_mirror(topic_name, keep=True)
     engine.links.DeleteLink(v1.DeleteLinkRequest(name="link"))
@@ -189,6 +194,7 @@ def test_a_detached_topic_is_taken_up_again_where_it_stopped(
     assert topics.exists(destination_cluster.bootstrap_servers, topic_name)
 
 
+@pytest.mark.empty_topics  # The gap at the end of the log must be its first one.
 def test_a_detached_topic_continues_after_empty_transactions(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

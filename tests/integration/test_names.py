@@ -6,7 +6,7 @@ import grpc
 import pytest
 
 from clusterlink_proto import v1
-from tests.support import cutover, groups, produce, topics
+from tests.support import aging, cutover, groups, produce, topics
 from tests.support.cutover import add_records, linked, wait_for_state
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -68,21 +68,23 @@ def test_two_topics_swap_their_names(source_cluster, destination_cluster, start_
     for topic, name, count in ((one, other, 30), (other, one, 50)):
         topics.create(source, topic)
         add_records(source_cluster, topic, count)
-        groups.commit(source, topic_name, topic, {0: count - 10})
+        groups.commit(source, topic_name, topic, {0: aging.LOG_END + count - 10})
         engine.run("mirror", "create", name, "--source-topic", topic, "--link", "link")
     assert_becomes_equal(source_cluster, destination_cluster, one, other)
     assert_becomes_equal(source_cluster, destination_cluster, other, one)
-    _wait_for_offset(destination_cluster, topic_name, other, 20)
-    _wait_for_offset(destination_cluster, topic_name, one, 40)
+    _wait_for_offset(destination_cluster, topic_name, other, aging.LOG_END + 20)
+    _wait_for_offset(destination_cluster, topic_name, one, aging.LOG_END + 40)
+    wait_for_state(engine, [one, other], "ACTIVE")
     engine.verify("link")
 
-    groups.commit(source, topic_name, one, {0: 25})
+    groups.commit(source, topic_name, one, {0: aging.LOG_END + 25})
     engine.promote(other)
     engine.failover(one)
     wait_for_state(engine, [one, other], "STOPPED")
-    assert groups.committed(destination_cluster.bootstrap_servers, topic_name, other, 1) == {0: 25}
+    assert groups.committed(destination_cluster.bootstrap_servers, topic_name, other, 1) == {0: aging.LOG_END + 25}
     add_records(destination_cluster, other, 1)
-    assert topics.log_ends(destination_cluster.bootstrap_servers, other) == {0: 32}  # The seal has an offset.
+    # The seal has an offset.
+    assert topics.log_ends(destination_cluster.bootstrap_servers, other) == {0: aging.LOG_END + 32}
     assert not cutover.logged_errors(engine)
 
 
@@ -112,7 +114,7 @@ def test_only_the_renamed_topic_has_no_failback_and_its_former_source_is_watched
     wait_until(lambda: engine.mirror(copy).former_source.records == 7, 60, "the records at the former source")
     with pytest.raises(grpc.RpcError, match="has another name than its source"):
         engine.restore(copy)
-    assert topics.log_ends(source_cluster.bootstrap_servers, original) == {0: 17}
+    assert topics.log_ends(source_cluster.bootstrap_servers, original) == {0: aging.LOG_END + 17}
     assert not cutover.logged_errors(engine)
 
 

@@ -15,7 +15,7 @@ from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.resources import ConsumerOffsetSync as Settings
 from clusterlink_engine.model.resources import Link, MirrorTopic, RemoteCluster, SyncedGroup
 from clusterlink_engine.security.connection import Security
-from clusterlink_engine.sync import consumer_offsets, group_offsets
+from clusterlink_engine.sync import group_offsets, offset_writer
 from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync
 from clusterlink_engine.sync.group_offsets import Plan
 from clusterlink_engine.sync.offset_writer import Mirrors
@@ -288,7 +288,7 @@ async def test_offsets_of_a_group_that_rests_do_not_expire(
         topics.create(bootstrap, topic_name)
     rests, forgotten = f"{topic_name}-rests", "forgotten"
     groups.commit(here, rests, topic_name, {0: 20})
-    monkeypatch.setattr(consumer_offsets, "_REPEAT_SECONDS", 0.0)
+    monkeypatch.setattr(offset_writer, "_REPEAT_SECONDS", 0.0)
     task = (await _rounds(await connect(Side.REMOTE, here), await connect(Side.LOCAL, there), topic_name)).task
 
     async def synced() -> bool:
@@ -303,12 +303,13 @@ async def test_offsets_of_a_group_that_rests_do_not_expire(
         return plans[-1]
 
     plan = group_offsets.plan
-    monkeypatch.setattr(consumer_offsets, "plan", watched)
+    monkeypatch.setattr(offset_writer, "plan", watched)
 
     async def expired() -> bool:
         await task.work()
         return groups.committed(there, forgotten, topic_name, 1) == {}
 
     await wait_until_async(expired, 180, "the other group to expire")
+    assert plans
     assert not [found.changes for found in plans if found.changes]  # it was there in each round
     assert all(found.repeats for found in plans)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from tests.support import produce, raw, topics
+from tests.support import aging, produce, raw, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal, caught_up
 from tests.support.reading import keys_and_values, visible
@@ -27,11 +27,13 @@ def test_records_that_another_client_deletes_from_a_mirror_are_reported(
     engine.create_link("link", source)
     engine.create_mirror("link", topic_name)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     topics.delete_records(mirror, topic_name, {0: 40})
     wait_until(lambda: engine.state(topic_name) == "DEGRADED", 30, "the mirror to be DEGRADED")
     (warning,) = engine.mirror(topic_name).warnings
     assert warning.code == "RECORDS_MAY_BE_MISSING"
-    assert f"{topic_name}-0: the mirror starts at offset 40, but its source starts at offset 0" in warning.message
+    said = f"{topic_name}-0: the mirror starts at offset 40, but its source starts at offset {aging.LOG_START}"
+    assert said in warning.message
     engine.kill()
     engine.start()
     produce.write(source, topic_name, produce.varied(10))
@@ -42,9 +44,15 @@ def test_records_that_another_client_deletes_from_a_mirror_are_reported(
 
 @pytest.mark.slow
 def test_a_source_that_comes_back_with_records_it_had_deleted(
-    source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
+    start_cluster: Callable[..., KafkaCluster],
+    destination_cluster: KafkaCluster,
+    start_engine: StartEngine,
+    topic_name: str,
 ) -> None:
     """Kafka writes log starts to disk once a minute. The engine remembers that it moved the mirror's log start itself."""
+    # The first checkpoint follows the initial delay, whatever the interval is.
+    delays = ("log.initial.task.delay.ms", "log.flush.start.offset.checkpoint.interval.ms")
+    source_cluster = start_cluster(settings=dict.fromkeys(delays, 24 * 3600 * 1000))
     source = source_cluster.bootstrap_servers
     topics.create(source, topic_name)
     produce.write(source, topic_name, produce.varied(100))
@@ -52,14 +60,14 @@ def test_a_source_that_comes_back_with_records_it_had_deleted(
     engine.create_link("link", source)
     engine.create_mirror("link", topic_name)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     topics.delete_records(source, topic_name, {0: 50})
     there = destination_cluster.bootstrap_servers
     wait_until(lambda: topics.log_starts(there, topic_name) == {0: 50}, 30, "the mirror's log start to follow")
     source_cluster.nodes[0].kill()
     source_cluster.nodes[0].start()
     starts = wait_until(lambda: topics.log_starts(source, topic_name), 30, "the source to respond again")
-    if starts != {0: 0}:
-        pytest.skip("the broker had written the log start to disk in that moment")
+    assert starts == {0: 0}
     engine.kill()
     engine.start()
     produce.write(source, topic_name, produce.varied(10))
@@ -78,16 +86,16 @@ def test_a_compacted_source_whose_hole_spans_a_leader_epoch(
 ) -> None:
     """The engine is interrupted while it fills the hole, where no leader epoch can be compared."""
     source, mirror = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
-    hole = 12_000
+    hole = range(aging.LOG_END + 100, aging.LOG_END + 12_100)
     topics.create(source, topic_name, config={**COMPACTED, "segment.ms": "1000", "delete.retention.ms": "86400000"})
     produce.write(source, topic_name, [produce.Record(b"a%d" % number, b"v") for number in range(100)])
     source_cluster.nodes[0].restart()  # the next leader epoch
-    produce.write(source, topic_name, [produce.Record(b"hot", b"v")] * hole)
+    produce.write(source, topic_name, [produce.Record(b"hot", b"v")] * len(hole))
     source_cluster.nodes[0].restart()
 
     def is_compacted() -> bool:
         produce.write(source, topic_name, [produce.Record(b"hot", b"v")])  # closes a segment, sooner or later
-        return not any(100 <= offset < 100 + hole for _, offset in visible(source, topic_name))
+        return not any(offset in hole for _, offset in visible(source, topic_name))
 
     wait_until(is_compacted, 90, "the source's cleaner")
     engine = start_engine()
@@ -95,7 +103,7 @@ def test_a_compacted_source_whose_hole_spans_a_leader_epoch(
     engine.create_mirror("link", topic_name)
 
     def is_within_the_hole() -> bool:
-        return 100 < topics.log_ends(mirror, topic_name).get(0, 0) < 100 + hole
+        return hole.start < topics.log_ends(mirror, topic_name).get(0, 0) < hole.stop
 
     wait_until(is_within_the_hole, 60, "the hole to be filled in part")
     if how == "kill":
@@ -125,11 +133,12 @@ def test_a_mirror_that_retention_overtook_has_no_filler_left_after_a_failover_wi
     engine.create_link("link", source)
     engine.create_mirror("link", topic_name)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     engine.pause(topic_name)
     raw.write(source, topic_name, raw.repeated(100_000, None, None, int(time.time() * 1000)), 150)
     topics.delete_records(source, topic_name, topics.log_ends(source, topic_name))
     engine.resume(topic_name)
-    wait_until(lambda: topics.log_ends(mirror, topic_name)[0] > 1000, 60, "fillers to be written")
+    wait_until(lambda: topics.log_ends(mirror, topic_name)[0] > aging.LOG_END + 1000, 60, "fillers to be written")
     source_cluster.nodes[0].kill()
     engine.kill()
     engine.start()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support import compare, reading, topics
+from tests.support import aging, compare, reading, topics
 from tests.support.clusters import DESTINATION
 from tests.support.cutover import RECORDS, add_records, linked, wait_for_state
 from tests.support.mirrored import refused
@@ -16,9 +16,10 @@ def _offsets(cluster, topic):
 
 
 def _with_retention(source, engine, topic, retention):
+    """Mirror a new topic that ends at `RECORDS`."""
     linked(source, engine, topic, [])
     topics.create(source.bootstrap_servers, topic)
-    add_records(source, topic, RECORDS)
+    add_records(source, topic, RECORDS - aging.LOG_END)
     engine.run("mirror", "create", topic, "--link", "link", "--retention", retention)
     engine.wait_until_caught_up(topic, source)
     return engine
@@ -27,6 +28,7 @@ def _with_retention(source, engine, topic, retention):
 def test_an_archive_keeps_what_its_source_deletes(source_cluster, destination_cluster, start_engine, topic_name):
     here, there = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
     engine = _with_retention(source_cluster, start_engine(), topic_name, "90d")
+    first = _offsets(source_cluster, topic_name)
     topics.delete_records(here, topic_name, {0: 60})
     add_records(source_cluster, topic_name, 10)
     engine.wait_until_caught_up(topic_name, source_cluster)
@@ -39,7 +41,7 @@ def test_an_archive_keeps_what_its_source_deletes(source_cluster, destination_cl
     topics.delete_records(here, topic_name, {0: 600})
     engine.start()
     engine.wait_until_caught_up(topic_name, source_cluster)
-    kept = [*range(110), *range(600, 610)]
+    kept = [*first, *range(RECORDS, RECORDS + 10), *range(600, 610)]
     assert _offsets(destination_cluster, topic_name) == kept
     assert engine.mirror(topic_name).partitions[0].offsets_lost == 490
     engine.verify("link")
@@ -71,7 +73,7 @@ def test_an_archive_that_follows_its_source_again(source_cluster, destination_cl
     assert (
         "may delete old records" in engine.run("mirror", "update", topic_name, "--retention", "source", code=2).stderr
     )
-    assert topics.log_starts(there, topic_name) == {0: 0}
+    assert topics.log_starts(there, topic_name) == {0: aging.LOG_START}
     engine.run("mirror", "update", topic_name, "--retention", "source", "--yes")
     wait_until(lambda: topics.log_starts(there, topic_name) == {0: 60}, 60, "the log start of the source")
 
@@ -111,17 +113,19 @@ def test_a_mirror_has_at_least_the_replicas_of_its_source(start_cluster, start_e
 def test_a_chain_and_a_fan_out(source_cluster, destination_cluster, start_cluster, start_engine, topic_name):
     third = start_cluster(past=DESTINATION)
     a, b, c = (cluster.bootstrap_servers for cluster in (source_cluster, destination_cluster, third))
-    limits = {"retention.ms": "3600000", "retention.bytes": "5000000000"}
+    # The old records of the source must not expire during the test.
+    limits = {"retention.ms": str(30 * 86_400_000), "retention.bytes": "5000000000"}
     topics.create(a, topic_name, config=limits)
     at_b = linked(source_cluster, start_engine(), topic_name, [topic_name])
     at_c = start_engine(c)
     at_c.create_link("chain", b)
     at_c.create_link("direct", a, topic_prefix="a.")
     names = [at_c.create_mirror(link, topic_name).name for link in ("chain", "direct")]
+    wait_for_state(at_c, names, "ACTIVE")
     add_records(source_cluster, topic_name, 50)
     mark = "message.timestamp.after.max.ms"
     before = topics.settings(b, topic_name)[mark]
-    limits["retention.ms"] = "7200000"
+    limits["retention.ms"] = str(60 * 86_400_000)
     topics.alter(a, topic_name, limits)
     wait_until(
         lambda: topics.settings(b, topic_name)[mark] == topics.settings(c, names[1])[mark] != before,
@@ -131,8 +135,10 @@ def test_a_chain_and_a_fan_out(source_cluster, destination_cluster, start_cluste
     at_b.wait_until_caught_up(topic_name, source_cluster)
     at_c.run("mirror", "promote", *names)
     wait_for_state(at_c, names, "STOPPED")
+    offsets = _offsets(source_cluster, topic_name)
+    assert len(offsets) == aging.VISIBLE_RECORDS + RECORDS + 50
     for name in names:
-        assert _offsets(third, name) == list(range(RECORDS + 50))
+        assert _offsets(third, name) == offsets
         assert topics.settings(c, name).items() >= limits.items()
         assert int(topics.settings(c, name)[mark]) not in range(2**62, 2**63 - 1)
     compare.assert_mirrors(a, b, topic_name)

@@ -76,6 +76,7 @@ def test_batches_that_settings_refuse_are_taken_later(
             _SECONDS,
             f"{topic} to be compacted in the end",
         )
+    engine.wait_until_caught_up(late, source_cluster)  # Its records can arrive while it is still SEEDING.
     assert {engine.state(topic) for topic in (limited, paused, late)} == {"ACTIVE"}
 
 
@@ -123,8 +124,12 @@ def test_what_another_client_changes_on_a_mirror_is_told(
         tasks = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30).tasks
         return " ".join(error.message for task in tasks for error in task.errors)
 
-    change("retention.ms", "604800000")
-    change("retention.ms", "604800000")
+    # A change is attributed to another client only after the first sync.
+    topics.alter(source_cluster.bootstrap_servers, topic_name, {"segment.bytes": "20971520"})
+    wait_until(lambda: topics.settings(there, topic_name)["segment.bytes"] == "20971520", _SECONDS, "the first sync")
+    month = str(30 * 86_400_000)  # No record of the topic is that old.
+    change("retention.ms", month)
+    change("retention.ms", month)
     wait_until(lambda: "keeps changing retention.ms" in errors(), _SECONDS, "the task to name the setting")
     assert engine.state(topic_name) == "ACTIVE"
     change("cleanup.policy", "compact")

@@ -125,6 +125,7 @@ def test_a_missing_permission_is_named(secured_clusters, start_engine, topic_nam
     link = v1.Link(name="link", remote_cluster=remote, mode=v1.LINK_MODE_BIDIRECTIONAL)
     engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
     engine.create_mirror("link", topic_name)
+    engine.wait_until_caught_up(topic_name, source)
     unknown = dict.fromkeys(("USERS", "ACLS", "QUOTAS", "UNSYNCED_GROUPS"), "UNKNOWN")
     found = _wait_for(engine, LAG="READY", FAILBACK="WARNING", **unknown)
     assert all("lacks the permission DESCRIBE" in found[code].text for code in unknown), found

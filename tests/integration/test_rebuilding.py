@@ -26,6 +26,7 @@ def failed(
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     produce.write(destination_cluster.bootstrap_servers, topic_name, [produce.Record(b"k", b"foreign")])
     wait_until(lambda: engine.state(topic_name) == "FAILED", 30, "the mirror topic to fail")
     return engine, topic_name
@@ -40,6 +41,7 @@ def test_it_is_mirrored_again(
     rebuilt = engine.mirror(topic)
     assert (rebuilt.topic_id != before.topic_id, rebuilt.source_topic_id) == (True, before.source_topic_id)
     assert_becomes_equal(source_cluster, destination_cluster, topic)
+    engine.wait_until_caught_up(topic, source_cluster)
     assert (engine.state(topic), engine.mirror(topic).error) == ("ACTIVE", "")
     # Asked again, nothing happens: a caller may have lost the response.
     assert engine.rebuild(topic).topic_id == rebuilt.topic_id

@@ -233,7 +233,8 @@ def test_what_only_the_cluster_can_refuse_leaves_nothing(
     names = [m.name for m in engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest()).mirror_topics]
     assert names == ["requests-mirrored"]
     assert not topics.exists(destination_cluster.bootstrap_servers, "requests-replicas")
-    assert engine.create_mirror("link", "requests-replicas").state == v1.MIRROR_TOPIC_STATE_ACTIVE
+    engine.create_mirror("link", "requests-replicas")
+    engine.wait_until_caught_up("requests-replicas", source_cluster)
     engine.delete_mirror("requests-replicas")
 
 

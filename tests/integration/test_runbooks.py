@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import groups, produce, topics
+from tests.support import aging, groups, produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.runbooks import FOLDER, Runbook
 from tests.support.waiting import wait_until
@@ -24,7 +24,8 @@ def shop(
     """Provide an engine with the link `shop`, whose mirror topic `orders` has this test's name for a topic."""
     source = source_cluster.bootstrap_servers
     topics.create(source, topic_name, partitions=2)
-    produce.write(source, topic_name, produce.varied(100, 2))
+    # Commands of the pages name offset 50 as the end of a partition.
+    produce.write(source, topic_name, produce.varied(2 * (50 - aging.LOG_END), 2))
     groups.commit(source, f"{topic_name}-billing", topic_name, {0: 7, 1: 9})
     engine = start_engine()
     filters = [v1.Filter(name=f"{topic_name}-billing")]
