@@ -77,17 +77,16 @@ class Application:
 
     def assert_has_committed(self):
         """Assert that the group commits the end of its input, now that it has processed everything."""
-        ends = {
-            (topic, index): offset + 1
-            for topic in self._inputs()
-            for index, offset in reading.visible(self.bootstrap, topic)
-        }
-        log_ends = {
-            (topic, index): end
-            for topic in self._inputs()
-            for index, end in topics.log_ends(self.bootstrap, topic).items()
-        }
-        aftermath.assert_settle(lambda: self._wrong_offsets(ends, log_ends), f"{self.group} to commit its end")
+
+        def faults():
+            # Each attempt reads the logs, because Kafka Streams can purge its repartition topic in the middle.
+            ends, log_ends = {}, {}
+            for topic in self._inputs():
+                ends |= {(topic, index): offset + 1 for index, offset in reading.visible(self.bootstrap, topic)}
+                log_ends |= {(topic, index): end for index, end in topics.log_ends(self.bootstrap, topic).items()}
+            return self._wrong_offsets(ends, log_ends)
+
+        aftermath.assert_settle(faults, f"{self.group} to commit its end")
 
     def _inputs(self):
         return [self.input]

@@ -14,6 +14,9 @@ from tests.support.engine import EngineProcess
 _BROKER_SETTINGS = {"broker.session.timeout.ms": 6000}
 _ENGINE_SETTINGS = {"replication": {"session_ms": 10_000}}
 
+# A mirror with three replicas gets at least this value, and keeps it as a normal topic.
+_REPLICATED = {"min.insync.replicas": 2}
+
 
 @pytest.fixture(scope="module")
 def own_clusters(log_directory):
@@ -25,8 +28,9 @@ def own_clusters(log_directory):
             if (version, nodes) not in pairs:
                 stack.close()
                 pairs.clear()
+                settings = _BROKER_SETTINGS | (_REPLICATED if nodes >= 3 else {})
                 both = clusters.pair(
-                    version, nodes, _BROKER_SETTINGS, name=f"{version}-of-{nodes}", log_directory=log_directory
+                    version, nodes, settings, name=f"{version}-of-{nodes}", log_directory=log_directory
                 )
                 stack.enter_context(kafka.running(*both))
                 pairs[version, nodes] = both

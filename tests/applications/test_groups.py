@@ -62,7 +62,8 @@ def test_a_group_continues_on_a_mirror_topic_with_another_name(new_move, kind):
 
 
 @pytest.mark.parametrize("version", ["4.1.2", "3.9.2"])
-def test_a_share_group_is_named_if_the_destination_cannot_set_its_start_offsets(new_move, start_cluster, version):
+def test_a_share_group_is_named_if_the_destination_cannot_set_its_start_offsets(start_cluster, new_move, version):
+    """`start_cluster` comes first, so that its cluster still runs when `new_move` deletes the topics."""
     move = new_move(ShareGroup, destination=start_cluster(version, past=DESTINATION))
     quoted = f'share group "{move.application.group}"'
     move.link()

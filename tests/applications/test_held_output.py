@@ -43,4 +43,4 @@ def test_the_offsets_wait_for_the_output(new_move, kind, purge_ms, suffix):
     assert not group["may_skip_records"]
     outcome = move.finish()
     assert outcome.skipped == 0
-    assert 0 < outcome.repeated <= group["records"] * kind.results_per_line
+    assert 0 < outcome.repeated <= int(group["records"]) * kind.results_per_line

@@ -91,6 +91,7 @@ class ShareGroup(_Verifiable):
         starts = {
             (one.topic_name, at.partition_index): at.start_offset for one in found.topics for at in one.partitions
         }
+        # The start offset lacks the last acknowledgement.
         return aftermath.wrong_offsets(starts, {place: end - BATCH for place, end in record_ends.items()}, log_ends)
 
     def _launch(self):

@@ -8,7 +8,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.profiles.profile import Profile
-from tests.profiles.proxy import limited
+from tests.profiles.proxy import ProfileProxy, limited
 from tests.profiles.scenario import Scenario
 from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
@@ -35,15 +35,15 @@ def limited_destination(
     start_cluster: Callable[..., KafkaCluster],
     start_engine: Callable[..., EngineProcess],
     topic_name: str,
-) -> Iterator[Callable[[Profile], Scenario]]:
+) -> Iterator[Callable[..., Scenario]]:
     """Return a function that starts a cluster with a profile, and an engine on it."""
     with ExitStack() as stack:
 
-        def start(profile: Profile) -> Scenario:
+        def start(profile: Profile, kind: type[ProfileProxy] = ProfileProxy) -> Scenario:
             cluster = start_cluster(
                 nodes=profile.nodes, settings={**_SETTINGS, **profile.broker_settings}, past=DESTINATION
             )
-            engine = start_engine(stack.enter_context(limited(cluster, profile)))
+            engine = start_engine(stack.enter_context(limited(cluster, profile, kind)))
             stack.callback(engine.kill)
             return Scenario(source_cluster, cluster, engine, topic_name)
 

@@ -14,6 +14,9 @@ LINK = "link"
 
 _HOLE, _KEYS = 15_000, 11_000
 
+# Settings that decide which records a topic keeps, and how it stores them. A profile may restrict all others.
+_KEPT_SETTINGS = ("cleanup.policy", "retention.ms", "max.message.bytes", "compression.type", "message.timestamp.type")
+
 
 def _plain(cluster: KafkaCluster, topic: str) -> int:
     """Create a topic with own values of settings that services often restrict."""
@@ -23,10 +26,13 @@ def _plain(cluster: KafkaCluster, topic: str) -> int:
 
 
 def _compacted(cluster: KafkaCluster, topic: str) -> int:
-    """Create a compacted log with a large hole, which is long enough for seeding with fillers."""
+    """Create a compacted log with a large hole, which is long enough for seeding with fillers.
+
+    It starts at offset 0, because a cluster that never changes a policy would leave its mirror with `compact,delete`.
+    """
     bootstrap = cluster.bootstrap_servers
     config = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "segment.ms": "100"}
-    topics.create(bootstrap, topic, config=config)
+    topics.create(bootstrap, topic, config=config, is_empty=True)
     raw.write(bootstrap, topic, raw.repeated(_HOLE, b"again", b"v", int(time.time() * 1000) - 1000), 1)
     produce.write(bootstrap, topic, (produce.Record(b"%d" % key, b"value") for key in range(_KEYS)), "lz4")
 
@@ -150,7 +156,7 @@ class Scenario:
         wait_until(stays_healthy, 60, "a healthy status", pause=0.3)
 
     def promote(self) -> None:
-        """Promote all topics, and compare their records and the settings that decide which ones they keep."""
+        """Promote all topics, and compare their records, their essential settings and the offsets of the group."""
         for topic in self.visible:
             self.engine.promote(topic)
         wait_until(lambda: all(self.engine.state(topic) == "STOPPED" for topic in self.visible), 60, "the promotes")
@@ -158,8 +164,9 @@ class Scenario:
         for topic in self.visible:
             assert _records(here, topic) == _records(there, topic), topic
             theirs, ours = topics.settings(there, topic), topics.settings(here, topic)
-            for name in ("cleanup.policy", "retention.ms", "max.message.bytes"):
+            for name in _KEPT_SETTINGS:
                 assert ours[name] == theirs[name], f"{name} of {topic}"
+        assert groups.offsets(here, self._prefix) == groups.offsets(there, self._prefix)
 
 
 def _records(bootstrap: str, topic: str) -> dict[int, list[object]]:

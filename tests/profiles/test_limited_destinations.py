@@ -27,6 +27,7 @@ CONFLUENT_CLOUD = Profile(
     "Three replicas. Batches of up to 8 MiB, segments of at least 50 MiB and 4 hours. Changes of most other settings are "
     "ignored. `delete` cannot become `compact,delete`.",
     nodes=3,
+    broker_settings={"compression.type": "producer"},  # The value of the service, which no topic can change.
     replication_factor=3,
     editable={*_BASIC, *_COMPACTION, "min.insync.replicas", "segment.bytes", "segment.ms"},
     ignores_others=True,
@@ -131,30 +132,6 @@ def test_without_markers(limited_destination, tried_profile):
     assert ("does not offer WriteTxnMarkers" in row.detail, row.command) == (True, "")
     scenario.mirror()
     scenario.finish()
-
-
-@pytest.mark.xfail(reason="A transaction coordinator that moves can write a marker twice, which fails the partition.")
-def test_without_markers_through_a_rolling_restart(limited_destination):
-    scenario = limited_destination(NO_MARKERS)
-    scenario.create_sources({"transactional": KINDS["transactional"]})
-    scenario.create_link()
-    scenario.mirror()
-    there, topic = scenario.source.bootstrap_servers, scenario.topic("transactional")
-    for seed, node in enumerate(scenario.destination.nodes):
-        sources.write_transactions(there, topic, partitions=2, rounds=30, seed=seed)
-        sources.abort(there, topic, partitions=2, records=300)  # The gap is being filled while the broker stops.
-        node.stop()
-        sources.write_transactions(there, topic, partitions=2, rounds=30, seed=10 + seed)
-        node.start()
-        wait_until(lambda: _is_in_sync(scenario.destination), 60, "all replicas to be in sync", pause=0.5)
-        scenario.engine.start_again_if_dropped()
-    scenario.compare()
-    scenario.finish()
-
-
-def _is_in_sync(cluster):
-    found = topics.admin(cluster.bootstrap_servers).list_topics(timeout=10).topics.values()
-    return all(len(each.isrs) == len(cluster.nodes) for topic in found for each in topic.partitions.values())
 
 
 def _tiered_settings():

@@ -7,7 +7,7 @@ import threading
 import time
 from pathlib import Path
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
 
 _ABORTS_EVERY = 5
 _BURSTS_IN_TRANSACTION = 3
@@ -135,7 +135,8 @@ class Member:
             except KafkaException as error:
                 self._abort(producer, error)
                 for committed in consumer.committed(consumer.assignment()):
-                    consumer.seek(TopicPartition(committed.topic, committed.partition, max(committed.offset, 0)))
+                    offset = committed.offset if committed.offset >= 0 else OFFSET_BEGINNING
+                    consumer.seek(TopicPartition(committed.topic, committed.partition, offset))
             else:
                 for message in messages:
                     self.say_record("read", message)
@@ -146,7 +147,7 @@ class Member:
 
     def assign(self):
         consumer = self._consumer({"enable.auto.commit": False})
-        consumer.assign([TopicPartition(*place, 0) for place in self.places])
+        consumer.assign([TopicPartition(*place, OFFSET_BEGINNING) for place in self.places])
         self._read(consumer)
 
     def _turns(self):

@@ -16,10 +16,11 @@ from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.cimpl import NewTopic
+from kio.schema.offset_commit.v8 import request as commit
 
 from clusterlink_engine.devkit import ports
 from clusterlink_proto import v1
-from tests.support import aftermath, aging, clusters, cutover, groups, reading, topics
+from tests.support import aftermath, aging, calls, clusters, cutover, groups, reading, topics
 from tests.support.equality import caught_up
 from tests.support.waiting import PATIENCE, wait_until
 from tests.switchover import judge
@@ -88,17 +89,24 @@ class Drill:
         if old := clusters.at(remote.bootstrap_servers):
             for name in names:
                 old.age_topic(name, is_empty=topics.are_empty)
+        self._remember_settings(names)
 
     def mirror(self, *names):
         for cluster in self.clusters.values():
             self._stack.callback(_delete, cluster, names)
-        self._settings |= aftermath.settings_of(self.clusters["remote"].bootstrap_servers, names)
+        self._remember_settings(names)
         with ThreadPoolExecutor(_AT_ONCE) as pool:
             list(pool.map(partial(self.engine.create_mirror, LINK), names))
         cutover.wait_for_state(self.engine, names, "ACTIVE")
 
+    def _remember_settings(self, names):
+        unknown = [name for name in names if name not in self._settings]
+        self._settings |= aftermath.settings_of(self.clusters["remote"].bootstrap_servers, unknown)
+
     def serve(self, gateways=1, *, only=()):
         """Create the route and start its gateways. Several ones are behind a balancer. `only` names its topics."""
+        if only:  # The other topics do not move, so their mirrors keep the settings of mirrors.
+            self._settings = {name: self._settings[name] for name in only}
         chosen = [f"--topic={name}" for name in only]
         self.engine.run("route", "create", ROUTE, "--link", LINK, "--advertise", self.bootstrap, *chosen)
         port = self._ports.start if gateways == 1 else ports.free_ports(len(self._ports)).start
@@ -129,6 +137,7 @@ class Drill:
             self._topics[name] = random.Random(name).sample(own, len(own))
         for name, role in roles.items():
             self._age_clients(f"{self.name}-{name}", role)
+        self._commit_past([name for name, role in roles.items() if role.has_group])
         for each in applications:
             each.start(self.bootstrap, self.name, {"output": self.output, "switch": self._switch}, self._topics)
         self._wait_for_all(
@@ -145,6 +154,17 @@ class Drill:
             if role.work in (Work.TRANSACT, Work.COPY):
                 for member in range(role.members):
                     cluster.age_producer(f"{name}-{member}")
+
+    def _commit_past(self, names):
+        """Let the groups of these roles continue after the old records.
+
+        Otherwise the first member reads while its group forms, and a cooperative one can repeat records in that rebalance.
+        """
+        remote = self.clusters["remote"]
+        ends = {topic: topics.log_ends(remote.bootstrap_servers, topic) for topic in self.inputs}
+        for name in names:
+            if old := {topic: ends[topic] for topic in self._topics[name] if any(ends[topic].values())}:
+                _commit(remote, f"{self.name}-{name}", old)
 
     def kill(self):
         for process in (*self._applications, *self.gateways):
@@ -190,8 +210,9 @@ class Drill:
             assert not switchover["warnings"], route
 
     def log(self, side, topic):
-        """Return the committed records of a topic."""
-        return sorted(map(judge.Record._make, self.records(side, [topic])))
+        """Return the committed records of a topic, without those of its past."""
+        records = map(judge.Record._make, self.records(side, [topic]))
+        return sorted(record for record in records if not _is_old(record.value))
 
     def records(self, side, names):
         """Yield the committed records of topics as tuples. Only those of one partition are in order."""
@@ -223,19 +244,20 @@ class Drill:
         """
         self.stop_writers()
         log = judge.runs_of(self.records(side, self.inputs))
-        ends = {(run.topic, run.partition): run.offset + run.length for run in log}
+        new = [run for run in log if run.writer != aging.OLD]
+        ends = {(run.topic, run.partition): run.offset + run.length for run in new}
 
         def has_read_all(name, role, seen):
             return role.writes or all(seen.ends[at] >= end for at, end in ends.items() if at[0] in self._topics[name])
 
         self._wait_for_all(has_read_all, "read everything")
-        output = (record for record in self.records(side, [self.output]) if not record[3].startswith(f"{aging.OLD}:"))
+        output = (record for record in self.records(side, [self.output]) if not _is_old(record[3]))
         copies, faults = judge.copies(output), []
         for name, role, seen in self.histories():
             if role.writes:
                 found = judge.of_writer(name, *judge.suspects(seen.runs, [run for run in log if run.writer == name]))
             else:
-                own = [run for run in log if run.topic in self._topics[name]]
+                own = [run for run in (new if role.has_group else log) if run.topic in self._topics[name]]
                 found = judge.of_reader(*judge.suspects(copies[name] if role.work is Work.COPY else seen.runs, own))
             faults += [f"{name}: {fault}" for fault in found + ([] if allows_errors else seen.errors)]
             pauses = " ".join(f"{pause:4.1f}" for pause in self.pauses(seen.times)[:_SHOWN_PAUSES])
@@ -246,6 +268,7 @@ class Drill:
         faults += [f"{each.name} has failed" for each in self.gateways if not each.running or "Traceback" in each.log()]
         assert not faults, "\n".join(faults)
         active = self.clusters[side].bootstrap_servers
+        assert self._settings, "the drill knows no topic"
         assert not aftermath.changed_settings(self._settings, aftermath.settings_of(active, self._settings))
         self._assert_committed(active, ends)
 
@@ -297,6 +320,24 @@ class Drill:
 
         wait_until(is_over, 60, f"the applications to {what}", 0.2)
         assert not faults, "\n".join(faults)
+
+
+def _is_old(value):
+    return value.startswith(f"{aging.OLD}:")
+
+
+def _commit(cluster, group, offsets):
+    """Commit offsets by topic and partition. They have no leader epoch, like those that pass a gateway."""
+
+    def partitions(topic):
+        return tuple(
+            commit.OffsetCommitRequestPartition(partition_index=index, committed_offset=offset, committed_metadata="")
+            for index, offset in offsets[topic].items()
+        )
+
+    entries = tuple(commit.OffsetCommitRequestTopic(name=topic, partitions=partitions(topic)) for topic in offsets)
+    request = commit.OffsetCommitRequest(group_id=group, member_id="", topics=entries)
+    calls.call(calls.coordinator_of(cluster, group, calls.GROUP), request)
 
 
 def _digests(records):

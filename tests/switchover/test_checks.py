@@ -14,7 +14,7 @@ from clusterlink_engine.preflight.permissions import RIGHTS, Feature, Scope
 from clusterlink_proto import v1
 from tests.applications.streams import StreamsProtocol
 from tests.applications.tools import ShareGroup
-from tests.support import cutover, groups, raw, rights, topics, ways
+from tests.support import aging, cutover, groups, raw, rights, topics, ways
 from tests.support.clusters import pair
 from tests.support.waiting import wait_until
 from tests.switchover import roles
@@ -223,6 +223,10 @@ def test_missing_permissions_are_named_and_the_documented_ones_suffice(new_drill
     ]
     _finds(drill, refuses={"PERMISSION_MISSING": denied}, asks={"ACCESS_NOT_COMPARED": ["quotas", "DESCRIBE_CONFIGS"]})
     _grant(clusters, prefix, state_topic, lambda right: right.feature is Feature.SWITCHOVER)
+    # The transactional ids that have written the past of the topics move too, while the partitions remember them.
+    former_writers = (ResourceType.TRANSACTIONAL_ID, f"{aging.OLD}-", ResourcePatternType.PREFIXED, AclOperation.WRITE)
+    for cluster in clusters:
+        rights.grant(cluster.bootstrap_servers, "engine", [former_writers])
     _passes(drill)
     drill.switch("local")
     drill.switch("remote")

@@ -91,7 +91,7 @@ def _gateway(drill, _phase, _old):
 def _broker(drill, phase, old, *, is_old):
     """Leave the broker dead until the switchover has ended."""
     cluster = drill.clusters[old if is_old else _OTHER[old]]
-    node = cluster.nodes[_needed_broker(drill, cluster, phase) - 1]
+    node = {each.node_id: each for each in cluster.nodes}[_needed_broker(drill, cluster, phase)]
 
     def kill():
         node.kill()

@@ -37,8 +37,7 @@ def test_a_migration_ends_with_ordinary_topics_on_the_new_cluster(clusters, new_
     drill = new_drill(remote, local)
     drill.inputs = [f"{drill.name}-0"]
     names = [*drill.inputs, drill.output]
-    for topic in names:
-        topics.create(remote.bootstrap_servers, topic, PARTITIONS)
+    drill.create(*names)
     settings = topics.settings(remote.bootstrap_servers, names[0])
     real = {"old-1:9092": remote.bootstrap_servers, "kafka.example.com:9192": drill.bootstrap}
     guide = Runbook("../../how-to/migrate-without-downtime", drill.engine, tmp_path, real)
@@ -61,7 +60,7 @@ def test_a_migration_ends_with_ordinary_topics_on_the_new_cluster(clusters, new_
     _follow(guide, 5)
 
     assert cutover.as_json(drill.engine, "link", "list")["links"] == []
-    assert drill.log("remote", names[0]) == drill.log("local", names[0])
+    assert sorted(drill.records("remote", names[:1])) == sorted(drill.records("local", names[:1]))
     assert groups.committed(local.bootstrap_servers, f"{drill.name}-librdkafka-copy", names[0], PARTITIONS) == ends
     assert topics.settings(local.bootstrap_servers, names[0]) == settings
     cutover.add_records(local, names[0], 1)

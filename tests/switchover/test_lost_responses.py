@@ -6,6 +6,7 @@ A killed gateway loses an acknowledgement only by chance, so a proxy in front of
 import asyncio
 import struct
 from contextlib import ExitStack, suppress
+from dataclasses import dataclass
 
 import pytest
 from confluent_kafka import Producer
@@ -22,28 +23,44 @@ from tests.switchover.gateway import GatewayProcess
 pytestmark = pytest.mark.slow
 
 
-class _Saboteur(Proxy):
-    """Proxy that finds the requests for its faults by the value of a record. Each fault happens once.
+_NO_VALUE = b"no such value"
+_PORTS = 3  # One to bootstrap, and one for the broker of each cluster.
+
+
+@dataclass
+class _Plan:
+    """Faults of all ports. Their requests are found by the value of a record, and each fault happens once.
 
     Attributes:
         loses_from: Value from which on the responses of a connection are dropped. It stays open.
         refuses: Value whose request is refused as by a former leader, when the next request has been sent.
+        faults: Number of responses that were dropped or replaced.
     """
 
-    loses_from = refuses = b"no such value"
+    loses_from: bytes = _NO_VALUE
+    refuses: bytes = _NO_VALUE
+    faults: int = 0
+
+
+class _Saboteur(Proxy):
+    """Proxy for one port of the gateway."""
+
+    def __init__(self, plan, port, own_port):
+        super().__init__(port, 0, own_port=own_port)
+        self._plan = plan
 
     async def _connect(self, reader, writer):
         gateway_reader, gateway = await asyncio.open_connection("127.0.0.1", self._target)
-        is_losing = False
+        plan, is_losing = self._plan, False
 
         async def pass_requests():
             nonlocal is_losing
             while True:
                 frame = await read_frame(reader)
-                if self.loses_from in frame:
-                    is_losing, self.loses_from = True, _Saboteur.loses_from
-                elif self.refuses in frame:
-                    self.refuses, self.faults = _Saboteur.refuses, self.faults + 1
+                if plan.loses_from in frame:
+                    is_losing, plan.loses_from = True, _NO_VALUE
+                elif plan.refuses in frame:
+                    plan.refuses, plan.faults = _NO_VALUE, plan.faults + 1
                     refusal, frame = _refusal(frame), await read_frame(reader)
                     writer.write(refusal)
                 gateway.write(frame)
@@ -51,8 +68,9 @@ class _Saboteur(Proxy):
         async def pass_responses():
             while True:
                 frame = await read_frame(gateway_reader)
-                self.faults += is_losing
-                if not is_losing:
+                if is_losing:
+                    plan.faults += 1
+                else:
                     writer.write(frame)
 
         both = [asyncio.create_task(pass_requests()), asyncio.create_task(pass_responses())]
@@ -81,13 +99,13 @@ def test_batches_in_doubt_and_a_refused_first_batch_are_written_once_and_in_orde
 ):
     drill = new_drill(source_cluster, destination_cluster)
     drill.link()
-    advertised, listening = ports.free_ports(2), ports.free_ports(2)
+    advertised, listening = ports.free_ports(_PORTS), ports.free_ports(_PORTS)
     drill.engine.run("route", "create", ROUTE, "--link", LINK, "--advertise", f"127.0.0.1:{advertised.start}")
     drill.gateways.append(
         GatewayProcess(ROUTE, "gateway", f"127.0.0.1:{listening.start}", drill.engine, drill.directory)
     )
     drill.gateways[0].start()
-    topic, sent, errors = drill.inputs[0], [], []
+    topic, sent, errors, plan = drill.inputs[0], [], [], _Plan()
 
     def send(count):
         for _ in range(count):
@@ -95,26 +113,25 @@ def test_batches_in_doubt_and_a_refused_first_batch_are_written_once_and_in_orde
             producer.produce(topic, sent[-1], partition=0, on_delivery=lambda error, _: errors.append(error))
 
     with ExitStack() as stack:
-        bootstrap, saboteur = (
-            stack.enter_context(_Saboteur(port, 0, own_port=own))
-            for port, own in zip(listening, advertised, strict=True)
-        )
+        proxies = [
+            stack.enter_context(_Saboteur(plan, port, own)) for port, own in zip(listening, advertised, strict=True)
+        ]
         settings = {"enable.idempotence": True, "batch.num.messages": 1, "log_level": 0}
-        producer = Producer({"bootstrap.servers": bootstrap.bootstrap_servers, **settings})
+        producer = Producer({"bootstrap.servers": proxies[0].bootstrap_servers, **settings})
         send(1)
         assert producer.flush(60) == 0
         for old, new in (("remote", "local"), ("local", "remote")):
-            saboteur.faults, saboteur.loses_from = 0, f"<record {len(sent)}>".encode()
+            plan.faults, plan.loses_from = 0, f"<record {len(sent)}>".encode()
             send(3)
             wait_until(lambda old=old: len(drill.log(old, topic)) == len(sent), 60, "the unacknowledged writes")
             drill.command(new)
             assert producer.flush(60) == 0
-            assert saboteur.faults >= 3
+            assert plan.faults >= 3
             assert [record.value for record in drill.log(new, topic)] == sent, "a repeated batch is a duplicate"
 
-            saboteur.faults, saboteur.refuses = 0, f"<record {len(sent)}>".encode()
+            plan.faults, plan.refuses = 0, f"<record {len(sent)}>".encode()
             send(4)
             assert producer.flush(60) == 0
-            assert saboteur.faults == 1
+            assert plan.faults == 1
             assert [record.value for record in drill.log(new, topic)] == sent, "no batch overtakes the first"
     assert errors == [None] * len(sent)

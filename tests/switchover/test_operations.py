@@ -4,7 +4,7 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer
 
 from clusterlink_engine.api.access import hash_of
-from clusterlink_engine.devkit import kafka, ports
+from clusterlink_engine.devkit import kafka
 from clusterlink_engine.devkit.settings import Listener
 from tests.support.certificates import Authority
 from tests.support.clusters import pair
@@ -62,7 +62,7 @@ def test_a_client_logs_in_at_both_clusters_through_a_gateway_with_tls(new_drill,
     authority, password = Authority("test"), "password-of-app"
     issued = authority.issue("server", "127.0.0.1")
     remote, local = pair(
-        name="secured",
+        name="tls",
         users={"app": password},
         listeners={"CLIENTS": Listener("SASL_SSL", issued.certificate, issued.key)},
         settings={"super.users": "User:ANONYMOUS;User:app"},
@@ -71,7 +71,7 @@ def test_a_client_logs_in_at_both_clusters_through_a_gateway_with_tls(new_drill,
     with kafka.running(remote, local):
         drill = new_drill(remote, local)
         drill.link()
-        address = f"127.0.0.1:{ports.free_ports(2).start}"
+        address = drill.bootstrap
         drill.engine.run("route", "create", ROUTE, "--link", LINK, "--advertise", address)
         gateway = GatewayProcess(ROUTE, "secured", address, drill.engine, drill.directory)
         drill.gateways.append(gateway)

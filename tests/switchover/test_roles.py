@@ -13,6 +13,8 @@ from tests.switchover.drill import SWITCHOVERS
 _SECONDS = 600 + 60 * SWITCHOVERS
 # Six brokers and the applications can keep each other from running for seconds.
 _BUSY_BROKERS = {"broker.session.timeout.ms": 9000}
+# A mirror with three replicas gets at least this value, and keeps it as a normal topic.
+_REPLICATED = {"min.insync.replicas": 2}
 
 
 def _move_all_roles(drill):
@@ -38,7 +40,7 @@ def test_all_roles_of_all_libraries_move_several_times(drill):
 
 @pytest.fixture
 def large_clusters(log_directory):
-    clusters = pair(nodes=3, settings=_BUSY_BROKERS, name="three", log_directory=log_directory)
+    clusters = pair(nodes=3, settings=_BUSY_BROKERS | _REPLICATED, name="three", log_directory=log_directory)
     with kafka.running(*clusters):
         yield clusters
 

@@ -1,0 +1,135 @@
+"""Without WriteTxnMarkers the engine fills gaps with empty transactions, and a coordinator may write their markers twice."""
+
+import asyncio
+import itertools
+import threading
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+from kio.schema.describe_producers.v0.request import DescribeProducersRequest, TopicRequest
+from kio.schema.write_txn_markers.v1.request import WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest
+
+from tests.profiles.proxy import ProfileProxy
+from tests.profiles.scenario import KINDS
+from tests.profiles.test_limited_destinations import NO_MARKERS
+from tests.support import calls, cutover, sources, topics
+from tests.support.compare import assert_mirrors, compare_topics
+from tests.support.waiting import PATIENCE, wait_until
+
+pytestmark = pytest.mark.slow
+
+# The marker is repeated during this fill of the engine. It lies well inside the gap, also after the gaps of the past.
+_GAP, _HELD_FILL = 100, 20
+
+
+def _holding_a_fill(is_held, may_pass):
+    """Return a kind of proxy that holds the end of one empty transaction, so that the engine stays inside its gap."""
+    fills = itertools.count(1)
+
+    class Holding(ProfileProxy):
+        async def respond(self, name, version, request, forward):
+            if name == "EndTxn" and b"-gaps-" in request and next(fills) == _HELD_FILL:
+                is_held.set()
+                await asyncio.to_thread(may_pass.wait, PATIENCE)
+            return await super().respond(name, version, request, forward)
+
+    return Holding
+
+
+def _repeat_marker(cluster, topic):
+    """Write the last marker of an empty transaction to partition 0 again, as its coordinator may."""
+    broker = calls.address_of(cluster)
+    described = calls.call(broker, DescribeProducersRequest(topics=(TopicRequest(name=topic, partition_indexes=(0,)),)))
+    without_records = [one for one in described.topics[0].partitions[0].active_producers if one.last_sequence < 0]
+    producer = max(without_records, key=lambda one: one.last_timestamp)
+    marker = WritableTxnMarker(
+        producer_id=producer.producer_id,
+        producer_epoch=producer.producer_epoch,
+        transaction_result=False,
+        topics=(WritableTxnMarkerTopic(name=topic, partition_indexes=(0,)),),
+        coordinator_epoch=producer.coordinator_epoch,
+    )
+    calls.call(broker, WriteTxnMarkersRequest(markers=(marker,)))
+
+
+@contextmanager
+def _must_pass():
+    """Keep a failed assertion from counting as the expected failure."""
+    try:
+        yield
+    except AssertionError as error:
+        pytest.fail(f"not the expected failure: {error}")
+
+
+def _one_partition(cluster, topic):
+    topics.create(cluster.bootstrap_servers, topic)
+    cutover.add_records(cluster, topic, 10)
+    return 10
+
+
+@pytest.mark.xfail(
+    raises=AssertionError, reason="A repeated marker fails the partition, even if the gap has room for it."
+)
+def test_a_marker_that_is_repeated_inside_a_gap_is_harmless(limited_destination):
+    is_held, may_pass = threading.Event(), threading.Event()
+    with _must_pass():
+        scenario = limited_destination(replace(NO_MARKERS, nodes=1), _holding_a_fill(is_held, may_pass))
+        source, engine, topic = scenario.source, scenario.engine, scenario.topic("gap")
+        scenario.create_sources({"gap": _one_partition})
+        scenario.create_link()
+        scenario.mirror()
+        try:
+            sources.abort(source.bootstrap_servers, topic, partitions=1, records=_GAP)
+            assert is_held.wait(PATIENCE), "the engine does not fill the gap"
+            _repeat_marker(scenario.destination, topic)
+        finally:
+            may_pass.set()
+        cutover.add_records(source, topic, 10)
+        wait_until(
+            lambda: engine.state(topic) == "FAILED" or engine.is_caught_up(topic, source), 60, "the end of the gap"
+        )
+        mirror = engine.mirror(topic)
+        assert mirror.error in ("", "FOREIGN_WRITE"), mirror.error_message
+    assert not mirror.error, mirror.error_message
+    assert_mirrors(source.bootstrap_servers, scenario.destination.bootstrap_servers, topic, raw=False, records=20)
+    assert engine.state(topic) == "ACTIVE"
+
+
+def test_after_a_rolling_restart_each_partition_is_exact_or_has_failed(limited_destination):
+    scenario = limited_destination(NO_MARKERS)
+    scenario.create_sources({"transactional": KINDS["transactional"]})
+    scenario.create_link()
+    scenario.mirror()
+    there, here = scenario.source.bootstrap_servers, scenario.destination.bootstrap_servers
+    engine, topic = scenario.engine, scenario.topic("transactional")
+    for seed, node in enumerate(scenario.destination.nodes):
+        sources.write_transactions(there, topic, partitions=2, rounds=30, seed=seed)
+        sources.abort(there, topic, partitions=2, records=300)  # The gap is being filled while the broker stops.
+        node.stop()
+        sources.write_transactions(there, topic, partitions=2, rounds=30, seed=10 + seed)
+        node.start()
+        wait_until(lambda: _is_in_sync(scenario.destination), 60, "all replicas to be in sync", pause=0.5)
+        engine.start_again_if_dropped()
+
+    def settled_mirror():
+        engine.start_again_if_dropped()
+        mirror, ends = engine.mirror(topic), topics.log_ends(there, topic)
+        failed = {one.partition for one in mirror.partitions if one.error}
+        copied = {one.partition for one in mirror.partitions if one.log_end_offset == ends[one.partition]}
+        assert failed | copied == ends.keys(), mirror
+        found = compare_topics(there, here, topic, raw=False)
+        assert not found.differences, str(found)
+        assert {one.partition for one in found.partitions if one.count} <= failed, str(found)
+        return mirror
+
+    mirror = wait_until(settled_mirror, 300, "each partition to be exact or FAILED", pause=0.5)
+    if errors := {one.error for one in mirror.partitions if one.error}:
+        assert (engine.state(topic), errors) == ("FAILED", {"FOREIGN_WRITE"}), mirror
+    else:
+        scenario.finish()
+
+
+def _is_in_sync(cluster):
+    found = topics.admin(cluster.bootstrap_servers).list_topics(timeout=10).topics.values()
+    return all(len(each.isrs) == len(cluster.nodes) for topic in found for each in topic.partitions.values())
