@@ -1,5 +1,7 @@
 """The options of a promote over several applies, and plans of many promotes."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import grpc
 import pytest
 
@@ -44,6 +46,20 @@ def applied(terraform: Terraform, fake_engine: FakeEngine, monkeypatch: pytest.M
     terraform.write(config(status="ACTIVE"))
     terraform.apply()
     return terraform
+
+
+def test_a_promote_waits_until_the_mirror_topic_is_seeded(applied: Terraform, fake_engine: FakeEngine) -> None:
+    topic = fake_engine.topics["orders"]
+    topic.state = v1.MIRROR_TOPIC_STATE_SEEDING
+    applied.write(config(timeout="5m"))
+    fake_engine.calls.clear()
+    with ThreadPoolExecutor(1) as pool:
+        apply = pool.submit(applied.apply)
+        wait_until(lambda: apply.done() or fake_engine.calls.count("GetMirrorTopic") > 20, 60, "apply to poll")
+        assert not topic.stop
+        topic.state = v1.MIRROR_TOPIC_STATE_ACTIVE
+        apply.result()
+    assert topic.state == v1.MIRROR_TOPIC_STATE_STOPPED
 
 
 def test_a_promote_that_waits_follows_the_configuration(applied: Terraform, fake_engine: FakeEngine) -> None:

@@ -24,6 +24,9 @@ FAILED: Final = "FAILED"
 # Statuses that Terraform cannot change.
 FINAL: Final = tuple(STOPS.values())
 
+# States that lead to ACTIVE by themselves.
+STARTING: Final = frozenset({v1.MIRROR_TOPIC_STATE_CREATING, v1.MIRROR_TOPIC_STATE_SEEDING})
+
 # States during a reverse or a restore. The result is a mirror topic again.
 _REVERSING: Final = frozenset(
     {
@@ -106,3 +109,9 @@ def status(topic: v1.MirrorTopic) -> str:
     if topic.state == v1.MIRROR_TOPIC_STATE_FAILED:
         return FAILED
     return "PAUSED" if topic.paused or topic.state == v1.MIRROR_TOPIC_STATE_PAUSED else "ACTIVE"
+
+
+def is_incomplete(topic: v1.MirrorTopic) -> bool:
+    """Return whether the first copy is incomplete, so that the topic is deleted with its mirror topic in any case."""
+    # Older engines do not say it, and then only the state is known.
+    return topic.incomplete if topic.HasField("incomplete") else topic.state in STARTING

@@ -9,7 +9,7 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext
 from clusterlink_provider.resources import cutover_texts, durations, stop_options
-from clusterlink_provider.resources.failover import wait_until_stopped, waits_for
+from clusterlink_provider.resources.failover import wait_until_stopped, wait_while, waits_for
 from clusterlink_provider.resources.mirror_topic import convert, last_applied, stop_history
 from clusterlink_provider.resources.mirror_topic.convert import FINAL
 from clusterlink_provider.resources.mirror_topic.schema import PROMOTE_TIMEOUT
@@ -53,6 +53,9 @@ def stop(context: ApplyContext[Session], session: Session, topic: v1.MirrorTopic
         stop_options.to_message(planned["promote"]),
     )
     removed = stop_options.names_of(sent) - stop_options.names_of(wanted)
+    if planned["status"] == "PROMOTED" and not topic.stop:
+        # The apply before this one has not waited for seeding, which every source topic needs once its retention has begun.
+        topic = wait_while(lambda now: now.state in convert.STARTING, session, topic, deadline)
     if topic.state != _STOPPED:
         last_applied.store_unfinished(context.private, True)
         topic = _begin(session, topic, planned, removed)
