@@ -46,6 +46,25 @@ def has_everything(engine: RealEngine) -> Callable[[str], None]:
     return wait
 
 
+def test_the_plan_says_that_a_topic_is_deleted_if_it_was_paused_before_its_first_copy(
+    terraform: Terraform, engine: RealEngine, client: EngineClient
+) -> None:
+    """The state PAUSED hides that the beginning of the log has not been seeded."""
+    engine.create_source_topic("orders")
+    terraform.write(link(engine) + mirror('status = "PAUSED"'))
+    terraform.apply()
+    request = v1.ChangeMirrorTopicsRequest(
+        action=v1.MIRROR_TOPIC_ACTION_DELETE,
+        names=["orders"],
+        topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC,
+        validate_only=True,
+    )
+    assert "TOPIC_DELETED" in {one.code for one in client.change_mirror_topics(request, seconds=60).consequences}
+    terraform.write(link(engine))
+    assert "Unfinished topic will be deleted" in {one["summary"] for one in terraform.apply().diagnostics("warning")}
+    assert not topics.exists(engine.local_bootstrap, "orders")
+
+
 def _id(client: EngineClient, name: str) -> str:
     found = client.get_mirror_topic(name)
     assert found is not None

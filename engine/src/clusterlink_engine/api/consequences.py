@@ -15,9 +15,6 @@ from clusterlink_proto import v1
 Mirrors = Sequence[v1.MirrorTopic]
 Links = Mapping[str, Link]
 
-# Consumers cannot see the topic in these states yet, so it is deleted together with the mirror topic.
-_UNFINISHED = (v1.MIRROR_TOPIC_STATE_CREATING, v1.MIRROR_TOPIC_STATE_SEEDING)
-
 
 def of_change(change: Change, mirrors: Mirrors, links: Links) -> list[v1.Consequence]:
     """Return what an action would cause for mirror topics that allow it, the most severe first."""
@@ -34,8 +31,8 @@ def of_change(change: Change, mirrors: Mirrors, links: Links) -> list[v1.Consequ
         found.append(_severe("PRODUCERS_REJECTED", text))
     elif change.action is Action.DELETE:
         deletes_all = change.disposal is not TopicDisposal.KEEP_TOPIC
-        found += _of_deletion([one for one in mirrors if deletes_all or one.state in _UNFINISHED], links)
-        found += of_detach([one for one in mirrors if not deletes_all and one.state not in _UNFINISHED])
+        found += _of_deletion([one for one in mirrors if deletes_all or one.incomplete], links)
+        found += of_detach([one for one in mirrors if not deletes_all and not one.incomplete])
         found += _of_blocks(mirrors)
     return sorted(found, key=lambda consequence: not consequence.severe)
 
@@ -139,13 +136,8 @@ def _of_deletion(mirrors: Mirrors, links: Links) -> Iterator[v1.Consequence]:
         text = f"{_topic_of(mirrors[0])} will be deleted with its data."
     else:
         text = f"The topics of {len(mirrors):,} mirror topics will be deleted with their data."
-    if unfinished := [mirror for mirror in mirrors if mirror.state in _UNFINISHED]:
-        names = {v1.MirrorTopicState.Name(mirror.state).removeprefix("MIRROR_TOPIC_STATE_") for mirror in unfinished}
-        states, some = " or ".join(sorted(names)), some_of([mirror.name for mirror in unfinished])
-        if len(unfinished) == 1:
-            text += f" {some} is {states}, so it is not a complete copy of its source."
-        else:
-            text += f" {some} are {states}, so they are not complete copies of their sources."
+    if incomplete := [mirror.name for mirror in mirrors if mirror.incomplete]:
+        text += f" The first copy of {some_of(incomplete)} is not complete."
     yield _severe("TOPIC_DELETED", text)
     yield from _only_copies(mirrors)
     if again := _selected(links, mirrors):

@@ -15,6 +15,7 @@ from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, mi
 from clusterlink_engine.model.resources import Direction, Failure, MirrorTopic, Phase, Stop, Terms, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
+from clusterlink_engine.model.transitions import is_incomplete
 from clusterlink_engine.replication.status import Blocker, PartitionStatus, silence_of
 from clusterlink_engine.wire.records.contents import Record
 from clusterlink_proto import v1
@@ -203,6 +204,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         automatic=stored.automatic,
         direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{stored.direction}"),
         producers_blocked=bool(stored.producer_block),
+        incomplete=is_incomplete(stored),
     )
     if (chosen := stored.stopping.terms) != Terms():
         message.stop_options.quiet_for_ms = chosen.quiet_ms

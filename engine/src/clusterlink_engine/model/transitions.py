@@ -171,7 +171,7 @@ def _is_remote(mirror: MirrorTopic) -> bool:
     return mirror.direction is Direction.LOCAL_TO_REMOTE
 
 
-def _has_fillers(mirror: MirrorTopic) -> bool:
+def is_incomplete(mirror: MirrorTopic) -> bool:
     """Return whether the topic is not a copy of its source yet, so that consumers must not see it."""
     former = mirror.before if mirror.phase is DELETING and mirror.before is not None else mirror
     return former.phase in (CREATING, SEEDING)
@@ -296,7 +296,7 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
     ),
     # A mirror on the remote cluster can always be kept, because that cluster may be gone permanently.
     Command.KEEP_TOPIC: _removal(
-        If(_is_remote, DETACHING, If(_has_fillers, DELETING, DETACHING)),
+        If(_is_remote, DETACHING, If(is_incomplete, DELETING, DETACHING)),
         stopped=DETACHING,
         stopping=If(_is_remote, DETACHING, _STOPPING),
     ),

@@ -181,17 +181,15 @@ def test_warnings_are_shown_and_cleared(engine: FakeEngine, capsys: pytest.Captu
     assert (topic.state, list(topic.warnings)) == (v1.MIRROR_TOPIC_STATE_ACTIVE, [])
 
 
-@pytest.mark.parametrize("state", ["CREATING", "SEEDING"])
+@pytest.mark.parametrize("state", ["CREATING", "SEEDING", "PAUSED"])
 def test_one_that_is_not_finished_takes_its_topic_along_only_if_the_operator_agrees(
     engine: FakeEngine, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, state: str
 ) -> None:
     engine.topics["orders"].state = v1.MirrorTopicState.Value(f"MIRROR_TOPIC_STATE_{state}")
+    engine.topics["orders"].incomplete = True
     no_terminal(monkeypatch)
     assert run("mirror", "delete", "orders") == 2
-    assert (
-        f"will be deleted with its data. orders is {state}, so it is not a complete copy of its source."
-        in capsys.readouterr().err
-    )
+    assert "will be deleted with its data. The first copy of orders is not complete." in capsys.readouterr().err
     assert not engine.disposals
     assert run("mirror", "delete", "orders", "--yes") == 0
     assert engine.disposals == {"orders": v1.TOPIC_DISPOSAL_KEEP_TOPIC}

@@ -9,7 +9,8 @@ from clusterlink_proto import v1
 from clusterlink_provider.engine_client import try_read
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources.mirror_topic.destroy_plan import BLOCK_ADVICE, UNFINISHED
+from clusterlink_provider.resources.mirror_topic.convert import is_incomplete
+from clusterlink_provider.resources.mirror_topic.destroy_plan import BLOCK_ADVICE
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import counted, some_of
 
@@ -54,9 +55,9 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
 
 
 def _warn_of_detach(context: PlanContext[Session], link: str, topics: Sequence[v1.MirrorTopic]) -> None:
-    unfinished = [topic.name for topic in topics if topic.state in UNFINISHED]
+    unfinished = [topic.name for topic in topics if is_incomplete(topic)]
     deleted = (
-        f" Topics that are still CREATING or SEEDING are deleted instead: {some_of(unfinished)}." if unfinished else ""
+        f" Topics whose first copy is incomplete are deleted instead: {some_of(unfinished)}." if unfinished else ""
     )
     context.diagnostics.warning(
         "Automatic mirror topics will be detached",

@@ -10,9 +10,6 @@ from clusterlink_provider.resources.mirror_topic import convert
 from clusterlink_provider.resources.mirror_topic.convert import FINAL, REVERSED
 from clusterlink_provider.resources.session import Session
 
-# In these states, deleting a mirror topic always deletes its topic, which is incomplete.
-UNFINISHED: Final = frozenset({v1.MIRROR_TOPIC_STATE_CREATING, v1.MIRROR_TOPIC_STATE_SEEDING})
-
 BLOCK_ADVICE: Final = (
     "The block stays after the destroy, and the engine cannot lift it then. To lift it first, apply block_producers = false, "
     "or run `clusterlink mirror unblock-producers`."
@@ -58,11 +55,11 @@ def _check_kept_topic(context: PlanContext[Session], prior: Object, topic: str) 
     found = None if session is None else try_read(lambda: session.read_mirror_topic(prior["name"], prior["link"]))
     if found is None or found.state == v1.MIRROR_TOPIC_STATE_STOPPED:
         return
-    if found.state in UNFINISHED:
+    if convert.is_incomplete(found):
         context.diagnostics.warning(
             "Unfinished topic will be deleted",
-            f"{prior['id']} is {convert.state_of(found)}, so its topic is not yet a copy of its source. Destroy deletes such a "
-            'topic, although on_destroy = "KEEP_TOPIC". To keep it, wait until it is ACTIVE.',
+            f"{prior['id']} is {convert.state_of(found)}, and its topic is not yet a copy of its source. Destroy deletes such "
+            'a topic, although on_destroy = "KEEP_TOPIC". To keep it, wait until it is ACTIVE.',
         )
     elif not found.retention_ms:
         context.diagnostics.warning(

@@ -1709,6 +1709,7 @@ class MirrorTopic(google.protobuf.message.Message):
     CONSEQUENCES_FIELD_NUMBER: builtins.int
     RETENTION_MS_FIELD_NUMBER: builtins.int
     FORMER_SOURCE_FIELD_NUMBER: builtins.int
+    INCOMPLETE_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -1749,6 +1750,10 @@ class MirrorTopic(google.protobuf.message.Message):
     retention_ms: builtins.int
     """Time in milliseconds for which the topic on the local cluster keeps records, whatever its source
     does; -1 for no limit. 0 means that it deletes records when its source does.
+    """
+    incomplete: builtins.bool
+    """Whether the first copy is incomplete, so that the topic is deleted even with KEEP_TOPIC. A state such
+    as PAUSED or FAILED can hide that. Output only.
     """
     @property
     def config(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
@@ -1844,9 +1849,11 @@ class MirrorTopic(google.protobuf.message.Message):
         consequences: collections.abc.Iterable[global___Consequence] | None = ...,
         retention_ms: builtins.int = ...,
         former_source: global___FormerSource | None = ...,
+        incomplete: builtins.bool | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["former_source", b"former_source", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_incomplete", b"_incomplete"]) -> typing.Literal["incomplete"] | None: ...
 
 global___MirrorTopic = MirrorTopic
 
