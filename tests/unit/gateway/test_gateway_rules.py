@@ -124,6 +124,11 @@ def test_brokers_of_another_cluster_are_never_used():
     assert not route.active_brokers
 
 
+def test_a_cluster_id_that_has_swallowed_other_fields_is_not_quoted():
+    with pytest.raises(RefusalError, match='belongs to another cluster, not to "second"'):
+        Talk(route_with(), MetadataRequest(), 12).respond(_metadata("third\0\fconfidential"))
+
+
 @pytest.mark.parametrize(("node", "shown"), [(1, (0, "gateway", 9193)), (2, (Code.COORDINATOR_NOT_AVAILABLE, "", -1))])
 @pytest.mark.parametrize("version", [2, 4])
 def test_no_real_address_of_a_coordinator_is_shown(version, node, shown):

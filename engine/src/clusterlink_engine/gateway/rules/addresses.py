@@ -4,6 +4,7 @@ With a real address, a client would go past the gateway. With a new topic id, so
 epoch below the one that they know, they stall or read a topic again.
 """
 
+import re
 import struct
 from collections.abc import Generator, Iterable
 from typing import Any
@@ -15,10 +16,11 @@ from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Frame, RefusalError, Request, Send
 from clusterlink_engine.gateway.route import RouteView
-from clusterlink_engine.printable import printable
 from clusterlink_engine.wire.error_codes import Code
 
 NO_EPOCH = -1
+
+_CLUSTER_ID = re.compile(r"[\w.-]{1,64}", re.ASCII)
 
 _TOPIC_IDS_SINCE = 10
 _CLUSTER_ID_SINCE = 2
@@ -42,9 +44,11 @@ def find_brokers(route: RouteView) -> Generator[Send, Frame, None]:
 def _learn(route: RouteView, cluster_id: str | None, brokers: Iterable[Any]) -> None:
     expected = route.orders.active_cluster_id
     if expected and cluster_id != expected:
+        # A damaged length makes other fields a part of the id, and they must not reach the log.
+        other = f'the cluster "{cluster_id}"' if _CLUSTER_ID.fullmatch(cluster_id or "") else "another cluster"
         raise RefusalError(
-            f'its broker belongs to the cluster "{printable(str(cluster_id))}", not to "{expected}"; correct the '
-            "bootstrap servers in the settings of the gateway"
+            f'its broker belongs to {other}, not to "{expected}"; correct the bootstrap servers in the settings of '
+            "the gateway"
         )
     route.active_brokers.update({broker.node_id: (broker.host, broker.port) for broker in brokers})
 
