@@ -21,6 +21,7 @@ import json
 import time
 from base64 import urlsafe_b64decode
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +35,7 @@ from clusterlink_engine.model import events
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
 from tests.support import cutover, groups, topics
+from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -45,6 +47,9 @@ _RECORDED = Path(__file__).with_name("state_version_6.json")
 _WITH_ROUTE = Path(__file__).with_name("state_version_10.json")
 _PREFIX = "upgraded-"
 _SECONDS = 60.0
+
+# The recorded topics had no settings against a destination's defaults, because theirs were Kafka's.
+_KEEPING = replace(DESTINATION, settings={})
 
 # Where each mirror topic ends without any command. Those that were being deleted or detached are forgotten.
 _HERE = ("creating", "created", "seeding", "seeded", "active", "clearing", "cleared", "releasing")
@@ -113,7 +118,9 @@ def test_every_mirror_topic_of_version_6_ends_where_it_should(
     settings = {"log.flush.start.offset.checkpoint.interval.ms": 1000}
     recorded = json.loads(_RECORDED.read_text())
     user = recorded["records"]["link/secured"]["value"]["remote"]["sasl"]["username"]
-    source, destination = (start_cluster(users={user: "s"}, settings=settings) for _ in range(2))
+    source, destination = (
+        start_cluster(users={user: "s"}, settings=settings, past=past) for past in (SOURCE, _KEEPING)
+    )
     now = _repeat(source, recorded["source"]) | _repeat(destination, recorded["destination"])
     now[recorded["source"]["sasl_servers"]] = source.sasl_bootstrap_servers
     here = destination.bootstrap_servers
@@ -164,7 +171,7 @@ def test_the_route_of_version_10_is_served_and_switches_over(
 ) -> None:
     recorded, topic = json.loads(_WITH_ROUTE.read_text()), "kept-orders"
     route = recorded["records"]["route/apps"]["value"]
-    source, destination = start_cluster(), start_cluster()
+    source, destination = start_cluster(), start_cluster(past=_KEEPING)
     written_at = int(time.time() - _SECONDS) * 1000  # One mirror topic has a retention of its own.
     now = _repeat(source, recorded["source"], written_at) | _repeat(destination, recorded["destination"], written_at)
     port = ports.free_ports(4).start  # For the bootstrap, the recorded broker id, and those of both clusters.
