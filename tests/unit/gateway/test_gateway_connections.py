@@ -136,7 +136,8 @@ async def test_a_fetch_response_is_streamed_without_its_epochs():
 @_runs
 async def test_a_malformed_fetch_response_closes_the_connection():
     async with _scene() as scene:
-        scene.fetched = _fetched(bytes(100))
+        body = _fetched(batch(5))[4:-10]
+        scene.fetched = len(body).to_bytes(4) + body
         reader, _ = await scene.client(frame_of(fetch.FetchRequest(), 12))
         assert await _read(reader) is None
         assert reader.at_eof()

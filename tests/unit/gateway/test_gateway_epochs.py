@@ -127,11 +127,15 @@ def test_a_response_that_is_too_short_or_too_long_is_refused(version):
             _rewritten(version, len(wrong).to_bytes(4) + wrong)
 
 
-@pytest.mark.parametrize(("length", "magic"), [(-12, 2), (48, 2), (13, 1), (100, 3), (100, -1)])
-def test_an_impossible_batch_is_refused(length, magic):
-    records = struct.pack(">qiib", 0, length, _EPOCH, magic) + bytes(200)
-    with pytest.raises(ValueError, match="a batch has"):
-        _rewritten(12, _frame(12, [_partition(records, _EPOCH)]))
+@pytest.mark.parametrize(("length", "magic"), [(0, 0), (-12, 2), (48, 2), (13, 1), (100, 3), (100, -1)])
+@pytest.mark.parametrize("version", [4, 12])
+def test_only_the_rest_of_its_partition_passes_unchanged_after_a_damaged_batch(version, length, magic):
+    rest = struct.pack(">qiib", 0, length, _EPOCH, magic) + bytes(44) + _batch(2, _EPOCH)
+    sent, expected = (
+        _frame(version, [_partition(_batch(2, epoch) + rest, epoch), _partition(_batch(2, epoch), epoch)])
+        for epoch in (_EPOCH, -1)
+    )
+    assert _rewritten(version, sent) == _rewritten(version, sent, range(len(sent))) == expected
 
 
 @settings(max_examples=300, derandomize=True)
@@ -143,6 +147,8 @@ def test_a_damaged_response_is_refused_or_passes_whole(version, data):
         frame[place] = byte
     with suppress(ValueError):
         assert len(_rewritten(version, frame, data.draw(st.lists(places)))) == len(frame)
+    with suppress(ValueError):
+        assert len(_rewritten(version, frame, range(len(frame)))) == len(frame)
 
 
 @pytest.mark.parametrize("version", range(4, APIS[offsets.ListOffsetsRequest.API_KEY].highest + 1))

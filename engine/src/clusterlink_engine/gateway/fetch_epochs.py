@@ -106,7 +106,9 @@ class FetchEpochs:
                 if magic == _FORMAT and length >= _MIN_LENGTH:
                     data[at : at + 4] = _NO_EPOCH
                 elif magic not in _OLD_FORMATS or length < _MIN_OLD_LENGTH:
-                    raise ValueError("a batch has an unknown format or an impossible length")
+                    # The next batch cannot be found. The client reports the damage, and reads its other partitions.
+                    self._at = end
+                    return
                 at += length
             self._at, left = min(at, end), max(end - at, 0)
         # A batch that is cut off before its format is taken to be like the one before. Clients discard it.
