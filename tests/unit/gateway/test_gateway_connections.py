@@ -123,7 +123,8 @@ def _fetched(records):
 
 @_runs
 async def test_a_fetch_response_is_streamed_without_its_epochs():
-    sent, expected = (_fetched(batch(5, leader_epoch=epoch) * 20_000) for epoch in (3, -1))
+    """The client names no software, so it sees epoch 0."""
+    sent, expected = (_fetched(batch(5, leader_epoch=epoch) * 20_000) for epoch in (3, 0))
     async with _scene() as scene:
         scene.fetched = sent[:-100]
         reader, _ = await scene.client(frame_of(fetch.FetchRequest(), 12))

@@ -9,10 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from kafka.protocol.api_key import ApiKey
 from kafka.protocol.consumer import group, offsets
-from kafka.protocol.consumer.fetch import FetchResponse
+from kafka.protocol.consumer.fetch import FetchRequest, FetchResponse
 from kafka.protocol.schemas import load_json
 from kafka.record import MemoryRecords, MemoryRecordsBuilder
 
+from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.fetch_epochs import FetchEpochs
 from clusterlink_engine.gateway.rules.requests import APIS
 from tests.support.gateway import Talk, frame_of, route_with
@@ -107,6 +108,27 @@ def test_the_last_batch_may_be_cut_off_anywhere(version, magic, before):
     for size in range(len(_batch(magic, 0))):
         sent = frame(_EPOCH, size)
         assert _rewritten(version, sent) == _rewritten(version, sent, range(len(sent))) == frame(-1, size)
+
+
+@pytest.mark.parametrize(
+    ("software", "shown"),
+    [
+        ("kgo v1.20.5", 0),
+        ("kgo v1.20.6", 0),
+        ("kgo unknown", 0),
+        ("", 0),
+        ("apache-kafka-java 4.4.0", -1),
+        ("confluent-kafka-python 2.16.0-rdkafka-2.16.0", -1),
+    ],
+)
+def test_franz_go_sees_epoch_0_in_batches_on_connections_with_and_without_its_name(software, shown):
+    def frame(in_batches, in_tags):
+        return _frame(12, [_partition((_batch(2, in_batches) * 3)[:-62], in_tags)])
+
+    client = Client("10.0.0.1")
+    client.software = software
+    talk = Talk(route_with(), FetchRequest(), 12, client)
+    assert talk.step.rewrite(frame(_EPOCH, _EPOCH)) == frame(shown, -1)
 
 
 def test_unknown_tagged_fields_pass():

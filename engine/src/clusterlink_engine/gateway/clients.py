@@ -57,6 +57,14 @@ class Client:
         """Whether the client needs the precautions for librdkafka, whose wrappers choose any name."""
         return not self.software.startswith((_JAVA, _FRANZ_GO))
 
+    @property
+    def may_be_franz_go(self) -> bool:
+        """Whether the client needs the precautions for franz-go.
+
+        Older versions name their software only on their first connection to a broker, so their version is often unknown.
+        """
+        return not self.software or self.software.startswith(_FRANZ_GO)
+
     def uses_group(self, group: str, member_id: str) -> None:
         """Register a group, and the member id if there is one."""
         self.members[group] = member_id or self.members.get(group, "")

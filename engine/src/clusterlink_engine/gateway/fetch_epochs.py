@@ -3,7 +3,7 @@
 librdkafka takes the epoch of its position from the last batch, and commits only a position above the committed one. It
 compares epochs first, so it would stop committing at a cluster with lower epochs.
 
-Epochs are overwritten with -1, so no size changes. The checksum of a batch does not cover its epoch.
+Epochs are overwritten with a constant, so no size changes. The checksum of a batch does not cover its epoch.
 """
 
 import struct
@@ -38,7 +38,8 @@ class FetchEpochs:
     also beyond the current chunk.
     """
 
-    def __init__(self, version: int) -> None:
+    def __init__(self, version: int, batch_epoch: int = -1) -> None:
+        self._batch_epoch = _INT32.pack(batch_epoch)
         self._version = version
         self._is_flexible = version >= FLEXIBLE_SINCE
         self._data = bytearray()  # Bytes that have not been returned yet.
@@ -94,7 +95,7 @@ class FetchEpochs:
         """Rewrite `left` bytes of batches. A broker cuts the last batch off at any byte."""
         if self._at + left > self._end:
             raise ValueError("the records end after the response")
-        magic, unpack = _FORMAT, _BATCH.unpack_from
+        magic, unpack, epoch = _FORMAT, _BATCH.unpack_from, self._batch_epoch
         while left >= _BATCH.size:
             yield from self._wait(_BATCH.size)
             data, at = self._data, self._at
@@ -104,7 +105,7 @@ class FetchEpochs:
                 length, magic = unpack(data, at)
                 at += PREFIX_BYTES
                 if magic == _FORMAT and length >= _MIN_LENGTH:
-                    data[at : at + 4] = _NO_EPOCH
+                    data[at : at + 4] = epoch
                 elif magic not in _OLD_FORMATS or length < _MIN_OLD_LENGTH:
                     # The next batch cannot be found. The client reports the damage, and reads its other partitions.
                     self._at = end
@@ -112,7 +113,7 @@ class FetchEpochs:
                 at += length
             self._at, left = min(at, end), max(end - at, 0)
         # A batch that is cut off before its format is taken to be like the one before. Clients discard it.
-        yield from self._overwrite(left, PREFIX_BYTES if magic == _FORMAT else left)
+        yield from self._overwrite(left, PREFIX_BYTES if magic == _FORMAT else left, epoch)
 
     def _tags(self, *, has_epochs: bool = False) -> _Parsing:
         for _ in range((yield from self._varint()) if self._is_flexible else 0):
@@ -120,12 +121,12 @@ class FetchEpochs:
             size = yield from self._varint()
             yield from self._overwrite(size, _EPOCH_IN_TAG.get(tag, size) if has_epochs else size)
 
-    def _overwrite(self, size: int, epoch_at: int) -> _Parsing:
+    def _overwrite(self, size: int, epoch_at: int, epoch: bytes = _NO_EPOCH) -> _Parsing:
         """Pass `size` bytes, and overwrite as much of an epoch as they have from `epoch_at` on."""
         if epoch_at < size:
-            present = min(size - epoch_at, len(_NO_EPOCH))
+            present = min(size - epoch_at, len(epoch))
             yield from self._wait(epoch_at + present)
-            self._data[self._at + epoch_at : self._at + epoch_at + present] = _NO_EPOCH[:present]
+            self._data[self._at + epoch_at : self._at + epoch_at + present] = epoch[:present]
         self._at += size
 
     def _skip(self, layout: struct.Struct, each: int = 1) -> _Parsing:

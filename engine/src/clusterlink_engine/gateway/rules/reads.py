@@ -49,7 +49,10 @@ def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
                 reader.tags()
         if is_flexible:
             reader.tags()
-    yield Send(request.frame, reply=Reply.RELAY, rewrite=FetchEpochs(request.version).rewrite)
+    # franz-go up to 1.20.5 starts a partition without a committed offset at epoch 0, and ignores marks below that. Later
+    # versions get 0 too, because the epoch must not fall between a connection without a name and one with a name.
+    batch_epoch = 0 if client.may_be_franz_go else NO_EPOCH
+    yield Send(request.frame, reply=Reply.RELAY, rewrite=FetchEpochs(request.version, batch_epoch).rewrite)
     client.read_topics.update(topics)
     return None
 
