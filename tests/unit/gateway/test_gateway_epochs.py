@@ -14,7 +14,7 @@ from kafka.protocol.schemas import load_json
 from kafka.record import MemoryRecords, MemoryRecordsBuilder
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.fetch_epochs import FetchEpochs
+from clusterlink_engine.gateway.response_epochs import FetchEpochs
 from clusterlink_engine.gateway.rules.requests import APIS
 from tests.support.gateway import Talk, frame_of, route_with
 
@@ -173,6 +173,12 @@ def test_a_damaged_response_is_refused_or_passes_whole(version, data):
         assert len(_rewritten(version, frame, range(len(frame)))) == len(frame)
 
 
+def _assert_relayed(request, version, sent, expected):
+    for size in (1, len(sent)):
+        rewrite = Talk(route_with(), request, version).step.rewrite
+        assert b"".join(rewrite(sent[at : at + size]) for at in range(0, len(sent), size)) == expected
+
+
 @pytest.mark.parametrize("version", range(4, APIS[offsets.ListOffsetsRequest.API_KEY].highest + 1))
 def test_listed_offsets_lose_their_epochs_and_nothing_else(version):
     def listed(epoch):
@@ -180,8 +186,9 @@ def test_listed_offsets_lose_their_epochs_and_nothing_else(version):
         partitions = [topic.ListOffsetsPartitionResponse(offset=5, timestamp=6, leader_epoch=epoch)] * 2
         return offsets.ListOffsetsResponse(topics=[topic(name=name, partitions=partitions) for name in "tu"])
 
-    talk = Talk(route_with(), offsets.ListOffsetsRequest(), version)
-    assert talk.respond(listed(_EPOCH)).response == frame_of(listed(-1), version)
+    _assert_relayed(
+        offsets.ListOffsetsRequest(), version, *(frame_of(listed(epoch), version) for epoch in (_EPOCH, -1))
+    )
 
 
 @pytest.mark.parametrize("version", range(5, APIS[group.OffsetFetchRequest.API_KEY].highest + 1))
@@ -189,15 +196,18 @@ def test_committed_offsets_lose_their_epochs_and_nothing_else(version):
     def committed(epoch):
         kind = group.OffsetFetchResponse
         old, new = kind.OffsetFetchResponseTopic, kind.OffsetFetchResponseGroup.OffsetFetchResponseTopics
-        rows = [{"committed_offset": 5, "committed_leader_epoch": epoch, "metadata": text} for text in (None, "", "m")]
+        rows = [
+            {"committed_offset": 5, "committed_leader_epoch": epoch, "metadata": text} for text in (None, "", "meta")
+        ]
         topics = [new(name="t", partitions=[new.OffsetFetchResponsePartitions(**row) for row in rows])]
         return kind(
             topics=[old(name="t", partitions=[old.OffsetFetchResponsePartition(**row) for row in rows])],
             groups=[kind.OffsetFetchResponseGroup(group_id=name, topics=topics) for name in "gh"],
         )
 
-    talk = Talk(route_with(), group.OffsetFetchRequest(), version)
-    assert talk.respond(committed(_EPOCH)).response == frame_of(committed(-1), version)
+    # The metadata is not UTF-8, because the gateway must not depend on it.
+    frames = (frame_of(committed(epoch), version).replace(b"meta", b"\xc3\x28\xfe\xfe") for epoch in (_EPOCH, -1))
+    _assert_relayed(group.OffsetFetchRequest(), version, *frames)
 
 
 def _epochs(fields, highest, path):

@@ -15,17 +15,18 @@ from kafka.protocol.consumer.group import (
 
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
+from clusterlink_engine.gateway.response_epochs import OffsetFetchEpochs
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.addresses import NO_EPOCH
 from clusterlink_engine.wire.error_codes import Code
 
-_GROUP_ERRORS_SINCE, _EPOCHS_SINCE, _SEVERAL_GROUPS_SINCE, _MEMBERS_IN_FETCH_SINCE = 2, 5, 8, 9
+_GROUP_ERRORS_SINCE, _EPOCHS_SINCE, _MEMBERS_IN_FETCH_SINCE = 2, 5, 9
 _NO_COORDINATOR = (Code.NOT_COORDINATOR, Code.COORDINATOR_NOT_AVAILABLE, Code.COORDINATOR_LOAD_IN_PROGRESS)
 
 
-def remove_epochs(offsets: Any) -> None:
-    """Remove the leader epochs from offsets of a group that are committed or fetched."""
-    for topic in offsets.topics:
+def remove_epochs(commit: Any) -> None:
+    """Remove the leader epochs from a request that commits offsets."""
+    for topic in commit.topics:
         for partition in topic.partitions:
             partition.committed_leader_epoch = NO_EPOCH
 
@@ -110,10 +111,6 @@ def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
             if route.handover_of(group.group_id, group.member_id) is not None:
                 group.member_id, group.member_epoch = None, -1
         frame = request.with_body(message)
-    if request.version < _EPOCHS_SINCE:
-        yield Send(frame, reply=Reply.RELAY)
-        return None
-    response = request.decode_response(OffsetFetchResponse, (yield Send(frame)))
-    for offsets in response.groups if request.version >= _SEVERAL_GROUPS_SINCE else [response]:
-        remove_epochs(offsets)
-    return request.response(response)
+    rewrite = OffsetFetchEpochs(request.version).rewrite if request.version >= _EPOCHS_SINCE else None
+    yield Send(frame, reply=Reply.RELAY, rewrite=rewrite)
+    return None

@@ -7,11 +7,11 @@ positions on a cluster with lower epochs.
 import struct
 from functools import cache
 
-from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
+from kafka.protocol.consumer.offsets import ListOffsetsRequest
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
 from clusterlink_engine.gateway.exchange import Exchange, Reply, Request, Send
-from clusterlink_engine.gateway.fetch_epochs import FLEXIBLE_SINCE, FetchEpochs
+from clusterlink_engine.gateway.response_epochs import FLEXIBLE_FETCH_SINCE, FetchEpochs, ListOffsetsEpochs
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.addresses import NO_EPOCH
 
@@ -26,13 +26,13 @@ _LISTED_EPOCHS_SINCE = 4
 def _layout(version: int) -> tuple[int, int, tuple[int, ...]]:
     """Return the bytes of a Fetch request before its topics, those of a partition, and the places of its epochs."""
     head = 17 + 8 * (version >= 7)  # Sessions came with version 7.
-    epochs = (4, 16) if version >= FLEXIBLE_SINCE else (4,) if version >= 9 else ()
+    epochs = (4, 16) if version >= FLEXIBLE_FETCH_SINCE else (4,) if version >= 9 else ()
     return head, 16 + 8 * (version >= 5) + _EPOCH.size * len(epochs), epochs
 
 
 def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
     """Change Fetch in place. Its response is streamed."""
-    is_flexible = request.version >= FLEXIBLE_SINCE
+    is_flexible = request.version >= FLEXIBLE_FETCH_SINCE
     reader = request.begin_body(is_flexible=is_flexible)
     array, text = (reader.array, reader.text) if is_flexible else (reader.old_array, reader.old_text)
     head, size, epochs = _layout(request.version)
@@ -63,11 +63,6 @@ def list_offsets(request: Request, _: RouteView, _client: Client) -> Exchange:
     for topic in asked.topics:
         for partition in topic.partitions:
             partition.current_leader_epoch = NO_EPOCH
-    if request.version < _LISTED_EPOCHS_SINCE:
-        yield Send(request.with_body(asked), reply=Reply.RELAY)
-        return None
-    response = request.decode_response(ListOffsetsResponse, (yield Send(request.with_body(asked))))
-    for topic in response.topics:
-        for partition in topic.partitions:
-            partition.leader_epoch = NO_EPOCH
-    return request.response(response)
+    rewrite = ListOffsetsEpochs(request.version).rewrite if request.version >= _LISTED_EPOCHS_SINCE else None
+    yield Send(request.with_body(asked), reply=Reply.RELAY, rewrite=rewrite)
+    return None
