@@ -143,7 +143,7 @@ def module_build_requirements() -> list[str]:
 class CustomBuildHook(BuildHookInterface[Any]):
     """Creates a wheel for this platform if code could be compiled, otherwise one for all platforms."""
 
-    _modules: tempfile.TemporaryDirectory[str] | None = None
+    _compiled: tempfile.TemporaryDirectory[str] | None = None
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Compile the record code and the modules, as far as they are wanted and possible."""
@@ -155,13 +155,16 @@ class CustomBuildHook(BuildHookInterface[Any]):
                 "CLUSTERLINK_BUILD=mypyc cannot be used for an editable installation, because changes of compiled "
                 "modules would have no effect. Remove it, or build a wheel."
             )
-        TARGET.unlink(missing_ok=True)
+        is_editable = version == "editable"
+        if is_editable:
+            TARGET.unlink(missing_ok=True)
         if wanted == "pure":
             return
         try:
-            self._add_record_code(build_data)
+            self._add_record_code(build_data, is_editable=is_editable)
         except Exception as error:  # An installation must survive every kind of failure.
-            TARGET.unlink(missing_ok=True)  # A compiler that was killed can leave a part of it.
+            if is_editable:
+                TARGET.unlink(missing_ok=True)  # A compiler that was killed can leave a part of it.
             if wanted:
                 self.app.abort(
                     f"Cannot compile the record code: {error}. Install a C compiler and the headers of Python, or remove "
@@ -171,7 +174,7 @@ class CustomBuildHook(BuildHookInterface[Any]):
                 f"Cannot compile the record code, so the engine will use slower Python code: {error}"
             )
             return
-        if wanted == "compiled" or version == "editable":
+        if wanted == "compiled" or is_editable:
             return
         try:
             self._add_modules(build_data)
@@ -183,20 +186,28 @@ class CustomBuildHook(BuildHookInterface[Any]):
             )
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:  # noqa: ARG002 - interface
-        """Remove the compiled modules, which are in the wheel now."""
-        if self._modules is not None:
-            self._modules.cleanup()
+        """Remove the compiled code, which is in the wheel now."""
+        if self._compiled is not None:
+            self._compiled.cleanup()
 
-    def _add_record_code(self, build_data: dict[str, Any]) -> None:
-        compile_to(TARGET)  # In the source folder, where an editable installation looks for it.
+    def _output(self) -> Path:
+        """Return the directory for the compiled code of a wheel. It is temporary, because the sources may be read-only."""
+        self._compiled = self._compiled or tempfile.TemporaryDirectory(prefix="clusterlink-compiled-")
+        return Path(self._compiled.name)
+
+    def _add_record_code(self, build_data: dict[str, Any], *, is_editable: bool) -> None:
+        if is_editable:
+            compile_to(TARGET)  # In the source folder, where an editable installation looks for it.
+        else:
+            compiled = self._output() / TARGET.name
+            compile_to(compiled)
+            build_data["force_include"][str(compiled)] = TARGET.relative_to(_ENGINE / "src").as_posix()
         build_data["pure_python"] = False
         build_data["tag"] = f"{_MIN_PYTHON}-abi3-{_platform_tag()}"
-        build_data["artifacts"].append(TARGET.relative_to(self.root).as_posix())
 
     def _add_modules(self, build_data: dict[str, Any]) -> None:
         self.app.display_info("Compiling the modules of the engine. CLUSTERLINK_BUILD=compiled skips this step.")
-        self._modules = tempfile.TemporaryDirectory(prefix="clusterlink-modules-")
-        directory = Path(self._modules.name, "modules")
+        directory = self._output() / "modules"
         # The intermediate files are removed at once, because a full disk may be the reason for a failure.
         with tempfile.TemporaryDirectory(prefix="clusterlink-work-") as work:
             modules = compile_modules(directory, Path(work))
