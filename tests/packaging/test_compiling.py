@@ -171,6 +171,24 @@ def test_a_wheel_without_compiled_code_is_for_all(tmp_path: Path, environment: d
 
 
 @pytest.mark.needs("cc")
+@pytest.mark.parametrize(("wanted", "libraries"), [("compiled", [_RECORD_CODE]), ("pure", [])])
+def test_a_wheel_neither_changes_the_sources_nor_takes_their_record_code(
+    tmp_path: Path, wanted: str, libraries: list[str]
+) -> None:
+    """The sources may be read-only. Their times are compared, because permissions do not stop root."""
+    engine = _copy(tmp_path)
+    (tmp_path / ".gitignore").unlink()  # It would exclude the stale file too.
+    (engine / "src" / _RECORD_CODE).write_bytes(b"stale")
+    before = {path: path.stat().st_mtime_ns for path in engine.rglob("*")}
+    command = [sys.executable, "-B", "-c", "from build_backend import *; build_wheel('../wheels')"]
+    subprocess.run(command, check=True, cwd=engine, env={**os.environ, "CLUSTERLINK_BUILD": wanted})
+    assert {path: path.stat().st_mtime_ns for path in engine.rglob("*")} == before
+    (wheel,) = (tmp_path / "wheels").iterdir()
+    assert _libraries(wheel) == libraries
+    assert _version(wheel).endswith("record code: compiled" if libraries else "record code: not compiled")
+
+
+@pytest.mark.needs("cc")
 def test_an_editable_installation_neither_needs_nor_runs_mypyc(tmp_path: Path) -> None:
     hook = "print(get_requires_for_build_editable()); build_editable"
     wheel, printed = _wheel(tmp_path, hook, **_fake_mypyc(tmp_path))
@@ -315,7 +333,7 @@ def test_what_the_sanitizers_say(tmp_path: Path) -> None:
     """Every comparison with the Python code once more, each byte that is touched watched."""
     runtimes = [_runtime("libasan.so"), _runtime("libubsan.so")]
     if not all(runtimes):
-        pytest.skip("not applicable: the compiler has no sanitizers")
+        pytest.skip("the compiler has no sanitizers")
     target = tmp_path / "made.so"
     flags = ["-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all", "-fno-omit-frame-pointer"]
     result = _compile(target, *flags)

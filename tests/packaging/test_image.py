@@ -53,7 +53,7 @@ def _built(output: Path) -> Path:
 @pytest.fixture(scope="module")
 def image(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Image]:
     if not can_start():
-        pytest.skip("not applicable: starting a container needs root and the right to mount file systems")
+        pytest.skip("starting a container needs root and the right to mount file systems")
     directory = tmp_path_factory.mktemp("image")
     given = os.environ.get("CLUSTERLINK_TEST_IMAGE")
     yield Image(Path(given) if given else _built(directory / "dist"), directory / "root")
