@@ -184,4 +184,5 @@ def _new_socket(directory: str) -> str:
         if not is_listened_on(left):
             left.unlink(missing_ok=True)  # Left by a process that was killed.
     name = f"{os.getpid()}-{secrets.token_hex(4)}.sock"
+    # The path of a socket has a maximum length. Only digits of the process id are cut, so the random part keeps it unique.
     return f"{_SOCKET}{private / name[-room:]}"
