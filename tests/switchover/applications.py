@@ -12,9 +12,9 @@ from tests.support.programs import require
 from tests.switchover.history import Event, History
 
 PARTITIONS = 2
+FRANZ_GO, OLD_FRANZ_GO = "1.22.4", "1.20.5"
 
 _HERE = Path(__file__).parent
-_FRANZ_GO = "github.com/twmb/franz-go/pkg/kgo@v1.22.4"
 
 
 class Applications:
@@ -121,9 +121,10 @@ class Java(Applications):
 
 
 class FranzGo(Applications):
-    def __init__(self, roles, directory):
-        super().__init__("franz-go", roles, directory)
-        self._program = _built(_HERE / "franz" / "main.go", _FRANZ_GO)
+    def __init__(self, roles, directory, version=FRANZ_GO):
+        super().__init__("franz-go" if version == FRANZ_GO else f"franz-go-{version}", roles, directory)
+        tags = "classic" if version == OLD_FRANZ_GO else ""
+        self._program = _built(_HERE / "franz", f"github.com/twmb/franz-go/pkg/kgo@v{version}", tags)
 
     def _settings(self, role):
         return role.franz_go
@@ -132,15 +133,16 @@ class FranzGo(Applications):
         return self._run(self._program, *files)
 
 
-def _built(source, package):
-    """Return the program of a Go file. It is built once on each machine."""
+def _built(sources, package, tags):
+    """Return the program of a folder with Go files. It is built once on each machine."""
     go = require("go")
-    name = source.parent.name
-    directory = cache.directory() / f"{name}-{sha256(source.read_bytes() + package.encode()).hexdigest()[:12]}"
+    name = sources.name
+    code = b"".join(file.read_bytes() for file in sorted(sources.glob("*.go")))
+    directory = cache.directory() / f"{name}-{sha256(code + package.encode()).hexdigest()[:12]}"
     with cache.locked(name):
         if not (directory / name).exists():
             shutil.rmtree(directory, ignore_errors=True)
-            shutil.copytree(source.parent, directory)
-            for step in (["mod", "init", name], ["get", package], ["build", "-o", name, "."]):
+            shutil.copytree(sources, directory)
+            for step in (["mod", "init", name], ["get", package], ["build", f"-tags={tags}", "-o", name, "."]):
                 subprocess.run([go, *step], cwd=directory, check=True, timeout=600)
     return directory / name

@@ -68,6 +68,7 @@ STATIC = Role("static", Work.SUBSCRIBE, 2, is_static=True)
 KIP_848 = Role("kip848", Work.SUBSCRIBE, 2, settings=_CONSUMER_PROTOCOL)
 KIP_848_COPY = Role("kip848-copy", Work.COPY, settings=_CONSUMER_PROTOCOL)
 ASSIGN = Role("assign", Work.ASSIGN)
+MARKS = Role("marks", Work.SUBSCRIBE, 2, franz_go={"commits": "marks"})  # Only for franz-go.
 
 CLASSIC = (IDEMPOTENT, TRANSACTIONAL, COPY, EAGER, COOPERATIVE, STATIC, ASSIGN)
 ALL = (*CLASSIC, KIP_848, KIP_848_COPY)

@@ -159,10 +159,26 @@ func (m *member) copy() {
 
 // With its defaults, franz-go reads the records of its last poll again after any rebalance. These options prevent that.
 func (m *member) subscribe() {
+	if m.values["commits"] == "marks" {
+		m.subscribeWithMarks()
+		return
+	}
 	commit := func(ctx context.Context, client *kgo.Client, _ map[string][]int32) {
 		m.isFine(client.CommitUncommittedOffsets(ctx))
 	}
 	m.read(must(kgo.NewClient(m.groupOptions(kgo.BlockRebalanceOnPoll(), kgo.OnPartitionsRevoked(commit))...)))
+}
+
+// Only marked records are committed, also by the default handler for revoked partitions.
+func (m *member) subscribeWithMarks() {
+	client := must(kgo.NewClient(m.groupOptions(kgo.BlockRebalanceOnPoll(), kgo.AutoCommitMarks())...))
+	for {
+		for _, record := range m.poll(client) {
+			m.sayRecord("read", record)
+			client.MarkCommitRecords(record)
+		}
+		client.AllowRebalance()
+	}
 }
 
 func (m *member) assign() {
@@ -233,7 +249,7 @@ func (m *member) groupOptions(more ...kgo.Opt) []kgo.Opt {
 		options = append(options, kgo.Balancers(kgo.RangeBalancer()))
 	}
 	if m.values["group.protocol"] == "consumer" {
-		options = append(options, kgo.ServerSideBalancer())
+		options = append(options, consumerProtocol())
 	}
 	if id := m.values["group.instance.id"]; id != "" {
 		options = append(options, kgo.InstanceID(id))
