@@ -143,6 +143,15 @@ def test_a_promote_with_a_block_and_a_restore_that_saves(
     assert "Restore has nothing to do" in invoke(terraform, "truncate_and_restore").output
 
 
+def test_a_promote_waits_for_a_mirror_topic_that_is_seeded(
+    terraform: Terraform, client: EngineClient, engine: RealEngine
+) -> None:
+    engine.create_source_topic("new")
+    terraform.write(action("promote", together=True))
+    client.create_mirror_topic(v1.MirrorTopic(link="home", source_topic="new"), token="", seconds=60)
+    assert "3 of 3 mirror topics promoted" in invoke(terraform, "promote").output
+
+
 def test_the_loss_is_shown_before_the_question(terraform: Terraform, client: EngineClient) -> None:
     terraform.write(action("failover"))
     command = [terraform.binary, "apply", "-no-color", "-invoke=action.clusterlink_failover.it"]

@@ -8,6 +8,7 @@ import pytest
 from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineClient
 from clusterlink_provider.resources import failover
+from clusterlink_provider.resources.mirror_topic import stopping
 from tests.acceptance.terraform import Run, Terraform
 from tests.support.fake_engine import FakeEngine, Fault
 from tests.support.waiting import wait_until
@@ -48,18 +49,34 @@ def applied(terraform: Terraform, fake_engine: FakeEngine, monkeypatch: pytest.M
     return terraform
 
 
-def test_a_promote_waits_until_the_mirror_topic_is_seeded(applied: Terraform, fake_engine: FakeEngine) -> None:
+@pytest.mark.parametrize("end", ["seeded", "failed over", "deleted"])
+def test_a_promote_waits_while_the_mirror_topic_is_seeded(applied, fake_engine, monkeypatch, end) -> None:
+    monkeypatch.setattr(stopping, "_LOOK_SECONDS", 0.02)
     topic = fake_engine.topics["orders"]
     topic.state = v1.MIRROR_TOPIC_STATE_SEEDING
     applied.write(config(timeout="5m"))
     fake_engine.calls.clear()
     with ThreadPoolExecutor(1) as pool:
-        apply = pool.submit(applied.apply)
+        apply = pool.submit(applied.apply, check=False)
         wait_until(lambda: apply.done() or fake_engine.calls.count("GetMirrorTopic") > 20, 60, "apply to poll")
         assert not topic.stop
-        topic.state = v1.MIRROR_TOPIC_STATE_ACTIVE
-        apply.result()
-    assert topic.state == v1.MIRROR_TOPIC_STATE_STOPPED
+        if end == "seeded":
+            topic.state = v1.MIRROR_TOPIC_STATE_ACTIVE
+            assert not apply.result().diagnostics("error")
+            assert (topic.state, topic.stop) == (v1.MIRROR_TOPIC_STATE_STOPPED, v1.MIRROR_TOPIC_STOP_PROMOTE)
+        elif end == "failed over":
+            topic.stop, topic.state = v1.MIRROR_TOPIC_STOP_FAILOVER, v1.MIRROR_TOPIC_STATE_STOPPED
+            apply.result().error("permanently stopped", "FAILED_OVER")
+        else:
+            del fake_engine.topics["orders"]
+            apply.result().error("Mirror topic was deleted")
+
+
+def test_a_promote_is_not_sent_if_seeding_takes_too_long(applied: Terraform, fake_engine: FakeEngine) -> None:
+    fake_engine.topics["orders"].state = v1.MIRROR_TOPIC_STATE_SEEDING
+    applied.write(config())
+    applied.apply(check=False).error("not seeded yet", "timeouts.update")
+    assert not fake_engine.topics["orders"].stop
 
 
 def test_a_promote_that_waits_follows_the_configuration(applied: Terraform, fake_engine: FakeEngine) -> None:
@@ -140,8 +157,11 @@ def test_apply_ends_when_an_operator_cancels_the_promote(applied: Terraform, fak
     applied.finish(running).error("Another client has cancelled the promote")
 
 
-def test_a_plan_of_many_promotes_makes_few_calls_and_says_little(terraform: Terraform, fake_engine: FakeEngine) -> None:
-    count = 20
+@pytest.mark.slow_except("^20$")
+@pytest.mark.parametrize("count", [20, 300])
+def test_a_plan_of_many_promotes_makes_few_calls_and_says_little(
+    terraform: Terraform, fake_engine: FakeEngine, count: int
+) -> None:
     many = f"""{LINK}
 resource "clusterlink_mirror_topic" "o" {{
   count        = {count}

@@ -247,6 +247,13 @@ def test_a_topic_with_fillers_is_not_kept_because_its_deletion_takes_long(phase)
     assert transitions.outcome(deleting, Command.KEEP_TOPIC) is Phase.DELETING
 
 
+@pytest.mark.parametrize("direction", Direction)
+@pytest.mark.parametrize("phase", [Phase.CREATING, Phase.SEEDING, Phase.ACTIVE])
+def test_the_previews_know_whether_a_topic_is_kept(phase, direction):
+    mirror = mirror_topic(phase=phase, direction=direction, paused=True)
+    assert transitions.is_incomplete(mirror) == (transitions.outcome(mirror, Command.KEEP_TOPIC) is Phase.DELETING)
+
+
 @pytest.mark.parametrize("is_same", [True, False])
 def test_a_rebuild_keeps_a_restore_only_for_the_same_source_topic(is_same):
     rebuilt = transitions.rebuild(

@@ -32,7 +32,7 @@ def of_change(change: Change, mirrors: Mirrors, links: Links) -> list[v1.Consequ
     elif change.action is Action.DELETE:
         deletes_all = change.disposal is not TopicDisposal.KEEP_TOPIC
         found += _of_deletion([one for one in mirrors if deletes_all or one.incomplete], links)
-        found += of_detach([one for one in mirrors if not deletes_all and not one.incomplete])
+        found += [] if deletes_all else of_detach(mirrors)
         found += _of_blocks(mirrors)
     return sorted(found, key=lambda consequence: not consequence.severe)
 
@@ -51,7 +51,11 @@ def of_rebuild(mirror: v1.MirrorTopic, *, is_source_replaced: bool = False) -> l
 
 def of_detach(mirrors: Mirrors) -> list[v1.Consequence]:
     """Return what remains on the topics of mirror topics that are deleted without them."""
-    kept = [mirror for mirror in mirrors if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED and not _retains(mirror)]
+    kept = [
+        mirror
+        for mirror in mirrors
+        if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED and not (mirror.incomplete or _retains(mirror))
+    ]
     if not kept:
         return []
     what = f"{_topic_of(kept[0])} keeps its data" if len(kept) == 1 else f"{len(kept):,} topics keep their data"

@@ -171,10 +171,15 @@ def _is_remote(mirror: MirrorTopic) -> bool:
     return mirror.direction is Direction.LOCAL_TO_REMOTE
 
 
-def is_incomplete(mirror: MirrorTopic) -> bool:
+def _has_fillers(mirror: MirrorTopic) -> bool:
     """Return whether the topic is not a copy of its source yet, so that consumers must not see it."""
     former = mirror.before if mirror.phase is DELETING and mirror.before is not None else mirror
     return former.phase in (CREATING, SEEDING)
+
+
+def is_incomplete(mirror: MirrorTopic) -> bool:
+    """Return whether KEEP_TOPIC leaves no topic. A rebuild that is CLEARING may have deleted it already."""
+    return not _is_remote(mirror) and (mirror.phase is CLEARING or _has_fillers(mirror))
 
 
 def _can_take_back(mirror: MirrorTopic) -> bool:
@@ -296,7 +301,7 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
     ),
     # A mirror on the remote cluster can always be kept, because that cluster may be gone permanently.
     Command.KEEP_TOPIC: _removal(
-        If(_is_remote, DETACHING, If(is_incomplete, DELETING, DETACHING)),
+        If(_is_remote, DETACHING, If(_has_fillers, DELETING, DETACHING)),
         stopped=DETACHING,
         stopping=If(_is_remote, DETACHING, _STOPPING),
     ),

@@ -1,7 +1,6 @@
 """Waiting for a promote or failover, and the failover of all mirror topics of a link."""
 
 import time
-from collections.abc import Callable
 from typing import Final
 
 import grpc
@@ -19,17 +18,9 @@ _EMPTY: Final = (v1.MIRROR_TOPIC_STATE_CREATING, v1.MIRROR_TOPIC_STATE_PENDING_S
 
 
 def wait_until_stopped(session: Session, topic: v1.MirrorTopic, deadline: float) -> v1.MirrorTopic:
-    """Wait until a mirror topic is STOPPED or no longer being stopped. See `wait_while`."""
-    return wait_while(lambda now: not _is_stopped(now) and bool(now.stop), session, topic, deadline)
-
-
-def wait_while(
-    condition: Callable[[v1.MirrorTopic], bool], session: Session, topic: v1.MirrorTopic, deadline: float
-) -> v1.MirrorTopic:
-    """Poll a mirror topic until a condition is false, the deadline has passed, or the user asks to stop.
+    """Poll a mirror topic until it is STOPPED or no longer being stopped, the deadline has passed, or the user asks to stop.
 
     Args:
-        condition: Reason to keep waiting.
         session: Session with the engine.
         topic: Last known mirror topic.
         deadline: End of the wait, in the time of `time.monotonic`.
@@ -37,7 +28,7 @@ def wait_while(
     Returns:
         The mirror topic as it was last read.
     """
-    while condition(topic) and time.monotonic() < deadline:
+    while not _is_stopped(topic) and topic.stop and time.monotonic() < deadline:
         is_interrupted = session.client.wait(_LOOK_SECONDS)
         topic = session.client.get_mirror_topic(topic.name, topic.link) or topic
         if is_interrupted:

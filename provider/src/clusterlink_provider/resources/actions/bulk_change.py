@@ -12,6 +12,7 @@ from clusterlink_provider.framework.schema import Attribute
 from clusterlink_provider.resources import cutover_texts, stop_options
 from clusterlink_provider.resources.actions.mirror_changes import AT_ONCE, MirrorTopicAction, Preview, Start
 from clusterlink_provider.resources.actions.running import Run
+from clusterlink_provider.resources.mirror_topic.convert import STARTING
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import some_of
 
@@ -65,6 +66,11 @@ class OrderlyAction(BulkAction):
     """
 
     always_blocks: bool
+
+    def ready(self, topics: Sequence[v1.MirrorTopic], config: Object) -> Sequence[v1.MirrorTopic]:
+        """Wait for the first copy, because the engine refuses the operation until then."""
+        seeded = [topic for topic in topics if topic.state not in STARTING]
+        return [] if config.get("together") and len(seeded) < len(topics) else seeded
 
     def lacks_options(self, topic: v1.MirrorTopic, config: Object) -> bool:
         """Return whether the action has options to add. The engine does not show whether topics wait together."""

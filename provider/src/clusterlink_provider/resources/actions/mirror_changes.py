@@ -113,6 +113,10 @@ class MirrorTopicAction(WithoutRules, ABC):
         """Return whether an action without names includes a mirror topic."""
         return topic.state != v1.MIRROR_TOPIC_STATE_STOPPED
 
+    def ready(self, topics: Sequence[v1.MirrorTopic], config: Object) -> Sequence[v1.MirrorTopic]:  # noqa: ARG002
+        """Return the mirror topics for which the operation can start now. It waits for the others."""
+        return topics
+
     def lacks_options(self, topic: v1.MirrorTopic, config: Object) -> bool:  # noqa: ARG002 - for subclasses
         """Return whether an operation in progress has to be requested again, to give it the options of the action."""
         return False
@@ -280,9 +284,9 @@ class _Operation:
                 topic.name not in self._lost and self._action.lacks_options(topic, config)
             ):
                 to_do.append(topic)
-        if not to_do:
+        if not (ready := self._action.ready(to_do, config)):
             return
-        for start in self._action.start(self._run, to_do, config):
+        for start in self._action.start(self._run, ready, config):
             if start.report:
                 yield start.report
             if start.refusal:

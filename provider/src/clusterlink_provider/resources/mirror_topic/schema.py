@@ -106,8 +106,8 @@ SCHEMA = Schema(
         ),
         "on_destroy": Attribute(
             description="Effect of destroy on the topic. `KEEP_TOPIC` stops mirroring and keeps the topic with its data, "
-            "and with unlimited retention unless it was promoted or failed over; a topic that is still `CREATING` or "
-            "`SEEDING` is deleted, because it is not yet a copy of its source. `DELETE_TOPIC` deletes the topic, but refuses "
+            "and with unlimited retention unless it was promoted or failed over; if its first copy is incomplete, the "
+            "topic is deleted, even if the mirror topic is paused or has failed. `DELETE_TOPIC` deletes the topic, but refuses "
             "if it is `PROMOTED` or `FAILED_OVER`, because other clients may have written to it. `DELETE_TOPIC_WITH_DATA` "
             "deletes it even then. If the mirror topic was reversed, this concerns the topic on the remote cluster. Default "
             "`KEEP_TOPIC`. A change only updates Terraform's state.",

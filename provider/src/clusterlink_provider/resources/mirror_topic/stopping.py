@@ -9,7 +9,7 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext
 from clusterlink_provider.resources import cutover_texts, durations, stop_options
-from clusterlink_provider.resources.failover import wait_until_stopped, wait_while, waits_for
+from clusterlink_provider.resources.failover import wait_until_stopped, waits_for
 from clusterlink_provider.resources.mirror_topic import convert, last_applied, stop_history
 from clusterlink_provider.resources.mirror_topic.convert import FINAL
 from clusterlink_provider.resources.mirror_topic.schema import PROMOTE_TIMEOUT
@@ -20,6 +20,7 @@ RESTORE_ADVICE: Final = (
     "makes the other topic a mirror of it."
 )
 
+_LOOK_SECONDS: Final = 0.5
 _STOPS: Final = {status: stop for stop, status in convert.STOPS.items()}
 _STOPPED: Final = v1.MIRROR_TOPIC_STATE_STOPPED
 # The engine's error code if a promote has passed its point of no return.
@@ -43,9 +44,12 @@ def stop(context: ApplyContext[Session], session: Session, topic: v1.MirrorTopic
     # The state keeps the old options until the engine has the new ones, so that the next plan repeats a change that failed.
     base = {**planned, "promote": prior.get("promote")}
     context.state = convert.from_message(topic, base)
-    _require_possible(context, topic)
     seconds = time_limit(planned)
     deadline = time.monotonic() + seconds
+    if planned["status"] == "PROMOTED":
+        topic = _when_seeded(session, topic, seconds)
+        context.state = convert.from_message(topic, base)
+    _require_possible(context, topic)
     # Only options that Terraform has sent are taken back. Those of an operator stay.
     was_sent = prior.get("status") in FINAL or last_applied.is_unfinished(context.private)
     sent, wanted = (
@@ -53,9 +57,6 @@ def stop(context: ApplyContext[Session], session: Session, topic: v1.MirrorTopic
         stop_options.to_message(planned["promote"]),
     )
     removed = stop_options.names_of(sent) - stop_options.names_of(wanted)
-    if planned["status"] == "PROMOTED" and not topic.stop:
-        # The apply before this one has not waited for seeding, which every source topic needs once its retention has begun.
-        topic = wait_while(lambda now: now.state in convert.STARTING, session, topic, deadline)
     if topic.state != _STOPPED:
         last_applied.store_unfinished(context.private, True)
         topic = _begin(session, topic, planned, removed)
@@ -79,6 +80,31 @@ def stop(context: ApplyContext[Session], session: Session, topic: v1.MirrorTopic
         context.state = convert.from_message(topic, {**planned, "promote": prior.get("promote")})
         topic = session.client.unblock_producers(topic.name, topic.link, seconds=durations.timeout(planned, "update"))
     context.state = convert.from_message(topic, planned)
+
+
+def _when_seeded(session: Session, topic: v1.MirrorTopic, seconds: float) -> v1.MirrorTopic:
+    """Wait for the end of the first copy. The engine refuses a promote until then, and create does not wait for it.
+
+    Raises:
+        DiagnosticError: The time is over, the user has asked to stop, or another client has deleted the mirror topic.
+    """
+    name, deadline = f"{topic.link}/{topic.name}", time.monotonic() + seconds
+    while topic.state in convert.STARTING:
+        is_interrupted = session.client.wait(_LOOK_SECONDS)
+        if is_interrupted or time.monotonic() >= deadline:
+            when = "when apply was interrupted" if is_interrupted else f"after {seconds:g} s (timeouts.update)"
+            raise DiagnosticError.of(
+                "Mirror topic is not seeded yet",
+                f"{name} was still {convert.state_of(topic)} {when}, so it was not promoted. Apply again to wait longer.",
+                ("status",),
+            )
+        found = session.client.get_mirror_topic(topic.name, topic.link)
+        if found is None:
+            raise DiagnosticError.of(
+                "Mirror topic was deleted", f"Another client has deleted {name}. Plan again to see what is left to do."
+            )
+        topic = found
+    return topic
 
 
 def _require_possible(context: ApplyContext[Session], topic: v1.MirrorTopic) -> None:

@@ -351,8 +351,8 @@ class _TopicDisposalEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._
     DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
     TOPIC_DISPOSAL_UNSPECIFIED: _TopicDisposal.ValueType  # 0
     TOPIC_DISPOSAL_KEEP_TOPIC: _TopicDisposal.ValueType  # 1
-    """Keeps the topic with its data, and remembers where mirroring stopped. A topic that is CREATING
-    or SEEDING is deleted, because it is not yet a copy of its source.
+    """Keeps the topic with its data, and remembers where mirroring stopped. The topic of a mirror
+    topic that is `incomplete` is deleted, because it is not yet a copy of its source.
     """
     TOPIC_DISPOSAL_DELETE_TOPIC: _TopicDisposal.ValueType  # 2
     """Deletes the topic by its id. Refused for a STOPPED mirror topic, because other clients may have
@@ -365,8 +365,8 @@ class TopicDisposal(_TopicDisposal, metaclass=_TopicDisposalEnumTypeWrapper): ..
 
 TOPIC_DISPOSAL_UNSPECIFIED: TopicDisposal.ValueType  # 0
 TOPIC_DISPOSAL_KEEP_TOPIC: TopicDisposal.ValueType  # 1
-"""Keeps the topic with its data, and remembers where mirroring stopped. A topic that is CREATING
-or SEEDING is deleted, because it is not yet a copy of its source.
+"""Keeps the topic with its data, and remembers where mirroring stopped. The topic of a mirror
+topic that is `incomplete` is deleted, because it is not yet a copy of its source.
 """
 TOPIC_DISPOSAL_DELETE_TOPIC: TopicDisposal.ValueType  # 2
 """Deletes the topic by its id. Refused for a STOPPED mirror topic, because other clients may have
@@ -1752,8 +1752,8 @@ class MirrorTopic(google.protobuf.message.Message):
     does; -1 for no limit. 0 means that it deletes records when its source does.
     """
     incomplete: builtins.bool
-    """Whether the first copy is incomplete, so that the topic is deleted even with KEEP_TOPIC. A state such
-    as PAUSED or FAILED can hide that. Output only.
+    """Whether the first copy on the local cluster is incomplete, so that the topic is deleted even with
+    KEEP_TOPIC. A state such as PAUSED or FAILED can hide that. Output only.
     """
     @property
     def config(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
