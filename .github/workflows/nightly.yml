@@ -28,6 +28,8 @@ jobs:
       - uses: ./.github/actions/set-up
       - run: make test-tools
       - run: make test-all REQUIRE_PROGRAMS=1 SHARD=${{ matrix.part }}/16
+        env:
+          CLUSTERLINK_TEST_SEED: ${{ github.run_number }}00
       - if: failure() || cancelled()
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

@@ -25,6 +25,7 @@ from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.load import Load
 from tests.support.proxy import Proxy
+from tests.support.seed import SEED
 from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
@@ -33,7 +34,6 @@ pytestmark = pytest.mark.kafka
 
 log = logging.getLogger(__name__)
 
-_SEED = int(os.environ.get("CLUSTERLINK_TEST_SEED", "1"))
 _DECK_ROUNDS = max(len(LOCAL_EVENTS), len(SOURCE_EVENTS))
 _ROUNDS = int(os.environ.get("CLUSTERLINK_TEST_ROUNDS", 2 * _DECK_ROUNDS))
 _EVENTS = set(filter(None, os.environ.get("CLUSTERLINK_TEST_EVENTS", "").split(",")))
@@ -97,7 +97,7 @@ def start_own_engine(log_directory: Path) -> Iterator[StartEngine]:
 def _blocks() -> list[object]:
     """Return the rounds of each test: their events by seed."""
     quick = pytest.param(dict(enumerate(_QUICK_EVENTS, _QUICK_SEED)), id="quick")
-    seeds = range(_SEED, _SEED + _ROUNDS)
+    seeds = range(SEED, SEED + _ROUNDS)
     blocks = (seeds[start : start + _ROUNDS_TOGETHER] for start in range(0, _ROUNDS, _ROUNDS_TOGETHER))
     slow = [
         pytest.param({seed: _deal(seed) for seed in block}, id=f"seed{block[0]}", marks=pytest.mark.slow)
@@ -155,10 +155,10 @@ def test_how_often_a_dying_broker_fails_a_partition_that_is_filled_by_transactio
 ) -> None:
     """Its coordinator may write a marker twice. Then the partition is FAILED, with the reason; a shift is never let pass."""
     source, destination = clusters
-    randomness = random.Random(_SEED)
+    randomness = random.Random(SEED)
     engine = start_own_engine(destination.bootstrap_servers, settings={"replication": {"gap_filling": "transactions"}})
     failures, rounds = 0, 10
-    with Load(source.bootstrap_servers, topic_name, _SEED) as load:
+    with Load(source.bootstrap_servers, topic_name, SEED) as load:
         engine.create_link("link", source.bootstrap_servers, topic_config_sync={"include": ["segment.bytes"]})
         name = f"{topic_name}-transactions"
         engine.create_mirror("link", name)

@@ -12,6 +12,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import aging, produce, raw, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
+from tests.support.seed import SEED
 from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
@@ -64,7 +65,7 @@ def test_owners_that_cut_differently_take_over_from_each_other(
     topic_name: str,
 ) -> None:
     """One process merges and one does not; each is killed while records come in, and the broker, too."""
-    randomness = random.Random(1)
+    randomness = random.Random(SEED)
     topics.create(source_cluster.bootstrap_servers, topic_name, partitions=_PARTITIONS)
     merging = start_engine()
     other = start_engine(state_topic=merging.state_topic, settings=_OFF)

@@ -18,6 +18,7 @@ from tests.support.compare import assert_mirrors
 from tests.support.engine import EngineProcess
 from tests.support.mutation import mutated
 from tests.support.proxy import FETCH, Proxy
+from tests.support.seed import SEED
 from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
@@ -26,7 +27,7 @@ _HEAD = 8  # size and correlation id
 _MAX_RESIDENT = 500 << 20
 _PARTITIONS = 3
 _MAX = 1000
-_SEED, _ROUNDS = 2, 25
+_ROUNDS = 25
 
 
 def _damaged(randomness: random.Random, key: int, frame: bytes) -> bytes:
@@ -74,7 +75,7 @@ def test_a_hostile_source_harms_only_its_own_mirrors(
     for topic in (good, bad):
         topics.create(source, topic, partitions=_PARTITIONS)
     settings = {"metadata.max.age.ms": "1000", "request.timeout.ms": "3000"}
-    with Proxy(source_cluster.nodes[0].port, _SEED) as proxy:
+    with Proxy(source_cluster.nodes[0].port, SEED) as proxy:
         engine.create_link("good", source)
         engine.create_link("bad", proxy.bootstrap_servers, config=settings)
         engine.create_mirror("good", good)
@@ -84,7 +85,7 @@ def test_a_hostile_source_harms_only_its_own_mirrors(
         resident = 0
         for number in range(_ROUNDS):
             for topic in (good, bad):
-                records = produce.varied(400, _PARTITIONS, seed=100 * _SEED + number)
+                records = produce.varied(400, _PARTITIONS, seed=100 * SEED + number)
                 produce.write(source, topic, records, settings={"batch.num.messages": 20})
             engine.wait_until_caught_up(good, source_cluster)
             resident = max(resident, _resident_until(process, proxy, 5 * (number + 1)))
