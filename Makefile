@@ -72,7 +72,7 @@ test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compi
 test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
 	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(SKIPS) $(ARGS)
 
-# The first command names a test that no longer exists, which xdist does not.
+# Collect first, because xdist does not report a missing test id.
 test-promises: setup $(ENGINE) ## Runs one test for each promise of the README (tests/promises.py).
 	$(PYTEST) --promises --collect-only -qq
 	$(PYTEST) --promises $(SIDE_BY_SIDE) $(SKIPS) $(ARGS)

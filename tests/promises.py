@@ -37,6 +37,7 @@ PROMISES = {
     "another takes over": "tests/faults/test_two_engines.py::test_a_process_that_is_killed_is_replaced",
     "It needs Kafka 2.8 or newer": "tests/integration/test_versions.py::test_a_cluster_with_zookeeper[2.8.2-False]",
     "2.4 as a source": "tests/integration/test_old_sources.py::test_records_and_groups_are_mirrored_and_promoted[2.4]",
+    "Terraform 1.0 or newer": "tests/acceptance/test_other_versions.py::test_terraform_and_opentofu[terraform-oldest]",
     "If the source goes down, it shows which records are missing": "tests/console/test_outage.py::test_an_outage",
     "failover drill": "tests/acceptance/test_actions.py::test_a_drill",
     "`terraform init` and `terraform apply` create both": "tests/acceptance/test_examples.py::test_the_quick_start",

@@ -21,7 +21,12 @@ pytestmark = pytest.mark.slow
 
 _ROOT = Path(__file__).parents[2]
 # Paths of further programs, separated as in PATH.
-_PROGRAMS = ["terraform", "tofu", *filter(None, os.environ.get("CLUSTERLINK_TEST_TERRAFORM", "").split(os.pathsep))]
+_PROGRAMS = [
+    "terraform",
+    "terraform-oldest",
+    "tofu",
+    *filter(None, os.environ.get("CLUSTERLINK_TEST_TERRAFORM", "").split(os.pathsep)),
+]
 
 _CONFIG = """
 resource "clusterlink_link" "x" {

@@ -90,6 +90,7 @@ PROGRAMS: dict[str, Debian | Conda | Library] = {
     "opa": Conda("opa", "1.17.0"),
     "python3.12": Conda("python", "3.12.15", alternative_to="python"),
     "python3.13": Conda("python", "3.13.16", alternative_to="python"),
+    "terraform-oldest": Conda("terraform", "1.3.9", alternative_to="terraform", file="terraform"),
     "terraform-with-actions": Conda("terraform", "1.15.5", alternative_to="terraform", file="terraform"),
     "tofu": Conda("opentofu", "1.11.5", alternative_to="terraform"),
     "gssapi": Library("gssapi==1.12.0 decorator==5.3.2"),
