@@ -213,7 +213,8 @@ def test_drift_is_found_by_the_commands_of_ci(terraform: Terraform, engine: Real
 def test_drift_of_an_automatic_mirror_topic_is_found(
     terraform: Terraform, engine: RealEngine, client: EngineClient
 ) -> None:
-    engine.create_source_topic("shop.orders")
+    # The shared engine remembers a detached topic, and no later link mirrors that name automatically.
+    engine.create_source_topic("shop.returns")
     _use(terraform, "drift-detection")
     values = {"engine_endpoint": engine.endpoint, "source_bootstrap_servers": [engine.remote_bootstrap]}
     given = variables({**values, "topics": [], "automatic_prefixes": ["shop."]})
@@ -226,19 +227,19 @@ def test_drift_of_an_automatic_mirror_topic_is_found(
         )
 
     def is_active() -> bool:
-        topic = client.get_mirror_topic("shop.orders")
+        topic = client.get_mirror_topic("shop.returns")
         return topic is not None and topic.state == v1.MIRROR_TOPIC_STATE_ACTIVE
 
     wait_until(is_active, 60, "the automatic mirror topic")
     untouched = check()
     assert untouched.returncode == 0, untouched.stdout + untouched.stderr
     assert "Warning" not in untouched.stdout
-    client.set_mirror_topic_paused("shop.orders", "from-primary", True, seconds=30)
+    client.set_mirror_topic_paused("shop.returns", "from-primary", True, seconds=30)
     drifted = check()
     assert drifted.returncode == 2, drifted.stdout + drifted.stderr
-    assert "Paused, so no records or offsets are copied: shop.orders." in drifted.stdout
+    assert "Paused, so no records or offsets are copied: shop.returns." in drifted.stdout
     assert "see the failed check above" in drifted.stderr
-    client.set_mirror_topic_paused("shop.orders", "from-primary", False, seconds=30)
+    client.set_mirror_topic_paused("shop.returns", "from-primary", False, seconds=30)
     assert check().returncode == 0
     terraform.run("destroy", "-auto-approve", "-no-color", *given)
 

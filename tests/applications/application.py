@@ -17,6 +17,7 @@ class Application:
 
     Attributes:
         version: Kafka version of the program and of both clusters.
+        group_protocol: Protocol of its group.
         results_per_line: Number of results of one line.
         repeats_after_stop: Most results that it repeats if it is stopped with a backlog, and then promoted.
         name: Prefix of its topics.
@@ -27,6 +28,7 @@ class Application:
     """
 
     version = kafka.DEFAULT_VERSION
+    group_protocol = "classic"
     results_per_line = 1
     repeats_after_stop = 0
 
@@ -42,6 +44,11 @@ class Application:
     @property
     def bootstrap(self):
         return self.cluster.bootstrap_servers
+
+    def age(self, cluster):
+        """Give its ids the epochs of earlier runs on a cluster. Share groups and streams groups have none."""
+        if self.group_protocol in ("classic", "consumer"):
+            cluster.age_group(self.group, is_classic=self.group_protocol == "classic")
 
     def install(self, cluster):
         """Start the application for the first time, and create the topics that it does not create itself."""
@@ -73,7 +80,7 @@ class Application:
 
     def results(self):
         """Return how often the application has produced each result of its lines, on all clusters together."""
-        return Counter({word: count for word, count in self._results().items() if not _is_old(word)})
+        return Counter({word: count for word, count in self._results().items() if not aging.is_old(word)})
 
     def assert_has_committed(self):
         """Assert that the group commits the end of its input, now that it has processed everything."""
@@ -126,10 +133,6 @@ class Application:
                 for index, end in topics.log_ends(self.bootstrap, topic).items()
                 for _, (key, value, *_) in reading.records(reader, topic, index, starts[index], end)
             ]
-
-
-def _is_old(text):
-    return text.startswith(f"{aging.OLD}:")
 
 
 def slow_fetches(prefix=""):

@@ -35,6 +35,8 @@ class Move:
         """Install the application, and mirror its topics, with a suffix after their names."""
         self._suffix = suffix
         application, here = self.application, self.source.bootstrap_servers
+        application.age(self.source)
+        application.age(self.destination)
         application.install(self.source)
         self.engine.run(
             *("link", "create", "link", "--remote-bootstrap-server", here, *options),

@@ -6,7 +6,7 @@ from pathlib import Path
 from clusterlink_engine.devkit import jars
 from tests.applications import programs
 from tests.applications.application import Application
-from tests.support import groups
+from tests.support import aging, groups
 
 _COMMON_WORDS = 50
 
@@ -34,7 +34,7 @@ class Streams(Application):
         }
 
     def _results(self):
-        return Counter({word: int(count) for word, count in self._committed(self.output) if count.isdigit()})
+        return Counter({word: int(count) for word, count in self._committed(self.output) if not aging.is_old(word)})
 
     def _inputs(self):
         return [self.input, self.repartition]
@@ -53,6 +53,7 @@ class StreamsProtocol(Streams):
     """The same with the rebalance protocol of KIP-1071, in which the broker assigns the tasks."""
 
     version = groups.SHARE_VERSION
+    group_protocol = "streams"
 
     def __init__(self, name, directory):
         super().__init__(name, directory)

@@ -1,7 +1,7 @@
 """Every application is exact after a promote, and skips nothing after a failover.
 
-Seed 0 runs with one broker on each side, and all others with three. Further seeds only change sizes and timing, so they
-are for hunting a race: `CLUSTERLINK_TEST_SEEDS=1-20` selects them.
+Seed 0 runs with one broker on each side, and all others with three. Seed 1 promotes `--together`, and its Streams purges
+early and keeps its state. Seed 5 does the opposite. `CLUSTERLINK_TEST_SEEDS=1-20` runs all applications with other seeds.
 `--log-cli-level=INFO` shows the numbers of each run.
 """
 
@@ -21,13 +21,15 @@ log = logging.getLogger(__name__)
 
 pytestmark = pytest.mark.kafka
 
-_FIRST, _LAST = map(int, os.environ.get("CLUSTERLINK_TEST_SEEDS", "1-1").split("-"))
+_SEEDS = {Streams: (1, 5), Connect: (5,), Copier: (1,), ConsumerGroup: (5,), ShareGroup: (1,)}
+if _RANGE := os.environ.get("CLUSTERLINK_TEST_SEEDS"):
+    _FIRST, _LAST = map(int, _RANGE.split("-"))
+    _SEEDS = dict.fromkeys(_SEEDS, range(_FIRST, _LAST + 1))
 
 # In an order that needs few starts of clusters.
 _CASES = [
     pytest.param(kind, seed, id=f"{kind.__name__}-seed{seed}")
-    for seeds in ([0], range(_FIRST, _LAST + 1))
-    for kind in (Streams, Connect, Copier, ConsumerGroup, ShareGroup)
+    for kind, seeds in (*((kind, [0]) for kind in _SEEDS), *_SEEDS.items())
     for seed in seeds
 ]
 

@@ -26,10 +26,9 @@ class Copier(_Tool):
         super().__init__(name, directory)
         self.topics.append(self.output)
 
-    def install(self, cluster):
+    def age(self, cluster):
+        super().age(cluster)
         cluster.age_producer(self.name)
-        cluster.age_group(self.group)
-        super().install(cluster)
 
     def _results(self):
         return Counter(line for _, line in self._committed(self.output))
@@ -64,9 +63,7 @@ class _Verifiable(_Tool):
 class ConsumerGroup(_Verifiable):
     """Consumer with the rebalance protocol of KIP-848."""
 
-    def install(self, cluster):
-        cluster.age_group(self.group, is_classic=False)
-        super().install(cluster)
+    group_protocol = "consumer"
 
     def _launch(self):
         properties = self._properties(slow_fetches())
@@ -77,6 +74,7 @@ class ShareGroup(_Verifiable):
     """Consumer of a share group (KIP-932)."""
 
     version = groups.SHARE_VERSION
+    group_protocol = "share"
     # The start offset that Kafka reports lacks the last acknowledgement in each partition that has records left.
     repeats_after_stop = PARTITIONS * BATCH
 

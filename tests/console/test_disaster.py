@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from threading import Event, Thread
 
+import pytest
 from confluent_kafka import Consumer, Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
@@ -25,7 +26,6 @@ StartEngine = Callable[..., EngineProcess]
 log = logging.getLogger(__name__)
 
 _SECONDS = 120.0
-_TOPICS = 3
 _RECORDS = 40  # Log end of each topic before the load.
 _AT = 25  # Offset at which the consumers stop at the source.
 _BACKLOG = 10
@@ -92,6 +92,7 @@ def _wait_until_shown(engine: EngineProcess, prometheus: Prometheus, browser: Br
 
 
 @needs_prometheus
+@pytest.mark.parametrize("count", [3, pytest.param(50, marks=pytest.mark.slow)])
 def test_the_source_fails_under_load_and_returns(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -99,9 +100,10 @@ def test_the_source_fails_under_load_and_returns(
     topic_name: str,
     browser: Browser,
     tmp_path: Path,
+    count: int,
 ) -> None:
     source, destination = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
-    names = [f"{topic_name}-{number}" for number in range(_TOPICS)]
+    names = [f"{topic_name}-{number}" for number in range(count)]
     late, group = names[0], f"{topic_name}-group"
     for name in names:
         topics.create(source, name)
@@ -147,12 +149,12 @@ def test_the_source_fails_under_load_and_returns(
                 assert re.search(r"\d+ records", preview), preview
                 began = time.monotonic()
                 engine.run("mirror", "failover", "--link", "primary", "--all", "--yes")
-                log.warning("%d mirror topics were failed over in %.1f s", _TOPICS, time.monotonic() - began)
+                log.warning("%d mirror topics were failed over in %.1f s", count, time.monotonic() - began)
             finally:
                 broker.resume()
 
     # Consumers continue where they were, and producers can write.
-    for name in names:
+    for name in names[:3]:
         assert _next_offset(destination, group, name) == _AT
     for name in names:
         produce.write(destination, name, produce.varied(5))

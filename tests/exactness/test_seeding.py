@@ -14,11 +14,15 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 
+@pytest.mark.parametrize("start", [300_000, pytest.param(50_000_000, marks=pytest.mark.slow)])
 def test_a_high_head(
-    source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    start_engine: StartEngine,
+    topic_name: str,
+    start: int,
 ) -> None:
     """The mirror's log starts where the source's does."""
-    start = 300_000
     sources.high_head(source_cluster, topic_name, start, 500)
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)

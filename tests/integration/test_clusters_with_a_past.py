@@ -5,7 +5,7 @@ import time
 import pytest
 from confluent_kafka.cimpl import NewTopic
 
-from tests.support import aging, reading, topics
+from tests.support import aging, cutover, groups, reading, topics
 from tests.support.clusters import NEWBORN
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -47,6 +47,25 @@ def test_a_source_topic_has_a_past_that_is_mirrored(source_cluster, destination_
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     assert aging.leader_epochs(source_cluster, topic_name) == {0: 4, 1: 4}
     assert aging.leader_epochs(destination_cluster, topic_name) == {0: 0, 1: 0}
+
+
+@pytest.mark.slow_except("higher")
+@pytest.mark.parametrize("changes", [0, 9], ids=["lower", "higher"])
+def test_a_group_continues_on_a_mirror_with_other_leader_epochs(
+    source_cluster, destination_cluster, start_engine, topic_name, changes
+):
+    """The committed leader epoch of the source would look like a truncation of the mirror's log."""
+    engine = cutover.linked(source_cluster, start_engine(), topic_name, [topic_name])
+    destination_cluster.change_leaders(topic_name, changes)
+    cutover.add_records(source_cluster, topic_name, 50)
+    group = groups.MovingGroup(topic_name, topic_name, 1)
+    group.read(source_cluster.bootstrap_servers, most=120)
+    engine.run("mirror", "promote", topic_name)
+    there = destination_cluster.bootstrap_servers
+    cutover.add_records(destination_cluster, topic_name, 10)
+    group.read(there)
+    assert group.seen == reading.visible(there, topic_name)
+    assert group.places(there) == topics.log_ends(there, topic_name)
 
 
 @pytest.mark.empty_topics

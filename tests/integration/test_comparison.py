@@ -8,6 +8,7 @@ from confluent_kafka import Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import topics
+from tests.support.clusters import AS_WRITTEN
 from tests.support.compare import Comparison, assert_mirrors, compare_topics
 from tests.support.produce import CODECS, Record, varied, write
 from tests.support.waiting import wait_until
@@ -18,8 +19,6 @@ BROKEN = 20  # index of the record that is broken; at offset 10 of partition 0
 # Batches of one record each are the same however they are timed; and a repeated one must not be overtaken.
 ONE_BY_ONE = {"batch.num.messages": 1, "max.in.flight.requests.per.connection": 1}
 
-# The defaults of the destination would delete or change records.
-AS_WRITTEN = {"retention.ms": "-1", "message.timestamp.type": "CreateTime", "compression.type": "producer"}
 
 Records = list[Record]
 

@@ -8,6 +8,7 @@ import pytest
 
 from clusterlink_engine.devkit import kafka, prepared
 from tests.support import groups, produce, sites, topics
+from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.engine import EngineProcess
 from tests.support.networks import needs_networks
 from tests.support.waiting import wait_until
@@ -22,11 +23,11 @@ def test_a_link_survives_a_cut_tunnel_and_fails_over_without_the_site(
     with ExitStack() as stack:
         inside, cloud = stack.enter_context(sites.firewalled())
         with inside.entered():
-            source = stack.enter_context(kafka.KafkaCluster(name="inside", log_directory=log_directory))
+            source = stack.enter_context(AgedCluster(name="inside", log_directory=log_directory))
             stack.enter_context(socket.create_server((inside.address, 9092)))
             topics.create(source.bootstrap_servers, "orders")
         with cloud.entered():
-            local = stack.enter_context(kafka.KafkaCluster(name="cloud", log_directory=log_directory))
+            local = stack.enter_context(AgedCluster(past=DESTINATION, name="cloud", log_directory=log_directory))
             # The threads of gRPC are outside the cloud, so they reach the engine by a file.
             endpoint = f"unix://{tmp_path_factory.mktemp('api')}/socket"
             engine = EngineProcess(local.bootstrap_servers, log_directory, settings={"api": {"listen": endpoint}})

@@ -20,6 +20,7 @@ from clusterlink_engine.model.resources import Link, MirrorTopic, Phase, RemoteC
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
 from tests.support import aging, produce, sources, topics
+from tests.support.clusters import AS_WRITTEN
 from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -31,9 +32,6 @@ _GOOD = [
     produce.Record(b"key-%d" % (number % 7), b"value-%d" % number, [("h", b"%d" % number)], 1_700_000_000_000 + number)
     for number in range(40)
 ]
-
-# The defaults of the destination would change or delete the records.
-_AS_WRITTEN = {"retention.ms": "-1", "message.timestamp.type": "CreateTime", "compression.type": "producer"}
 
 
 @dataclass(frozen=True)
@@ -93,7 +91,7 @@ class ByHand:
 
     def write(self, source: Records, mirror: Records, config: dict[str, str] | None = None) -> None:
         for bootstrap, content in ((self.source, source), (self.destination, mirror)):
-            topics.create(bootstrap, self.topic, config={**_AS_WRITTEN, **(config or {})}, is_empty=True)
+            topics.create(bootstrap, self.topic, config={**AS_WRITTEN, **(config or {})}, is_empty=True)
             produce.write(bootstrap, self.topic, content)
 
 

@@ -17,18 +17,13 @@ from clusterlink_engine.wire.records import record
 from clusterlink_engine.wire.records.batch import patch, split
 from tests.support import produce as producing
 from tests.support import raw, reading, topics
+from tests.support.clusters import AS_WRITTEN
 from tests.support.markers import write_markers
 
 EPOCH = 0
 BY_NAME = 12  # version of Produce
 
-# The defaults of the destination would change, refuse or delete the records.
-AS_WRITTEN = {
-    "retention.ms": "-1",
-    "compression.type": "producer",
-    "message.timestamp.type": "CreateTime",
-    "message.timestamp.after.max.ms": str(2**63 - 1),
-}
+_ANY_TIME = {**AS_WRITTEN, "message.timestamp.after.max.ms": str(2**63 - 1)}
 
 
 def write(bootstrap: str, topic: str, codec: str) -> None:
@@ -68,7 +63,7 @@ async def test_encoded_again(
     """Of every third batch that has several records the first ones are left out; markers take their offsets."""
     source, destination = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
     topics.create(source, topic_name, config={"message.timestamp.type": stamp, "retention.ms": "-1"}, is_empty=True)
-    topics.create(destination, topic_name, config=AS_WRITTEN)
+    topics.create(destination, topic_name, config=_ANY_TIME)
     write(source, topic_name, codec)
     (end,) = topics.log_ends(source, topic_name).values()
     (leader,) = raw.leaders(source, topic_name).values()

@@ -41,6 +41,11 @@ _NO_PRODUCER = (-1, -1)
 _retired_ids = itertools.count(900)
 
 
+def is_old(text):
+    """Return whether a key or a value belongs to the past of a topic."""
+    return text.startswith(f"{OLD}:")
+
+
 def use_producer_ids(cluster, thousands):
     """Give out producer ids, so that later producers get higher ones."""
     with _retired_broker(cluster) as (controller, broker_id, epoch):

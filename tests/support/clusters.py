@@ -63,6 +63,9 @@ DESTINATION = Past(
     },
 )
 
+AS_WRITTEN = {"retention.ms": "-1", "message.timestamp.type": "CreateTime", "compression.type": "producer"}
+"""Settings with which a topic on a destination keeps records as they were written."""
+
 _running = {}
 
 

@@ -150,7 +150,7 @@ def compare_topics(
                     _compare_records(partition, source, mirror, original, copy, isolation, own)
     if raw:
         for partition in found.partitions:
-            _compare_batches(partition, source, mirror)
+            _compare_batches(partition, source, mirror, (own_until or {}).get(partition.partition, 0))
     return found
 
 
@@ -208,10 +208,10 @@ def _compare_records(
             found.differs(f"offset {offset}, {isolation}: {_explain(wanted, got)}")
 
 
-def _compare_batches(found: PartitionComparison, source: _Side, mirror: _Side) -> None:
-    def kept(side: _Side, start: int, end: int) -> Iterator[memoryview]:
+def _compare_batches(found: PartitionComparison, source: _Side, mirror: _Side, own: int) -> None:
+    def kept(side: _Side, start: int, end: int) -> list[memoryview]:
         batches = raw_batches.batches(side.leaders[found.partition], side.topic, found.partition, start, end)
-        return iter(raw_batches.committed(batch for _, batch in batches))
+        return raw_batches.committed((batch for _, batch in batches), until=end if side is source else own)
 
     ours = [(raw_batches.last_offset(batch), batch) for batch in kept(mirror, found.mirror_start, found.mirror_end)]
     actual = [(raw_batches.base_offset(batch), raw_batches.comparable(batch)) for _, batch in ours]

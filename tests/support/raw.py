@@ -113,15 +113,15 @@ def attributes(batch: memoryview) -> int:
     return int(struct.unpack_from(">h", batch, _ATTRIBUTES)[0])
 
 
-def committed(batches: Iterable[memoryview]) -> list[memoryview]:
-    """Return the batches with records, without those of aborted transactions."""
+def committed(batches: Iterable[memoryview], *, until: int) -> list[memoryview]:
+    """Return the batches with records, without those of aborted transactions below an offset."""
     kept: list[memoryview] = []
     is_aborted: dict[bytes, bool] = {}  # By producer id, for its batches before the marker that was seen last.
     for batch in reversed(list(batches)):
         producer = bytes(batch[_PRODUCER][:8])
         if attributes(batch) & CONTROL:
             is_aborted[producer] = any(marker.abort for marker in DefaultRecordBatch(bytes(batch)))
-        elif not (attributes(batch) & TRANSACTIONAL and is_aborted.get(producer)):
+        elif not (attributes(batch) & TRANSACTIONAL and is_aborted.get(producer) and base_offset(batch) < until):
             kept.append(batch)
     return kept[::-1]
 

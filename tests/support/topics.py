@@ -64,7 +64,7 @@ def create(
 
 
 def create_many(bootstrap: str, names: Iterable[str], partitions: int = 1) -> None:
-    """Create topics with one request."""
+    """Create empty topics with one request. They have no past, because each would take a third of a second."""
     client = admin(bootstrap)
     created = client.create_topics([NewTopic(name, num_partitions=partitions, replication_factor=1) for name in names])
     for future in created.values():

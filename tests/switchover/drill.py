@@ -212,7 +212,7 @@ class Drill:
     def log(self, side, topic):
         """Return the committed records of a topic, without those of its past."""
         records = map(judge.Record._make, self.records(side, [topic]))
-        return sorted(record for record in records if not _is_old(record.value))
+        return sorted(record for record in records if not aging.is_old(record.value))
 
     def records(self, side, names):
         """Yield the committed records of topics as tuples. Only those of one partition are in order."""
@@ -251,7 +251,7 @@ class Drill:
             return role.writes or all(seen.ends[at] >= end for at, end in ends.items() if at[0] in self._topics[name])
 
         self._wait_for_all(has_read_all, "read everything")
-        output = (record for record in self.records(side, [self.output]) if not _is_old(record[3]))
+        output = (record for record in self.records(side, [self.output]) if not aging.is_old(record[3]))
         copies, faults = judge.copies(output), []
         for name, role, seen in self.histories():
             if role.writes:
@@ -322,16 +322,19 @@ class Drill:
         assert not faults, "\n".join(faults)
 
 
-def _is_old(value):
-    return value.startswith(f"{aging.OLD}:")
-
-
 def _commit(cluster, group, offsets):
-    """Commit offsets by topic and partition. They have no leader epoch, like those that pass a gateway."""
+    """Commit offsets by topic and partition. They have a leader epoch, like those from before a gateway."""
 
     def partitions(topic):
+        # The old records are from the middle of the leader changes.
+        epochs = {index: epoch // 2 for index, epoch in aging.leader_epochs(cluster, topic).items()}
         return tuple(
-            commit.OffsetCommitRequestPartition(partition_index=index, committed_offset=offset, committed_metadata="")
+            commit.OffsetCommitRequestPartition(
+                partition_index=index,
+                committed_offset=offset,
+                committed_leader_epoch=epochs[index],
+                committed_metadata="",
+            )
             for index, offset in offsets[topic].items()
         )
 

@@ -22,7 +22,7 @@ from tests.switchover.word_count import WordCount
 
 pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.timeout(900 + 60 * SWITCHOVERS)]
 
-_TOPICS, _GROUPS = 50, 20
+_TOPICS, _GROUPS, _RECORDS_PER_SECOND = 50, 20, 5000
 _OTHER_TOPICS = 5  # The output of the copy loops, and those of Kafka Streams.
 _ATTEMPTS = 8
 
@@ -88,11 +88,12 @@ def test_no_record_is_lost_doubled_or_reordered_at_full_size(clusters, new_drill
     assert len({*drill.inputs, drill.output, *words.topics}) == _TOPICS
     assert groups >= _GROUPS
 
-    _print_summary(drill, applications, words, troubles)
+    rate = _print_summary(drill, applications, words, troubles)
     began = time.monotonic()
     drill.finish(sides[-1], allows_errors=True)
     drill.assert_sides_are_equal(*drill.inputs, drill.output, words.input, words.output)
     print(f"judged in {time.monotonic() - began:.0f} s", flush=True)
+    assert rate > _RECORDS_PER_SECOND / 2, "the load was missing"
 
 
 def _switch(drill, side, troubles):
@@ -127,6 +128,7 @@ def _print_switchover(drill, side, switchover):
 
 
 def _print_summary(drill, applications, words, troubles):
+    """Print the figures, and return the records that were acknowledged in a second."""
     pauses, errors = defaultdict(list), Counter()
     for each in applications:
         for name, seen in each.histories().items():
@@ -147,3 +149,4 @@ def _print_summary(drill, applications, words, troubles):
     print(
         f"{records} records in {seconds:.0f} s, {records / seconds:.0f} a second; {len(words.lines)} lines", flush=True
     )
+    return records / seconds

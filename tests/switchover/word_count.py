@@ -77,7 +77,7 @@ class WordCount(Streams):
         assert self._producer.flush(PATIENCE) == 0
 
     def _follow(self, message):
-        if not message.error() and message.key().decode().startswith(f"{aging.OLD}:"):
+        if not message.error() and aging.is_old(message.key().decode()):
             return
         # The cache of Kafka Streams may skip a count, but it never repeats one.
         if message.error() or int(message.value()) <= self._counts[message.key().decode()]:
