@@ -10,6 +10,7 @@ from clusterlink_engine.model.resources import (
     Cohort,
     Direction,
     MirrorTopic,
+    PartitionProgress,
     Phase,
     Seed,
     SourceAtFailover,
@@ -252,6 +253,13 @@ def test_a_topic_with_fillers_is_not_kept_because_its_deletion_takes_long(phase)
 def test_the_previews_know_whether_a_topic_is_kept(phase, direction):
     mirror = mirror_topic(phase=phase, direction=direction, paused=True)
     assert transitions.is_incomplete(mirror) == (transitions.outcome(mirror, Command.KEEP_TOPIC) is Phase.DELETING)
+
+
+def test_a_topic_that_is_attached_again_keeps_its_head():
+    progress = [PartitionProgress(name="t/0", topic_id="m", fillers=each) for each in ((0, 3), (0, 0), (7, 9))]
+    facts = {"topic_id": "m", "partition_count": 3, "replication_factor": 1, "log_ends": {}, "desired": {}}
+    attached = transitions.attached(mirror_topic(phase=Phase.CREATING), progress=progress, **facts)
+    assert attached.origin.first_offsets == {0: 3}
 
 
 @pytest.mark.parametrize("is_same", [True, False])

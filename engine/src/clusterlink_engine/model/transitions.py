@@ -5,7 +5,7 @@ the next record, and are the only place where a phase is written. Callers apply 
 transaction of the state, so a command and a step never overwrite each other.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple, Unpack
@@ -17,6 +17,7 @@ from clusterlink_engine.model.resources import (
     MirrorTopic,
     MirrorTopicChanges,
     Origin,
+    PartitionProgress,
     Phase,
     Replacement,
     Seed,
@@ -570,15 +571,21 @@ def attached(
     replication_factor: int,
     log_ends: dict[int, int],
     desired: dict[str, str],
+    progress: Sequence[PartitionProgress] = (),
 ) -> MirrorTopic:
-    """Note that a new mirror topic continues a detached topic, which ends at these offsets."""
+    """Note that a new mirror topic continues a detached topic, which ends at these offsets.
+
+    `progress` has the record of each partition. Fillers from offset 0 on were its head. Without that knowledge, the
+    topic would look as if its source had overtaken it, and would be SEEDING for a minute.
+    """
+    heads = {index: each.fillers[1] for index, each in enumerate(progress) if each.fillers[1] and not each.fillers[0]}
     return _after(
         mirror,
         Result.ATTACHED,
         topic_id=topic_id,
         partition_count=partition_count,
         replication_factor=replication_factor,
-        origin=Origin(start_offsets=log_ends),
+        origin=Origin(first_offsets=heads, start_offsets=log_ends),
         desired=desired,
         knows_groups=False,
     )

@@ -344,6 +344,7 @@ class MirrorTopics:
             partition_count=len(present.partitions),
             replication_factor=await self._require_replicas(name, spec.replication_factor),
             log_ends=log_ends,
+            progress=[self._state.progress(name, present.topic_id, index) for index in range(len(present.partitions))],
             # If the mirror topic is paused, the topic config sync does not store them. After a failover, the default
             # retention would delete old records.
             desired=desired_settings(
