@@ -435,6 +435,16 @@ def _(s: Scene) -> None:
     s.show("plan")
 
 
+@scene("A promote while the mirror topic is seeded")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    name = "clusterlink_link.x.name"
+    s.make(link() + mirror(link_name=name))
+    s.engine.topics["orders"].state = v1.MIRROR_TOPIC_STATE_SEEDING
+    s.write(link() + mirror('status = "PROMOTED"\n  timeouts = { update = "100ms" }', link_name=name))
+    s.show("apply")
+
+
 @scene("Destroying a mirror topic that was failed over")
 def _(s: Scene) -> None:
     s.engine.create_source_topic("orders")

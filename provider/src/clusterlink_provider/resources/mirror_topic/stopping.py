@@ -101,7 +101,8 @@ def _when_seeded(session: Session, topic: v1.MirrorTopic, seconds: float) -> v1.
         found = session.client.get_mirror_topic(topic.name, topic.link)
         if found is None:
             raise DiagnosticError.of(
-                "Mirror topic was deleted", f"Another client has deleted {name}. Plan again to see what is left to do."
+                "Mirror topic was deleted",
+                f"Another client deleted {name} after the plan was made. Plan again to re-create it.",
             )
         topic = found
     return topic
