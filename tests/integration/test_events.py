@@ -73,7 +73,7 @@ def test_the_story_of_a_failover(
     produce.write(destination_cluster.bootstrap_servers, payments, produce.varied(1))
     wait_until(lambda: leader.state(payments) == "FAILED", 60, "the foreign write to be noticed")
     wait_until(
-        lambda: ("FOREIGN_WRITE", [payments]) in [(one.state, list(one.mirror_topics)) for one in events(other)],
+        lambda: "FOREIGN_WRITE" in [one.state for one in events(other, mirror_topic=payments)],
         60,
         "the failure to be an event",
     )
