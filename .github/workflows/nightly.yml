@@ -29,7 +29,8 @@ jobs:
       - run: make test-tools
       - run: make test-all REQUIRE_PROGRAMS=1 SHARD=${{ matrix.part }}/16
         env:
-          CLUSTERLINK_TEST_SEED: ${{ github.run_number }}00
+          CLUSTERLINK_TEST_SEED: ${{ github.run_number }}000
+          CLUSTERLINK_TEST_EFFORT: 10
       - if: failure() || cancelled()
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

@@ -25,7 +25,7 @@ from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.load import Load
 from tests.support.proxy import Proxy
-from tests.support.seed import SEED
+from tests.support.seed import EFFORT, SEED
 from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
@@ -35,7 +35,7 @@ pytestmark = pytest.mark.kafka
 log = logging.getLogger(__name__)
 
 _DECK_ROUNDS = max(len(LOCAL_EVENTS), len(SOURCE_EVENTS))
-_ROUNDS = int(os.environ.get("CLUSTERLINK_TEST_ROUNDS", 2 * _DECK_ROUNDS))
+_ROUNDS = int(os.environ.get("CLUSTERLINK_TEST_ROUNDS", 2 * _DECK_ROUNDS * EFFORT))
 _EVENTS = set(filter(None, os.environ.get("CLUSTERLINK_TEST_EVENTS", "").split(",")))
 
 # The quick form: two rounds, in which the engine and a broker of each side are killed.

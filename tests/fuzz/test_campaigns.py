@@ -11,7 +11,7 @@ from clusterlink_engine.gateway.rules.requests import APIS
 from tests.fuzz import campaign
 from tests.fuzz.replay import SCRAM, Recording, ReplayedCluster, load
 from tests.fuzz.scenarios import SCENARIOS, TOPIC
-from tests.support.seed import SEED
+from tests.support.seed import EFFORT, SEED
 
 _RECORDINGS = load()
 _FETCH, _PRODUCE, _LIST_OFFSETS = 1, 0, 2
@@ -79,7 +79,7 @@ def _check_long_responses(seed: int, cases: int) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(4000)
 def test_many_long_responses() -> None:
-    _check_long_responses(SEED, 25_000)
+    _check_long_responses(SEED, 2_500 * EFFORT)
 
 
 def test_damaged_responses() -> None:
@@ -93,17 +93,17 @@ def test_damaged_batches() -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(4000)
 def test_many_damaged_responses() -> None:
-    _check_responses(SEED, 100_000)
+    _check_responses(SEED, 10_000 * EFFORT)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(4000)
 def test_many_damaged_batches() -> None:
-    _check_batches(SEED, 100_000)
+    _check_batches(SEED, 10_000 * EFFORT)
 
 
 @pytest.mark.timeout(4000)
-@pytest.mark.parametrize(("seed", "cases"), [(0, 3000), pytest.param(SEED, 300_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(("seed", "cases"), [(0, 3000), pytest.param(SEED, 30_000 * EFFORT, marks=pytest.mark.slow)])
 def test_damaged_messages_at_a_gateway(seed: int, cases: int) -> None:
     outcome = campaign.run("gateway", seed, cases)
     _check(outcome, cases)

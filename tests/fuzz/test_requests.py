@@ -16,7 +16,7 @@ from clusterlink_proto import v1
 from tests.support import topics
 from tests.support.engine import EngineProcess
 from tests.support.mutation import mutated
-from tests.support.seed import SEED
+from tests.support.seed import EFFORT, SEED
 
 StartEngine = Callable[..., EngineProcess]
 
@@ -182,7 +182,7 @@ def engine(source_cluster: KafkaCluster, start_engine: StartEngine) -> Iterator[
     ("seed", "cases"),
     [
         (0, 600),
-        pytest.param(SEED, 100_000, marks=[pytest.mark.slow, pytest.mark.timeout(4000)]),
+        pytest.param(SEED, 10_000 * EFFORT, marks=[pytest.mark.slow, pytest.mark.timeout(4000)]),
     ],
 )
 def test_damaged_requests(engine: EngineProcess, source_cluster: KafkaCluster, seed: int, cases: int) -> None:

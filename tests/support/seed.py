@@ -1,5 +1,7 @@
-"""Seed of the long random tests. The nightly workflow sets another one for each run, so that they find new cases."""
+"""Seed and size of the long random tests. The nightly workflow plays more cases, and other ones in each run."""
 
 import os
 
 SEED = int(os.environ.get("CLUSTERLINK_TEST_SEED", "1"))
+EFFORT = int(os.environ.get("CLUSTERLINK_TEST_EFFORT", "1"))
+"""Factor of the number of cases and rounds."""
