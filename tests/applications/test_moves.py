@@ -99,7 +99,7 @@ def test_an_application_that_is_stopped_before_a_promote_continues_where_it_was(
     assert outcome.repeated <= kind.repeats_after_stop
 
 
-@pytest.mark.slow_except("^Streams-seed0$")
+@pytest.mark.slow  # `make test-promises` has two of them.
 @pytest.mark.parametrize(("kind", "seed"), _CASES)
 def test_an_application_that_runs_during_a_promote_continues_exactly(new_move, kind, seed):
     plan = _plan(seed)

@@ -92,7 +92,8 @@ def _wait_until_shown(engine: EngineProcess, prometheus: Prometheus, browser: Br
 
 
 @needs_prometheus
-@pytest.mark.parametrize("count", [3, pytest.param(50, marks=pytest.mark.slow)])
+@pytest.mark.slow  # `make test-promises` has another outage.
+@pytest.mark.parametrize("count", [3, 50])
 def test_the_source_fails_under_load_and_returns(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
