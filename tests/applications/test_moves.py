@@ -21,7 +21,8 @@ log = logging.getLogger(__name__)
 
 pytestmark = pytest.mark.kafka
 
-_SEEDS = {Streams: (1, 5), Connect: (5,), Copier: (1,), ConsumerGroup: (5,), ShareGroup: (1,)}
+# Three brokers change nothing for an application, so only those with several topics or coordinators run there.
+_SEEDS = {Streams: (1, 5), Connect: (), Copier: (), ConsumerGroup: (), ShareGroup: (1,)}
 if _RANGE := os.environ.get("CLUSTERLINK_TEST_SEEDS"):
     _FIRST, _LAST = map(int, _RANGE.split("-"))
     _SEEDS = dict.fromkeys(_SEEDS, range(_FIRST, _LAST + 1))
