@@ -2,7 +2,7 @@
 PYTHON ?= $(shell command -v python3.11 || command -v python3)
 BIN := .venv/bin
 # Tests wait for brokers most of the time, so several run at once, each worker with brokers of its own; WORKERS=0: one by one.
-WORKERS ?= 4
+WORKERS ?= 3
 # In the order of tests/conftest.py: xdist itself would leave the long tests that are alone in their files for the end.
 SIDE_BY_SIDE = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 # REQUIRE_PROGRAMS=1 fails the tests that would be skipped on this machine, as CI does.
