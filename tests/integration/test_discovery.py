@@ -4,6 +4,8 @@ import time
 from collections.abc import Callable
 
 import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import OffsetSpec
 from google.protobuf.field_mask_pb2 import FieldMask
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
@@ -149,6 +151,9 @@ def test_very_many_topics_are_mirrored_at_once(
     topics.create_many(source_cluster.bootstrap_servers, names)
     client = topics.admin(source_cluster.bootstrap_servers)
     wait_until(lambda: client.list_topics(timeout=30).topics.keys() >= set(names), 180, "the source topics")
+    # A broker lists a topic before it has created its log, and the link would report that.
+    ends = {TopicPartition(name, 0): OffsetSpec.latest() for name in names}
+    wait_until(lambda: [end.result(30) for end in client.list_offsets(ends).values()], 180, "the logs of the source")
     needed = time.monotonic() - began
     engine = start_engine()
     began = time.monotonic()

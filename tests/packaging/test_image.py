@@ -42,6 +42,7 @@ def _built(output: Path) -> Path:
     if _run("buildah", "inspect", "--type", "image", _BASE, **storage).returncode:
         sites = _run("apt-get", "indextargets", "--format", "$(SITE)", "Created-By: Packages").stdout.split()
         mirror = ["--mirror", sites[0]] if sites else []
+        assert _run("make", ".venv-release/.ready").returncode == 0
         made = _run(".venv-release/bin/python", "-m", "release.debian", _BASE, *mirror, **storage)
         assert made.returncode == 0, made.stderr
     built = _run("make", "release", f"ARGS=image --complete --base {_BASE} --output {output}", **storage)

@@ -1,5 +1,7 @@
 """What an operator does around a switchover: the runbook, a gateway's token, and a gateway with TLS and logins."""
 
+from functools import partial
+
 import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer
 
@@ -57,6 +59,11 @@ def test_a_gateway_has_a_role_of_its_own_and_serves_without_the_engine(
     assert secrets["gateway"] not in drill.gateways[0].log()
 
 
+def _was_refused(client, errors):
+    client.poll(0)
+    return KafkaError._AUTHENTICATION in [error.code() for error in errors]
+
+
 @pytest.mark.kafka
 def test_a_client_logs_in_at_both_clusters_through_a_gateway_with_tls(new_drill, log_directory):
     authority, password = Authority("test"), "password-of-app"
@@ -92,8 +99,7 @@ def test_a_client_logs_in_at_both_clusters_through_a_gateway_with_tls(new_drill,
             (stranger := Producer({**settings, "sasl.password": "wrong", "error_cb": errors.append})).list_topics(
                 timeout=2
             )
-        stranger.poll(0)
-        assert KafkaError._AUTHENTICATION in [error.code() for error in errors]
+        wait_until(partial(_was_refused, stranger, errors), 60, "the login to be refused")
         del stranger
 
         producer = Producer({**settings, "sasl.password": password, "enable.idempotence": True})
