@@ -45,8 +45,8 @@ def arm(point: str) -> None:
             return await function(*arguments, **options)  # the state topic, before the first request
         if options.get("validate_only"):
             return await function(*arguments, **options)  # a check, as a plan asks for it
-        if ".preflight." in sys._getframe(1).f_globals["__name__"]:
-            return await function(*arguments, **options)  # the check of a link, which a plan asks for too
+        if sys._getframe(1).f_globals["__name__"].endswith(".log_writer"):
+            return await function(*arguments, **options)  # of the events topic, at a time of its own
         if step == "write" and all(key.startswith("allocation/") for key in arguments[1]):
             return await function(*arguments, **options)  # of the processes, not of a request
         if step == "write_releasing" and not any(map(_is_releasing, arguments[1].values())):
