@@ -100,10 +100,25 @@ def test_a_failover_asks_the_source_how_much_is_missing(source_cluster, secured_
     assert engine.mirror(topic_name).missing_at_failover.records == 100
 
 
+_SHARED_CONNECTION = "The request for the log end waits behind those for groups, so all groups wait for a minute."
+
+
+class _FalseAlarmError(AssertionError):
+    """The sync has reported OFFSETS_AHEAD for a mirror that has everything."""
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("side", ["source", "destination"])
-def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, start_engine, topic_name, side):
-    """Its requests for groups get no response, while it stays in its cluster."""
+@pytest.mark.parametrize(
+    ("side", "is_leader"),
+    [
+        ("source", False),
+        pytest.param("source", True, marks=pytest.mark.xfail(reason=_SHARED_CONNECTION, raises=_FalseAlarmError)),
+        ("destination", False),
+        ("destination", True),
+    ],
+)
+def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, start_engine, topic_name, side, is_leader):
+    """Its requests for groups get no response, while it stays in its cluster. It may also lead the partition."""
     clusters = {
         role: start_cluster(nodes=2 if role == side else 1, name=role, past=past)
         for role, past in (("source", SOURCE), ("destination", DESTINATION))
@@ -118,12 +133,16 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
         def at(offset):
             return {name for name in names if groups.committed(there, name, topic_name, 1) == {0: offset}}
 
+        def is_alarmed():
+            return "OFFSETS_AHEAD" in engine.log()
+
         for name in names:
             groups.commit(here, name, topic_name, {0: 11})
         wait_until(lambda: at(11) == set(names), 60, "all groups")
         admin = topics.admin(clusters[side].bootstrap_servers)
         nodes = {name: found.result(30).coordinator.id for name, found in admin.describe_consumer_groups(names).items()}
-        hanging = nodes[names[0]]
+        leader = topics.leaders(clusters[side].bootstrap_servers, topic_name)[0]
+        late, hanging = next((name, node) for name, node in nodes.items() if (node == leader) == is_leader)
         others = {name for name in names if nodes[name] != hanging}
         assert others
         proxies[hanging].stall(frozenset({8, 9, 16}))  # OffsetCommit, OffsetFetch and ListGroups
@@ -131,11 +150,15 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
         for offset in (12, 13, 14):
             for name in names:
                 groups.commit(here, name, topic_name, {0: offset})
-            wait_until(lambda offset=offset: at(offset) == others, 25, "the groups of the other coordinator")
+            wait_until(
+                lambda offset=offset: at(offset) == others or is_alarmed(), 25, "the groups of the other coordinator"
+            )
+            if is_alarmed():
+                raise _FalseAlarmError
         ages = {
             one["name"]: one["offsets_age_ms"] for one in as_json(engine, "link", "group", "list", "link")["groups"]
         }
-        assert ages[names[0]] > max(ages[name] for name in others)
+        assert ages[late] > max(ages[name] for name in others)
         proxies[hanging].heal()
         wait_until(lambda: at(14) == set(names), 60, "all groups")
 
