@@ -29,6 +29,8 @@ _UNUSED = shutil.ignore_patterns(
 _LOADED_LATER = ("libgcc_s.so.1",)
 # Of all services of AWS, only these can give the engine an identity for Amazon MSK.
 _AWS_SERVICES = ("sts", "sso", "sso-oidc")
+# Parts of the engine's libraries that it never loads. PyYAML uses its C extension only on request.
+_UNUSED_IN_LIBRARIES = ("confluent_kafka/schema_registry", "kafka/cli", "yaml/_yaml.*.so", "**/*.pyi")
 _CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
 _USER = "65532"
 _FILES = {
@@ -119,9 +121,20 @@ def _remove_unused_services() -> None:
             shutil.rmtree(service)
 
 
+def _remove_unused_parts() -> None:
+    """Remove the parts of libraries that the engine does not use: 6 MB."""
+    packages = Path(sysconfig.get_path("purelib"))
+    for path in [path for pattern in _UNUSED_IN_LIBRARIES for path in packages.glob(pattern)]:
+        if path.is_dir():
+            shutil.rmtree(path)
+        else:
+            path.unlink(missing_ok=True)
+
+
 def main(target: Path) -> None:
     """Create the root file system, and remove from the engine's environment what it does not use."""
     _remove_unused_services()
+    _remove_unused_parts()
     root = Root(target)
     standard = Path(sysconfig.get_path("stdlib"))
     root.add(Path(sys.executable))  # A chain of links. Those of the engine's environment point to the base's Python.
