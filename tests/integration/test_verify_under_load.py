@@ -60,6 +60,7 @@ class Changes:
             producer.produce(self.names["trimmed"], b"%d" % number, b"%d" % number)
             value = None if randomness.random() < 0.2 else b"%d" % number
             producer.produce(self.names["compacted"], value, b"%d" % randomness.randrange(300))
+            producer.poll(0)  # Otherwise the delivery reports fill its queue.
         assert producer.flush(30) == 0
 
     def _transactions(self) -> None:
