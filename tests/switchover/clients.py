@@ -22,6 +22,7 @@ class Report:
         self._lock = threading.Lock()
         self._lines = []
         self._runs = {}  # By member: its last line, and the record that would continue it.
+        self._unknown = {}  # By member and partition: the offset that would continue a batch without an offset.
 
     def add(self, member, kind, *details):
         with self._lock:
@@ -33,6 +34,9 @@ class Report:
         offset = -1 if offset is None else offset
         writer, number = value.split(b":")
         with self._lock:
+            # librdkafka counts the records of a batch up from its base offset, also from -1, which means unknown.
+            if offset in (-1, self._unknown.pop((member, topic, partition), -1)):
+                self._unknown[member, topic, partition], offset = offset + 1, -1
             line, following = self._runs.get(member, (None, None))
             if following != (topic, partition, offset, value):
                 line = self._begin(member, kind, topic, partition, offset, value.decode(), 0)
