@@ -90,7 +90,8 @@ def test_records_that_are_purged_from_a_repartition_topic_are_not_lost(new_move)
 
     assert not any(partition.offsets_lost for partition in engine.mirror(repartition).partitions)
     losses = [line for line in engine.metrics().splitlines() if line.startswith("clusterlink_mirror_offsets_lost")]
-    assert any(line.startswith("clusterlink_mirror_offsets_lost_recently") for line in losses)
+    # The gauge of recent losses has series only for mirror topics that have some.
+    assert {line.partition("{")[0] for line in losses} == {"clusterlink_mirror_offsets_lost_total"}
     assert {float(line.split()[-1]) for line in losses} == {0}
     move.run("promote")
     with engine.api() as api:
