@@ -6,7 +6,10 @@ WORKERS ?= 3
 # In the order of tests/conftest.py: xdist itself would leave the long tests that are alone in their files for the end.
 SIDE_BY_SIDE = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 # REQUIRE_PROGRAMS=1 fails the tests that would be skipped on this machine, as CI does.
-SKIPS = $(if $(filter-out 0,$(REQUIRE_PROGRAMS)),--require-programs)
+ifneq ($(filter-out 0 1,$(REQUIRE_PROGRAMS)),)
+$(error REQUIRE_PROGRAMS is "$(REQUIRE_PROGRAMS)"; set it to 0 or 1)
+endif
+OPTIONS = $(if $(filter 1,$(REQUIRE_PROGRAMS)),--require-programs) $(if $(SHARD),--shard="$(SHARD)")
 FAST = tests/unit tests/transcript tests/compatibility
 export PYTHONDONTWRITEBYTECODE :=
 # Compiled when the engine is installed, if there is a C compiler.
@@ -28,7 +31,7 @@ endif
 .PHONY: help setup compile check fix test-tools test-fast test test-promises test-all demo bench docs proto lock release clean
 
 help: ## Shows this list.
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 20
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 22
 
 setup: .venv/.ready .venv-proto/.ready ## Creates .venv/ with everything (the other commands call it).
 
@@ -67,18 +70,18 @@ test-tools: setup ## Installs the programs that tests need, from Debian and cond
 	$(BIN)/python -m tests.support.install_programs
 
 test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compiler, in a minute.
-	$(BIN)/pytest -q -m "not (slow or lengthy or kafka or terraform)" -n $(WORKERS) $(SKIPS) $(FAST) $(ARGS)
+	$(BIN)/pytest -q -m "not (slow or lengthy or kafka or terraform)" -n $(WORKERS) $(OPTIONS) $(FAST) $(ARGS)
 
 test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
-	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(SKIPS) $(ARGS)
+	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 # Collect first, because xdist does not report a missing test id.
 test-promises: setup $(ENGINE) ## Runs one test for each promise of the README (tests/promises.py).
 	$(PYTEST) --promises --collect-only -qq
-	$(PYTEST) --promises $(SIDE_BY_SIDE) $(SKIPS) $(ARGS)
+	$(PYTEST) --promises $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 test-all: setup $(ENGINE) ## Runs all tests, the slow ones too; SHARD=2/16 runs the second of 16 parts.
-	$(PYTEST) $(SIDE_BY_SIDE) $(SKIPS) $(if $(SHARD),--shard="$(SHARD)") $(ARGS)
+	$(PYTEST) $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirror in about a minute; ARGS=--switchover moves running clients.
 	$(BIN)/clusterlink demo $(ARGS)

@@ -16,7 +16,7 @@ from hypothesis import settings as hypothesis
 
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit import guard, kafka, ports
-from tests.support import clusters, offline, rights, topics
+from tests.support import clusters, offline, rights, seed, topics
 from tests.support import tried as tried_versions
 from tests.support.engine import EngineProcess
 from tests.support.fake_engine import FakeEngine
@@ -54,8 +54,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_report_header() -> str:
-    """Say whether the tests run with the compiled engine."""
-    return f"engine modules: {MODULES}"
+    """Say whether the tests run with the compiled engine, and what the random tests play."""
+    return f"engine modules: {MODULES}, CLUSTERLINK_TEST_SEED={seed.SEED}, CLUSTERLINK_TEST_EFFORT={seed.EFFORT}"
 
 
 @pytest.hookimpl(wrapper=True)

@@ -38,6 +38,13 @@ PROMISES = {
     "It needs Kafka 2.8 or newer": "tests/integration/test_versions.py::test_a_cluster_with_zookeeper[2.8.2-False]",
     "2.4 as a source": "tests/integration/test_old_sources.py::test_records_and_groups_are_mirrored_and_promoted[2.4]",
     "Terraform 1.0 or newer": "tests/acceptance/test_other_versions.py::test_terraform_and_opentofu[terraform-oldest]",
+    "continue where they stopped": (
+        "tests/integration/test_consumer_offsets.py::"
+        "test_a_consumer_goes_on_where_it_was_in_the_middle_of_a_transactional_stream[failover]"
+    ),
+    "you get slower Python code": (
+        "tests/packaging/test_compiling.py::test_a_wheel_without_compiled_code_is_for_all[no-compiler]"
+    ),
     "If the source goes down, it shows which records are missing": "tests/console/test_outage.py::test_an_outage",
     "failover drill": "tests/acceptance/test_actions.py::test_a_drill",
     "`terraform init` and `terraform apply` create both": "tests/acceptance/test_examples.py::test_the_quick_start",
@@ -59,6 +66,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Select the tests by their ids, so that pytest fails if one no longer exists."""
     if config.getoption("promises"):
+        if config.getoption("file_or_dir"):
+            raise pytest.UsageError("--promises chooses the tests itself; to run some of them, use -k instead of paths")
         config.args[:] = [str(config.rootpath / test) for test in PROMISES.values()]
 
 

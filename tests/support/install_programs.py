@@ -68,15 +68,19 @@ def install_from_conda_forge(name: str, source: Conda) -> None:
 
 
 def main() -> None:
-    """Install everything. Libraries follow Debian's packages, because they are compiled against them."""
+    """Install everything.
+
+    conda-forge comes first, because it also serves systems other than Debian. Libraries follow Debian's packages, because
+    they are compiled against them.
+    """
     with cache.locked("programs"):
+        for name, source in PROGRAMS.items():
+            if isinstance(source, Conda):
+                install_from_conda_forge(name, source)
         install_from_debian()
         for library in _missing(Library):
             pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps"]
             _run(library.requirements, *pip, *library.requirements.split())
-        for name, source in PROGRAMS.items():
-            if isinstance(source, Conda):
-                install_from_conda_forge(name, source)
 
 
 if __name__ == "__main__":
