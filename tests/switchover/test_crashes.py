@@ -203,6 +203,7 @@ def replicated_clusters(log_directory):
 
 
 @pytest.mark.kafka
+@pytest.mark.whole_machine
 @pytest.mark.parametrize("is_old", [True, False], ids=["old", "new"])
 def test_no_record_is_lost_if_a_broker_is_killed(replicated_clusters, new_drill, is_old):
     # The engine has to outlast the change of its own group coordinator.

@@ -47,6 +47,7 @@ def large_clusters(log_directory):
 
 @pytest.mark.slow
 @pytest.mark.kafka
+@pytest.mark.whole_machine
 @pytest.mark.timeout(_SECONDS)
 def test_all_roles_move_between_three_brokers_through_two_gateways(large_clusters, new_drill):
     drill = new_drill(*large_clusters)

@@ -20,7 +20,12 @@ from tests.switchover.drill import SWITCHOVERS
 from tests.switchover.history import longest_pause
 from tests.switchover.word_count import WordCount
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.timeout(900 + 60 * SWITCHOVERS)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.kafka,
+    pytest.mark.whole_machine,
+    pytest.mark.timeout(900 + 60 * SWITCHOVERS),
+]
 
 _TOPICS, _GROUPS, _RECORDS_PER_SECOND = 50, 20, 5000
 _OTHER_TOPICS = 5  # The output of the copy loops, and those of Kafka Streams.

@@ -15,12 +15,13 @@ from tests.promises import PROMISES
 from tests.support import install_programs, programs, shards
 
 ROOT = Path(__file__).parents[2]
-_PLUGINS = ("xdist.plugin", "tests.promises", *(f"tests.support.{name}" for name in ("programs", "shards", "skips")))
+_SUPPORT = ("programs", "shards", "skips", "whole_machine")
+_PLUGINS = ("xdist.plugin", "tests.promises", *(f"tests.support.{name}" for name in _SUPPORT))
 
 
 def _pytest(directory, *arguments):
     """Run pytest with our plugins on the files of a folder, on a machine without the programs of conda-forge."""
-    (directory / "pytest.ini").write_text("[pytest]\nmarkers =\n  slow\n  kafka\n")
+    (directory / "pytest.ini").write_text("[pytest]\nmarkers =\n  slow\n  kafka\n  whole_machine\n")
     environment = {
         "PYTHONPATH": str(ROOT),
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
@@ -177,3 +178,23 @@ def test_a_release_is_published_only_after_all_tests():
     jobs = _jobs("release.yml")
     assert "./.github/workflows/nightly.yml" in [jobs[name].get("uses") for name in jobs["publish"]["needs"]]
     assert "if" not in jobs["publish"]
+
+
+_SIDE_BY_SIDE = """
+import pathlib, time, pytest
+
+@pytest.mark.parametrize("name", [*"abc", pytest.param("whole", marks=pytest.mark.whole_machine), *"defg"])
+def test_it(name):
+    began = time.time()
+    time.sleep(0.3)
+    pathlib.Path(f"{name}.span").write_text(f"{began} {time.time()}")
+"""
+
+
+def test_no_test_runs_beside_one_that_needs_the_whole_machine(tmp_path):
+    (tmp_path / "test_a.py").write_text(_SIDE_BY_SIDE)
+    assert _pytest(tmp_path, "-n2").returncode == 0
+    spans = {file.stem: [float(at) for at in file.read_text().split()] for file in tmp_path.glob("*.span")}
+    began, ended = spans.pop("whole")
+    assert len(spans) == 7
+    assert all(last < began or ended < first for first, last in spans.values())
