@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from clusterlink_engine.devkit import kafka, prepared
-from tests.support import groups, produce, sites, topics
+from tests.support import aging, groups, produce, sites, topics
 from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.engine import EngineProcess
 from tests.support.networks import needs_networks
@@ -50,7 +50,7 @@ def test_a_link_survives_a_cut_tunnel_and_fails_over_without_the_site(
             with cloud.entered():
                 return groups.committed(local.bootstrap_servers, "shop", "orders", 1)
 
-        write(1000)
+        write(1000 - aging.LOG_END)
         create = ("link", "create", "inside", "--remote-bootstrap-server", source.bootstrap_servers)
         with sites.tunnel(inside, cloud, tmp_path, source.bootstrap_servers):
             assert "cannot be reached" in engine.run(*create, code=1).stderr
