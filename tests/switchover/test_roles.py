@@ -1,6 +1,7 @@
 """All kinds of applications move many times. `-s` shows their pauses."""
 
 import itertools
+from dataclasses import replace
 
 import pytest
 
@@ -17,14 +18,17 @@ _BUSY_BROKERS = {"broker.session.timeout.ms": 9000}
 _REPLICATED = {"min.insync.replicas": 2}
 
 
-def _move_all_roles(drill):
+def _move_all_roles(drill, slowdown=1):
     directory = drill.directory
+    every, classic = (
+        [replace(role, pause_ms=role.pause_ms * slowdown) for role in some] for some in (roles.ALL, roles.CLASSIC)
+    )
     # The consumer protocol of KIP-848 is only a preview in 3.9.
     drill.start(
-        Librdkafka(roles.ALL, directory),
-        FranzGo(roles.ALL, directory),
-        Java("4.4.0", roles.ALL, directory),
-        Java("3.9.2", roles.CLASSIC, directory),
+        Librdkafka(every, directory),
+        FranzGo(every, directory),
+        Java("4.4.0", every, directory),
+        Java("3.9.2", classic, directory),
     )
     sides = list(itertools.islice(itertools.cycle(("local", "remote")), SWITCHOVERS))
     for side in sides:
@@ -53,5 +57,6 @@ def test_all_roles_move_between_three_brokers_through_two_gateways(large_cluster
     drill = new_drill(*large_clusters)
     drill.link(inputs=3)
     drill.serve(gateways=2)
-    _move_all_roles(drill)
+    # With three replicas at the full rate, the judge gets too little CPU time to keep up with the applications' reports.
+    _move_all_roles(drill, slowdown=10)
     assert all(gateway["connections"] for gateway in drill.route()["gateways"])
