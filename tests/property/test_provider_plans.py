@@ -142,6 +142,7 @@ def test_mirror_topics(engine: FakeEngine, examples: int) -> None:
         engine.topics.clear()
         engine.tokens.clear()
         engine.links.clear()
+        engine.plain_topics.clear()  # Otherwise the topics that earlier examples promoted block all later ones.
         engine.source_topics.update(orders=3, payments=1)
         for name, prefix in (("plain", ""), ("prefixed", "p.")):
             engine.links[name] = v1.Link(name=name, topic_prefix=prefix, mode=v1.LINK_MODE_DESTINATION)
