@@ -101,6 +101,21 @@ def test_a_new_password_in_the_environment_is_a_change(engine: FakeEngine, monke
     assert engine.passwords["dr"] == ["new"]
 
 
+@pytest.mark.parametrize("kind", ["topics", "groups"])
+def test_an_update_changes_only_the_filters_that_it_names(engine: FakeEngine, kind: str) -> None:
+    def filters_after(*arguments):
+        assert main.main(["link", *arguments]) == 0
+        link = engine.links["new"]
+        found = link.auto_create_mirror_topics.filters if kind == "topics" else link.consumer_offset_sync.group_filters
+        return [f"{entry.filter_type} {entry.pattern_type} {entry.name}" for entry in found]
+
+    include, exclude = f"--include-{kind}", f"--exclude-{kind}"
+    filters_after("create", "new", "--remote-bootstrap-server", "b:1", include, "a*", exclude, "regex:.*tmp")
+    assert filters_after("update", "new", include, "b*") == ["INCLUDE PREFIXED b", "EXCLUDE REGEX .*tmp"]
+    assert filters_after("update", "new", exclude, "bx") == ["INCLUDE PREFIXED b", "EXCLUDE LITERAL bx"]
+    assert filters_after("update", "new", exclude, "") == ["INCLUDE PREFIXED b"]
+
+
 def test_names_select_topics_and_groups(engine: FakeEngine, capsys: pytest.CaptureFixture[str]) -> None:
     create = ("link", "create", "new", "--remote-bootstrap-server", "b:1")
     assert main.main([*create, "--exclude-topics", "x"]) == 2

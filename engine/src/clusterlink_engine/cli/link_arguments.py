@@ -85,10 +85,13 @@ def add_configuration(parser: argparse.ArgumentParser) -> None:
             action="append",
             metavar="NAME[,...]",
             help=f"{what}; shop.* means all names that begin with shop., and regex:PATTERN is a regular expression; "
-            "replaces the filters, and enables the feature",
+            "replaces the included names, keeps the exclusions, and enables the feature",
         )
         parser.add_argument(
-            f"--exclude-{kind}", action="append", metavar="NAME[,...]", help=f"exceptions from --include-{kind}"
+            f"--exclude-{kind}",
+            action="append",
+            metavar="NAME[,...]",
+            help=f"exceptions from --include-{kind}; replaces the exclusions, and '' removes them",
         )
     for option, name in (
         ("--consumer-group-filters-json-file", link_properties.GROUP_FILTERS),
@@ -143,7 +146,7 @@ def put(link: v1.Link, options: argparse.Namespace) -> list[str]:
             "other users of this machine can see a secret on the command line; use --password-file, "
             f"${PASSWORD_VARIABLE} or --config FILE."
         )
-    for name, value in _of_options(options, given, has_login=bool(link.remote_cluster.sasl.mechanism)).items():
+    for name, value in _of_options(link, options, given).items():
         given.put(name, value, "")
     emptied = _emptied(link, given)
     with given.located():
@@ -166,7 +169,7 @@ def _emptied(link: v1.Link, given: Properties) -> dict[str, str]:
     return dict.fromkeys(names + [_MECHANISM] * bool(is_without_login and link.remote_cluster.sasl.mechanism), "")
 
 
-def _of_options(options: argparse.Namespace, configured: Properties, *, has_login: bool) -> dict[str, str]:
+def _of_options(link: v1.Link, options: argparse.Namespace, configured: Properties) -> dict[str, str]:
     """Return the properties that have options of their own. They override those that are configured."""
     found: dict[str, str] = {}
     for name in _FILTER_FILES:
@@ -176,10 +179,13 @@ def _of_options(options: argparse.Namespace, configured: Properties, *, has_logi
     for kind, (name, enable) in _SELECTIONS.items():
         include, exclude = getattr(options, f"include_{kind}"), getattr(options, f"exclude_{kind}")
         if include:
-            found[name] = link_properties.selection(name, include, exclude or ())
             found[enable] = configured.get(enable, "true")
-        elif exclude:
-            raise UsageError(f"--exclude-{kind} needs --include-{kind}, because both together replace the filters")
+        elif exclude and (name in found or name in configured or not link_properties.filters_of(link, name, "INCLUDE")):
+            raise UsageError(
+                f"--exclude-{kind} needs --include-{kind}, unless it changes the filters that the link has"
+            )
+        if include or exclude:
+            found[name] = link_properties.selection(link, name, include, exclude)
     given = {
         "bootstrap.servers": options.bootstrap,
         "proxy.url": options.proxy,
@@ -188,7 +194,7 @@ def _of_options(options: argparse.Namespace, configured: Properties, *, has_logi
         PASSWORD: options.api_secret,
     }
     found |= {name: value for name, value in given.items() if value is not None}
-    if options.api_key is not None and not has_login:
+    if options.api_key is not None and not link.remote_cluster.sasl.mechanism:
         implied = {_PROTOCOL: "SASL_SSL", _MECHANISM: "PLAIN"}
         found |= {name: value for name, value in implied.items() if name not in configured}
     if options.mode:

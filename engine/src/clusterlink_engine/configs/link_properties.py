@@ -107,17 +107,29 @@ def is_of_connection(name: str) -> bool:
     return _PATHS.get(name, "").startswith("remote_cluster.") and not name.startswith("proxy.")
 
 
-def selection(name: str, include: Collection[str], exclude: Collection[str]) -> str:
-    """Return the value of a property with filters.
+def filters_of(link: v1.Link, name: str, kind: str) -> list[dict[str, str]]:
+    """Return the INCLUDE or EXCLUDE filters in a property of a link, as the property has them."""
+    entries = json.loads(_read(link, name, _PATHS[name]) or "{}").get(_LISTS[name], [])
+    return [entry for entry in entries if (entry.get("filterType") or "INCLUDE") == kind]
+
+
+def selection(link: v1.Link, name: str, include: Collection[str] | None, exclude: Collection[str] | None) -> str:
+    """Return the new value of a property with filters. The link keeps those of a kind that is None.
 
     Args:
+        link: Link with its present filters.
         name: Name of the property.
         include: Names, separated by commas. An asterisk at the end means all names with this beginning. A text
             that begins with `regex:` is one regular expression.
-        exclude: Exceptions, in the same form.
+        exclude: Exceptions, in the same form. One empty text means none.
     """
     filters = []
     for kind, texts in (("INCLUDE", include), ("EXCLUDE", exclude)):
+        if texts is None:
+            filters += filters_of(link, name, kind)
+            continue
+        if kind == "EXCLUDE" and list(texts) == [""]:
+            continue
         patterns = [text.removeprefix(_REGEX) for text in texts if text.startswith(_REGEX)]
         filters += [{"name": pattern, "patternType": "REGEX", "filterType": kind} for pattern in patterns]
         for part in (part.strip() for text in texts if not text.startswith(_REGEX) for part in text.split(",")):
