@@ -18,7 +18,7 @@ def add_failure(topic) -> None:
     """Give a FAILED mirror topic its problem."""
     entered = Entered(MirrorTopicState.FAILED, datetime(2027, 1, 15, 8, tzinfo=UTC))
     now = TopicNow(
-        SimpleNamespace(phase=Phase.ACTIVE, own_retention_ms=topic.retention_ms),
+        SimpleNamespace(phase=Phase.ACTIVE, own_retention=topic.retention_ms),
         entered,
         None,
         False,

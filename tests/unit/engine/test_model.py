@@ -133,9 +133,29 @@ def test_a_large_tolerance_of_timestamps_is_no_mark(value) -> None:
     assert not topic_settings.is_mirror({"message.timestamp.after.max.ms": str(value)})
 
 
+@pytest.mark.parametrize(
+    ("other", "has_older_records", "is_kept"),
+    [
+        ({}, False, False),
+        ({}, True, True),
+        ({"retention.ms": "-1"}, False, True),
+        ({"retention.bytes": "8"}, False, True),
+    ],
+)
+def test_a_former_source_keeps_its_retention_if_following_would_change_it(other, has_older_records, is_kept) -> None:
+    own = {"retention.ms": "5", "retention.bytes": "9"}
+    kept = topic_settings.kept_retention({**own, "segment.ms": "1"}, own | other, has_older_records=has_older_records)
+    assert kept == (own if is_kept else {})
+
+
 def test_an_own_retention_never_expires_the_keys_of_a_compacted_topic() -> None:
-    assert mirrored(retention_ms=5)["retention.ms"] == "-1"
-    assert mirrored(retention_ms=5, source={**_SOURCE, "cleanup.policy": "compact,delete"})["retention.ms"] == "5"
+    assert mirrored(retention={"retention.ms": "5"})["retention.ms"] == "-1"
+    assert (
+        mirrored(retention={"retention.ms": "5"}, source={**_SOURCE, "cleanup.policy": "compact,delete"})[
+            "retention.ms"
+        ]
+        == "5"
+    )
 
 
 def test_a_mirror_has_the_sources_settings_and_what_mirroring_needs() -> None:

@@ -219,6 +219,8 @@ _REGEX = (Filter(name="a.*", pattern_type="REGEX"),)
         ("mirror/t", mirror_topic(warnings={"GROUPS_STILL_ACTIVE": "x"}), 10),
         ("mirror/t", MIRROR.model_copy(update={"before": mirror_topic(terms={"ignores_groups": True})}), 10),
         ("mirror/t", mirror_topic(source_topic="s", renamed=True), 10),
+        ("mirror/t", mirror_topic(kept_retention={"retention.ms": "5"}), 11),
+        ("mirror/t", MIRROR.model_copy(update={"before": mirror_topic(kept_retention={"retention.ms": "5"})}), 11),
         ("detached/t", _DETACHED, 9),
         ("detached/t", _DETACHED.model_copy(update={"renamed_on": "l"}), 10),
         ("link/eu", LINK, 9),

@@ -362,7 +362,9 @@ async def test_a_turned_mirror_keeps_the_warnings_about_records_only() -> None:
         return 1
 
     admin = SimpleNamespace(settings_and_own=AsyncMock(return_value=({}, {})))
-    way = SimpleNamespace(source=SimpleNamespace(admin=admin, topics=SimpleNamespace(replication_factor=one)))
+    topics = SimpleNamespace(replication_factor=one, visible=AsyncMock(), log_starts=AsyncMock(return_value={0: 0}))
+    end = SimpleNamespace(admin=admin, topics=topics)
+    way = SimpleNamespace(source=end, destination=end)
     await Reversal(state, cast("Any", SimpleNamespace(flow=lambda _: way)), cast("Any", None)).switch_direction(
         [state.mirrors["t"]]
     )

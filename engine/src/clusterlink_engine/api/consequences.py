@@ -85,7 +85,8 @@ def _is_remote(mirror: v1.MirrorTopic) -> bool:
 
 
 def _retains(mirror: v1.MirrorTopic) -> bool:
-    return bool(mirror.retention_ms) and not _is_remote(mirror) and mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED
+    has_own = mirror.kept_retention or (mirror.retention_ms and not _is_remote(mirror))
+    return bool(has_own) and mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED
 
 
 def _only_copies(mirrors: Mirrors) -> Iterator[v1.Consequence]:

@@ -199,6 +199,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         replication_factor=max(stored.replication_factor, 0),
         config=stored.config,
         retention_ms=stored.retention_ms,
+        kept_retention=stored.origin.kept_retention,
         paused=stored.paused,
         stop=_STOPS[stored.stop],
         automatic=stored.automatic,

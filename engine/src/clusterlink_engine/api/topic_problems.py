@@ -108,7 +108,7 @@ def _of_state(topic: TopicNow, now: int, *, is_source_down: bool) -> Diagnosis |
     """Return the problem that the state shows."""
     state = topic.entered.state
     if state is MirrorTopicState.FAILED and topic.errors:
-        code = "MAY_BE_ONLY_COPY" if topic.mirror.own_retention_ms else code_of_failure(topic.errors)
+        code = "MAY_BE_ONLY_COPY" if topic.mirror.own_retention else code_of_failure(topic.errors)
         caveat = f" {ONLY_COPY}" if code == "MAY_BE_ONLY_COPY" else ""
         return _found(topic, code, v1.SEVERITY_STOPPED, lambda one: f"{one.error}: {one.error_message}{caveat}")
     if state is MirrorTopicState.SOURCE_UNAVAILABLE:

@@ -116,6 +116,7 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("at failover", missing_records(mirror.missing_at_failover) if mirror.HasField("missing_at_failover") else ""),
         ("former source", former_source(mirror)),
         ("retention", {0: "", -1: "forever"}.get(mirror.retention_ms, duration(mirror.retention_ms / 1000))),
+        ("kept retention", ", ".join(f"{name}={value}" for name, value in sorted(mirror.kept_retention.items()))),
         ("last write", time_of(mirror.last_write_at) if mirror.HasField("last_write_at") else ""),
         ("producers", "blocked at the source" if mirror.producers_blocked else ""),
         ("unchanged", mirror.note),
@@ -215,8 +216,9 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    before, after = get(channel, options).retention_ms, options.retention
-    is_longer = after in (-1, before) or 0 < before < after
+    mirror, after = get(channel, options), options.retention
+    before = int(mirror.kept_retention.get("retention.ms", mirror.retention_ms))
+    is_longer = after in (-1, before, mirror.retention_ms) or 0 < before < after
     if not is_longer and not is_confirmed(options, f"{options.name} may delete old records at once."):
         return EXIT_FAILURE
     request = v1.UpdateMirrorTopicRequest(

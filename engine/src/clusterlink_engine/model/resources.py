@@ -247,7 +247,7 @@ class SourceAtFailover(Stored):
 
 
 class Origin(Stored):
-    """Where the records of a mirror topic begin. It is set when the topic becomes a mirror, and does not change."""
+    """Where the records of a mirror topic begin. It is set when the topic becomes a mirror."""
 
     start: str = ""
     """Start of the mirror topic if it differs from `Link.mirror_start_offset`, in the same format."""
@@ -260,6 +260,8 @@ class Origin(Stored):
     own_until: dict[int, int] = Field(default_factory=dict)
     """Offsets by partition below which the mirror has its own records, because it was the source
     when they were written. Aborted records exist there, too."""
+    kept_retention: dict[str, str] = Field(default_factory=dict)
+    """Retention that the topic had as the source, and keeps as the mirror. See `topic_settings.kept_retention`."""
 
 
 class Seed(Stored):
@@ -425,16 +427,21 @@ class MirrorTopic(Named):
     def overrides(self) -> dict[str, str]:
         """Settings of the mirror topic that the link does not synchronize."""
         if self.direction is Direction.LOCAL_TO_REMOTE:
-            return self.remote_config
-        if not self.retention_ms:
-            return self.config
-        # The size limit of the source would cut an archive down when it becomes a normal topic.
-        return {"retention.ms": str(self.retention_ms), "retention.bytes": "-1", **self.config}
+            return {**self.own_retention, **self.remote_config}
+        return {**self.own_retention, **self.config}
 
     @property
-    def own_retention_ms(self) -> int:
-        """Retention of the topic that is the mirror now. 0 if its log start follows the source."""
-        return self.retention_ms if self.direction is Direction.REMOTE_TO_LOCAL else 0
+    def own_retention(self) -> dict[str, str]:
+        """Retention settings of the topic that is the mirror now. Empty if its log start follows the source."""
+        if self.retention_ms and self.direction is Direction.REMOTE_TO_LOCAL and not self.origin.kept_retention:
+            # The size limit of the source would cut an archive down when it becomes a normal topic.
+            return {"retention.ms": str(self.retention_ms), "retention.bytes": "-1"}
+        return self.origin.kept_retention
+
+    @property
+    def retention_ms_of_source(self) -> int:
+        """Value of `retention_ms` for the topic that is the source now, for the time when it is the mirror."""
+        return self.retention_ms if self.direction is Direction.LOCAL_TO_REMOTE else 0
 
     @property
     def stop(self) -> Stop | None:

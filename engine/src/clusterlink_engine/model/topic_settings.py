@@ -103,6 +103,7 @@ _OF_MIRRORS = _MARKS | {"compression.type", "message.timestamp.type"}
 
 
 CLEANUP_POLICY = "cleanup.policy"
+_RETENTION = ("retention.ms", "retention.bytes")
 
 BLOCK: Mapping[str, str] = {"max.message.bytes": "78"}
 """Settings with which a reversal blocks the producers of a source for some seconds.
@@ -282,13 +283,33 @@ def _synced(source: Mapping[str, str], include: Collection[str]) -> dict[str, st
     return {name: source[name] for name in synced_names(include) if name in source and len(source[name]) <= _LONGEST}
 
 
-def retention_while_mirrored(retention_ms: int, own: Mapping[str, str]) -> str:
-    """Return `retention.ms` for a mirror with this own retention, or 0, and these settings of its own.
+def kept_retention(
+    own: Mapping[str, str], source: Mapping[str, str], *, has_older_records: bool, retention_ms: int = 0
+) -> dict[str, str]:
+    """Return the retention that a topic keeps when it becomes the mirror of its former mirror. Empty to follow that one.
+
+    Following would replace the retention that its owner chose, and delete the records that the other topic lacks.
+
+    Args:
+        own: Settings of the topic.
+        source: Settings of its new source.
+        has_older_records: Whether a partition starts before that of the new source.
+        retention_ms: Retention that its user has chosen for it as a mirror, or 0. It applies unless it is shorter.
+    """
+    retention = {name: own[name] for name in _RETENTION if name in own}
+    if retention_ms:
+        present = whole_number(own.get("retention.ms"), -1)
+        return retention if retention_ms > 0 and not 0 <= present <= retention_ms else {}
+    return retention if has_older_records or differing(retention, source) else {}
+
+
+def retention_while_mirrored(retention: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
+    """Return the retention settings for a mirror with this own retention, if any, and these settings of its own.
 
     The mirror of a compacted topic may be `compact,delete` on a cluster that never changes a policy, and must keep its keys.
     """
     is_only_compacted = has_policy(own, "compact") and not has_policy(own, "delete")
-    return str(retention_ms) if retention_ms and not is_only_compacted else FORCED["retention.ms"]
+    return {name: FORCED[name] for name in _RETENTION} | ({} if is_only_compacted else dict(retention))
 
 
 def mirror_settings(
@@ -298,7 +319,7 @@ def mirror_settings(
     include: Collection[str],
     overrides: Mapping[str, str],
     replication_factor: int,
-    retention_ms: int = 0,
+    retention: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
     """Return the settings that a mirror topic must have while it is mirrored.
 
@@ -310,14 +331,14 @@ def mirror_settings(
         overrides: Settings of the mirror topic itself.
         replication_factor: Replication factor of the mirror topic, at least 1. It limits
             `min.insync.replicas`, which the topic could never satisfy otherwise.
-        retention_ms: Own retention of the mirror topic, or 0.
+        retention: Own retention of the mirror topic, if it has one.
     """
     wanted = _synced(source, include)
     wanted.update(raised_to_legal(wanted, known))
     wanted.update(overrides)
     wanted.update(FORCED)
     wanted.update(_marks(desired_settings(source, include=include, overrides=overrides)))
-    wanted["retention.ms"] = retention_while_mirrored(retention_ms, wanted)
+    wanted.update(retention_while_mirrored(retention or {}, wanted))
     replicas = whole_number(wanted.get("min.insync.replicas"), 1)
     # With three or more replicas, an acknowledged batch must survive the loss of one broker.
     wanted["min.insync.replicas"] = str(min(max(replicas, 2 if replication_factor >= 3 else 1), replication_factor))

@@ -391,9 +391,8 @@ def _after(mirror: MirrorTopic, result: Result, **changes: Unpack[_Changes]) -> 
 def _without_history(mirror: MirrorTopic) -> MirrorTopic:
     """Return the record without what it knows about the records of its topic."""
     forgotten = ("failures", "desired", "producer_block", "end_offsets", "warnings")
-    return mirror.model_copy(
-        update={**{name: {} for name in forgotten}, "origin": Origin(start=mirror.origin.start), "knows_groups": True}
-    )
+    origin = Origin(start=mirror.origin.start, kept_retention=mirror.origin.kept_retention)
+    return mirror.model_copy(update={**{name: {} for name in forgotten}, "origin": origin, "knows_groups": True})
 
 
 # Commands. Each one raises FailedPreconditionError if it is not possible now.
@@ -401,7 +400,10 @@ def _without_history(mirror: MirrorTopic) -> MirrorTopic:
 
 def update(mirror: MirrorTopic, config: Mapping[str, str], retention_ms: int = 0) -> MirrorTopic | Unchanged:
     """Change the settings that the link does not synchronize, and the own retention."""
-    found = _next(mirror, Command.UPDATE, config=dict(sorted(config.items())), retention_ms=retention_ms)
+    origin = mirror.origin
+    if retention_ms != mirror.retention_ms and not _is_remote(mirror):
+        origin = origin.model_copy(update={"kept_retention": {}})
+    found = _next(mirror, Command.UPDATE, config=dict(sorted(config.items())), retention_ms=retention_ms, origin=origin)
     return Unchanged("it had these settings already") if found == mirror else found
 
 
@@ -503,6 +505,7 @@ def restore(
     replication_factor: int,
     remote_config: dict[str, str],
     saved_ends: Mapping[int, int] | None = None,
+    kept_retention: Mapping[str, str] | None = None,
 ) -> MirrorTopic | Unchanged:
     """Delete the former source, whose id is `replaces`, and re-create it as the mirror."""
     return _next(
@@ -515,7 +518,7 @@ def restore(
         partition_count=partition_count,
         replication_factor=replication_factor,
         remote_config=remote_config,
-        origin=Origin(start=start),
+        origin=Origin(start=start, kept_retention=dict(kept_retention or {})),
         replacement=Replacement(replaces=replaces, restoring=True, saved_ends=dict(saved_ends or {})),
         end_offsets=mirror.end_offsets,
         before=mirror,
@@ -556,7 +559,9 @@ def created(
         Result.CREATED if seed is None else Result.CREATED_WITH_FILLERS,
         topic_id=topic_id,
         replication_factor=replication_factor,
-        origin=Origin(start=mirror.origin.start, first_offsets=first_offsets),
+        origin=Origin(
+            start=mirror.origin.start, first_offsets=first_offsets, kept_retention=mirror.origin.kept_retention
+        ),
         desired=desired,
         seed=seed or Seed(),
         replacement=mirror.replacement if mirror.is_restoring else Replacement(),
@@ -626,8 +631,10 @@ def turned(
     remote_config: dict[str, str],
     desired: dict[str, str],
     warnings: dict[MirrorWarning, str],
+    kept_retention: Mapping[str, str] | None = None,
 ) -> MirrorTopic:
     """Make the source the mirror. Nothing is written to it yet, and its producers are still blocked."""
+    ends = mirror.end_offsets
     return _after(
         _without_history(mirror),
         Result.TURNED,
@@ -637,7 +644,7 @@ def turned(
         paused=mirror.stop is Stop.REVERSE_AND_PAUSE,
         replication_factor=replication_factor,
         remote_config=remote_config,
-        origin=Origin(start_offsets=mirror.end_offsets, own_until=mirror.end_offsets),
+        origin=Origin(start_offsets=ends, own_until=ends, kept_retention=dict(kept_retention or {})),
         producer_block=mirror.producer_block,
         desired=desired,
         warnings=warnings,

@@ -164,7 +164,7 @@ class Replicator:
                 self._watch_fillers(cursor)
             self.watch.watch(mirror.source_topic)
         for cursor in self.cursors(mirror.name):
-            cursor.retain(by_itself=bool(mirror.own_retention_ms))
+            cursor.retain(by_itself=bool(mirror.own_retention))
 
     def _core(self, mirror: MirrorTopic, index: int, grant: WriteGrant) -> Partition:
         progress = self._progress(mirror.name, mirror.topic_id, index)

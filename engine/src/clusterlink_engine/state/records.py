@@ -42,9 +42,9 @@ from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.security.sasl import LATER_FIELDS
 from clusterlink_engine.state.keyring import Keyring, key_id_of
 
-VERSION = 10
+VERSION = 11
 
-# Records that use nothing of the newest version are written in this one, so that a rollback stays possible.
+# A record is written in the oldest version that has all it uses, down to this one, so that a rollback stays possible.
 PLAIN_VERSION = 9
 
 # Groups of fields of a mirror topic. They are stored next to the other fields.
@@ -60,6 +60,7 @@ _NEW_FIELDS = {
     "renamed": False,
     "renamed_on": "",
 }
+_FIELDS_OF_11: Mapping[str, object] = {"kept_retention": {}}
 _NEW_WARNINGS = {MirrorWarning.GROUPS_STILL_ACTIVE}
 _NEW_PROPERTIES = {CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR}
 
@@ -146,7 +147,7 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
         content = _without_unused(content)
     elif isinstance(value, Link) and not value.property_texts:
         del content["property_texts"]
-    version = VERSION if isinstance(value, Route) or _is_new(content) else PLAIN_VERSION
+    version = 11 if _needs_11(content) else 10 if isinstance(value, Route) or _needs_10(content) else PLAIN_VERSION
     if keyring.current:
         use = _use(type(value), content)
         replace_secrets(type(value), content, lambda field, secret: keyring.encrypt(secret, _place(key, field), use))
@@ -200,7 +201,8 @@ def _flat(mirror: Mapping[str, Any]) -> dict[str, Any]:
 
 def _without_unused(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Leave out the new fields that have their defaults."""
-    return {name: value for name, value in fields.items() if name not in _NEW_FIELDS or value != _NEW_FIELDS[name]}
+    defaults = {**_NEW_FIELDS, **_FIELDS_OF_11}
+    return {name: value for name, value in fields.items() if name not in defaults or value != defaults[name]}
 
 
 def grouped(stored: Any) -> Any:
@@ -213,8 +215,13 @@ def grouped(stored: Any) -> Any:
     return fields
 
 
-def _is_new(content: Mapping[str, Any]) -> bool:
-    """Return whether a record needs the newest version."""
+def _needs_11(content: Mapping[str, Any]) -> bool:
+    """Return whether a record uses something that version 11 has added."""
+    return bool(_FIELDS_OF_11.keys() & content.keys() or (content.get("before") and _needs_11(content["before"])))
+
+
+def _needs_10(content: Mapping[str, Any]) -> bool:
+    """Return whether a record uses something that version 10 has added."""
     return bool(
         _NEW_FIELDS.keys() & content.keys()
         or _NEW_WARNINGS.intersection(content.get("warnings", ()))
@@ -224,7 +231,7 @@ def _is_new(content: Mapping[str, Any]) -> bool:
         or LATER_FIELDS.intersection(content.get("remote", {}).get("sasl") or ())
         or len(content.get("topic_prefix", "")) > _MAX_PLAIN_PREFIX
         or any(entry["pattern_type"] == "REGEX" for entry in _name_filters(content))
-        or (content.get("before") and _is_new(content["before"]))
+        or (content.get("before") and _needs_10(content["before"]))
     )
 
 

@@ -340,7 +340,7 @@ class TopicConfigSync(MirrorSyncTask):
             include=self._link().topic_config_sync.include,
             overrides=mirror.overrides,
             replication_factor=mirror.replication_factor,
-            retention_ms=mirror.own_retention_ms,
+            retention=mirror.own_retention,
         )
 
     @staticmethod
@@ -437,7 +437,7 @@ class TopicConfigSync(MirrorSyncTask):
             The values that are good enough. Their errors are removed from `refusals`.
         """
         others = {name: source[name] for name in refusals if name in FORCED and name in source}
-        if mirror.own_retention_ms:  # That of the source could delete the only copy of records.
+        if mirror.own_retention:  # That of the source could delete the only copy of records.
             others = {name: value for name, value in others.items() if name not in NO_RETENTION}
         if MAX_BYTES in others:
             memory.ceiling = await self._access.max_bytes(mirror.name) or whole_number(present.get(MAX_BYTES))

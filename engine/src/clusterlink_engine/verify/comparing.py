@@ -153,6 +153,8 @@ def compare(
         theirs, ours = _wait(source, mirror, partition, lambda theirs, ours: ours.start >= theirs.start)
     report = PartitionReport(partition, theirs, ours)
     work = _Verification(source, mirror, report, options, progress)
+    # A former source may have started later than its new source, for example as a mirror from `latest`.
+    first_offset = max(first_offset, min(ours.start, own_until))
     work.compare_bounds(first_offset, keeps_purged=keeps_purged, has_own_retention=has_own_retention)
     start = max(theirs.start, ours.start, options.first)
     end = min(theirs.end, ours.end, options.end if options.end is not None else theirs.end)

@@ -95,7 +95,7 @@ def _reports(job: Job, progress: Progress) -> Iterator[PartitionReport]:
             mirror.origin.first_offsets.get(partition, 0),
             own_until=mirror.origin.own_until.get(partition, 0),
             keeps_purged=purge_delay_ms(job.link, mirror) > 0,
-            has_own_retention=bool(mirror.own_retention_ms),
+            has_own_retention=bool(mirror.own_retention),
             options=job.options,
         )
         report = compared(compacted=compacted, progress=progress)

@@ -393,7 +393,9 @@ class MirrorTopics:
         """Apply another own retention at once. Topic config sync would wait for a source that may be lost."""
         is_seeded = mirror.phase is Phase.ACTIVE and not mirror.seed.seeded_settings
         if retention_ms != mirror.retention_ms and is_seeded:
-            settings = {"retention.ms": retention_while_mirrored(retention_ms, mirror.desired)}
+            updated = transitions.update(mirror, mirror.config, retention_ms)
+            own = updated.own_retention if isinstance(updated, MirrorTopic) else mirror.own_retention
+            settings = retention_while_mirrored(own, mirror.desired)
             await self._local_worker.flow(mirror).destination.admin.alter(mirror.name, settings)
 
     async def _reset_removed(self, mirror: MirrorTopic, config: Mapping[str, str]) -> None:

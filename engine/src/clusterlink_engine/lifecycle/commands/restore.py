@@ -23,7 +23,7 @@ from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.resources import EARLIEST, Direction, MirrorTopic, SavedOffsets, Stored
 from clusterlink_engine.model.specs import check_start_offset
-from clusterlink_engine.model.topic_settings import own_config
+from clusterlink_engine.model.topic_settings import kept_retention, own_config
 from clusterlink_engine.model.transitions import Command, Unchanged
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.runtime.flow import ClusterHandle
@@ -132,11 +132,17 @@ class Restores:
         saved_ends: dict[int, int],
     ) -> Transition:
         config, replicas = mirror.remote_config, mirror.replication_factor
+        retention: dict[str, str] = {}
         if discarded is not None:
             replicas = await old.topics.replication_factor(mirror.source_topic)
+            present, own = await old.admin.settings_and_own(mirror.source_topic)
+            other, _ = await self._local_worker.flow(mirror).destination.admin.settings_and_own(mirror.name)
+            # The preview has counted the older records, and they are deleted with the topic.
+            retention = kept_retention(
+                present, other, has_older_records=False, retention_ms=mirror.retention_ms_of_source
+            )
             if mirror.direction is Direction.REMOTE_TO_LOCAL:
                 include = self._state.links[mirror.link].topic_config_sync.include
-                own = await old.admin.own_settings(mirror.source_topic)
                 config = own_config({**own, **mirror.producer_block}, include=include)
         return partial(
             transitions.restore,
@@ -146,6 +152,7 @@ class Restores:
             remote_config=config,
             start=start,
             saved_ends=saved_ends,
+            kept_retention=retention,
         )
 
     async def _check_idle(self, end: ClusterHandle, topic: str, committed: Collection[str]) -> None:

@@ -175,7 +175,7 @@ class Creation:
             include=link_of(self._state, mirror.link).topic_config_sync.include,
             overrides=mirror.overrides,
             replication_factor=max(mirror.replication_factor, 1),
-            retention_ms=mirror.own_retention_ms,
+            retention=mirror.own_retention,
         )
 
     async def seed(self, mirror: MirrorTopic) -> str:

@@ -99,7 +99,7 @@ class Removal:
             source_topic_id=mirror.source_topic_id,
             topic_id=mirror.topic_id,
             remote_cluster_id=link.remote.cluster_id,
-            retention_ms=mirror.retention_ms,
+            retention_ms=int(mirror.own_retention.get("retention.ms", 0)),
             renamed_on=link.name if mirror.renamed else "",
             log_ends=log_ends,
             unread=unread,

@@ -1,7 +1,7 @@
 """Make the source of a sealed mirror topic the mirror: the end of RELEASING, and the step of the phase REVERSING."""
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from clusterlink_engine.aio import all_of
@@ -12,7 +12,8 @@ from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.resources import Direction, MirrorTopic
 from clusterlink_engine.model.states import ABOUT_RECORDS
-from clusterlink_engine.model.topic_settings import desired_settings, mirror_settings, own_config
+from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, mirror_settings, own_config
+from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
@@ -50,11 +51,24 @@ class Reversal:
             transitions.turned,
             replication_factor=await source.topics.replication_factor(mirror.source_topic),
             remote_config=config,
+            kept_retention=await self._kept_retention(mirror, present),
             # Settings that the topic gets if a failover ends the reversal at this point.
             desired=desired_settings({**present, **mirror.producer_block}, include=(), overrides={}),
             # No record is copied again, so warnings about records remain valid. The others were about the other topic.
             warnings={kind: text for kind, text in self._state.warnings(mirror).items() if kind in ABOUT_RECORDS},
         )
+
+    async def _kept_retention(self, mirror: MirrorTopic, own: Mapping[str, str]) -> dict[str, str]:
+        """Return the retention that the source of a sealed mirror topic keeps. `own` has its settings."""
+        flow = self._local_worker.flow(mirror)
+        starts, other_starts = await all_of(
+            (_log_starts(flow.source, mirror.source_topic), _log_starts(flow.destination, mirror.name))
+        )
+        present, _ = await flow.destination.admin.settings_and_own(mirror.name)
+        # A broker may not show yet the settings that the sealed topic has just got.
+        other = {**present, **mirror.desired, **mirror.overrides}
+        is_older = any(start < other_starts.get(index, 0) for index, start in starts.items())
+        return kept_retention(own, other, has_older_records=is_older, retention_ms=mirror.retention_ms_of_source)
 
     async def prepare_mirrors(self, mirrors: Sequence[MirrorTopic]) -> str:
         """Apply the settings of a mirror topic to the new mirrors, which also ends the block, and start mirroring.
@@ -84,9 +98,14 @@ class Reversal:
             include=include,
             overrides=mirror.overrides,
             replication_factor=mirror.replication_factor,
+            retention=mirror.own_retention,
         )
         if not mirror.desired:  # Version 6 of the state did not have them, but a failover needs them from now on.
             await store_step(self._state, mirror, lambda stored: stored.changed(desired=desired))
         await flow.destination.admin.alter(mirror.name, settings)
         is_open = await is_applied(flow.destination, mirror.name, blocked=False)
         return partial(transitions.prepared, desired=desired) if is_open else None
+
+
+async def _log_starts(end: ClusterHandle, topic: str) -> dict[int, int]:
+    return await end.topics.log_starts(await end.topics.visible(topic))
