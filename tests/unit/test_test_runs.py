@@ -186,7 +186,7 @@ import pathlib, time, pytest
 @pytest.mark.parametrize("name", [*"abc", pytest.param("whole", marks=pytest.mark.whole_machine), *"defg"])
 def test_it(name):
     began = time.time()
-    time.sleep(0.3)
+    time.sleep(0.3)  # Stands for the work of a test, so that tests would overlap without the lock.
     pathlib.Path(f"{name}.span").write_text(f"{began} {time.time()}")
 """
 
