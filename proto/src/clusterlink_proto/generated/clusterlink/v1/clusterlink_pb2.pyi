@@ -1727,6 +1727,7 @@ class MirrorTopic(google.protobuf.message.Message):
     FORMER_SOURCE_FIELD_NUMBER: builtins.int
     INCOMPLETE_FIELD_NUMBER: builtins.int
     KEPT_RETENTION_FIELD_NUMBER: builtins.int
+    SEALED_PARTITIONS_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -1838,6 +1839,12 @@ class MirrorTopic(google.protobuf.message.Message):
         restore. Empty if it does not keep them. Output only.
         """
 
+    @property
+    def sealed_partitions(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """Partitions that got a seal when the mirroring stopped: one marker behind the last record of the source.
+        All others end exactly where the copy ended. Output only.
+        """
+
     def __init__(
         self,
         *,
@@ -1874,9 +1881,10 @@ class MirrorTopic(google.protobuf.message.Message):
         former_source: global___FormerSource | None = ...,
         incomplete: builtins.bool | None = ...,
         kept_retention: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
+        sealed_partitions: collections.abc.Iterable[builtins.int] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_incomplete", b"_incomplete"]) -> typing.Literal["incomplete"] | None: ...
 
 global___MirrorTopic = MirrorTopic
@@ -2087,9 +2095,14 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     MIRROR_TOPIC_FIELD_NUMBER: builtins.int
     CLIENT_TOKEN_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    DIRECTION_FIELD_NUMBER: builtins.int
     client_token: builtins.str
     validate_only: builtins.bool
     """Only validates the request: reads the source topic, but creates and stores nothing."""
+    direction: global___MirrorDirection.ValueType
+    """With LOCAL_TO_REMOTE, the source topic is on the local cluster, and its mirror is created on the remote one.
+    This needs a BIDIRECTIONAL link, and allows no other name. The default is REMOTE_TO_LOCAL.
+    """
     @property
     def mirror_topic(self) -> global___MirrorTopic:
         """May contain link, source_topic, replication_factor, config, retention_ms, paused and name. A link has
@@ -2102,9 +2115,10 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
         mirror_topic: global___MirrorTopic | None = ...,
         client_token: builtins.str = ...,
         validate_only: builtins.bool = ...,
+        direction: global___MirrorDirection.ValueType = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["client_token", b"client_token", "mirror_topic", b"mirror_topic", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["client_token", b"client_token", "direction", b"direction", "mirror_topic", b"mirror_topic", "validate_only", b"validate_only"]) -> None: ...
 
 global___CreateMirrorTopicRequest = CreateMirrorTopicRequest
 
@@ -2205,18 +2219,24 @@ class DeleteMirrorTopicRequest(google.protobuf.message.Message):
     NAME_FIELD_NUMBER: builtins.int
     LINK_FIELD_NUMBER: builtins.int
     TOPIC_DISPOSAL_FIELD_NUMBER: builtins.int
+    FORCE_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     topic_disposal: global___TopicDisposal.ValueType
     """Required."""
+    force: builtins.bool
+    """Whether to end the mirroring although gateways of a route use the topic. Otherwise that is refused
+    (ROUTE_HAS_CLIENTS).
+    """
     def __init__(
         self,
         *,
         name: builtins.str = ...,
         link: builtins.str = ...,
         topic_disposal: global___TopicDisposal.ValueType = ...,
+        force: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "topic_disposal", b"topic_disposal"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["force", b"force", "link", b"link", "name", b"name", "topic_disposal", b"topic_disposal"]) -> None: ...
 
 global___DeleteMirrorTopicRequest = DeleteMirrorTopicRequest
 
@@ -2316,11 +2336,14 @@ class PromoteMirrorTopicRequest(google.protobuf.message.Message):
     LINK_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     OPTIONS_FIELD_NUMBER: builtins.int
+    FORCE_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """If it is set, the mirror topic must belong to this link."""
     validate_only: builtins.bool
     """Only validates the request, and returns the mirror topic with the lag of its partitions."""
+    force: builtins.bool
+    """As in DeleteMirrorTopicRequest."""
     @property
     def options(self) -> global___StopOptions: ...
     def __init__(
@@ -2330,9 +2353,10 @@ class PromoteMirrorTopicRequest(google.protobuf.message.Message):
         link: builtins.str = ...,
         validate_only: builtins.bool = ...,
         options: global___StopOptions | None = ...,
+        force: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "options", b"options", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["force", b"force", "link", b"link", "name", b"name", "options", b"options", "validate_only", b"validate_only"]) -> None: ...
 
 global___PromoteMirrorTopicRequest = PromoteMirrorTopicRequest
 
@@ -2715,6 +2739,7 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     TOGETHER_FIELD_NUMBER: builtins.int
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     START_OFFSET_FIELD_NUMBER: builtins.int
+    FORCE_FIELD_NUMBER: builtins.int
     INCLUDE_PARTITIONS_FIELD_NUMBER: builtins.int
     action: global___MirrorTopicAction.ValueType
     link: builtins.str
@@ -2741,6 +2766,8 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     """As in ReverseMirrorTopicRequest. Only allowed for a reverse or restore."""
     start_offset: builtins.str
     """As in TruncateAndRestoreMirrorTopicRequest. Not allowed for other actions."""
+    force: builtins.bool
+    """As in DeleteMirrorTopicRequest. Only allowed for DELETE and a promote."""
     include_partitions: builtins.bool
     """As in ListMirrorTopicsRequest."""
     @property
@@ -2765,10 +2792,11 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
         together: builtins.bool = ...,
         ignore_transactions: builtins.bool = ...,
         start_offset: builtins.str = ...,
+        force: builtins.bool = ...,
         include_partitions: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
 
 global___ChangeMirrorTopicsRequest = ChangeMirrorTopicsRequest
 
