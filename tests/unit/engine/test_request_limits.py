@@ -95,7 +95,9 @@ def _fill(message: Any, path: tuple[FieldDescriptor, ...], text: str) -> None:
     elif below:
         _fill(getattr(message, field.name), tuple(below), text)
     elif field.is_repeated:
-        getattr(message, field.name).extend(f"{number}{text}"[:400] for number in range(limit_of(field)))
+        is_text = field.type == FieldDescriptor.TYPE_STRING
+        entries = (f"{number}{text}"[:400] if is_text else number for number in range(limit_of(field)))
+        getattr(message, field.name).extend(entries)
     elif field.type == FieldDescriptor.TYPE_STRING:
         setattr(message, field.name, (text * (limit_of(field) // len(text) + 1))[: limit_of(field)])
 

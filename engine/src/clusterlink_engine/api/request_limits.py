@@ -67,6 +67,7 @@ _FILLED_BY_ENGINE = frozenset(
     {
         *("Link.tasks", "Link.error", "Link.error_message", "Link.validation_note"),
         *("MirrorTopic.partitions", "MirrorTopic.error", "MirrorTopic.error_message", "MirrorTopic.state_detail"),
+        "MirrorTopic.sealed_partitions",
         *("Route.broker_ports", "Route.gateways", "Route.switchover", "RouteClient.producer_ids"),
     }
 )
