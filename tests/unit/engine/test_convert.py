@@ -170,7 +170,7 @@ def test_a_link_with_a_certificate_can_be_changed_without_its_key() -> None:
 
 def test_what_a_mirror_topic_responses_can_be_sent_again() -> None:
     message = convert_mirrors.mirror_topic(MIRROR, None, partitions=True)
-    assert convert_mirrors.mirror_spec(message) == MirrorTopicSpec(
+    assert convert_mirrors.mirror_spec(v1.CreateMirrorTopicRequest(mirror_topic=message)) == MirrorTopicSpec(
         link="eu",
         source_topic="orders",
         name="eu.orders",

@@ -398,6 +398,15 @@ async def test_a_topic_is_not_reversed_behind_the_back_of_its_gateways(engine):
     route_rules.check_not_turned_away(mirror.changed(direction=mirror.direction.reversed), [engine.route])
 
 
+@pytest.mark.parametrize(("is_forced", "reason"), [(False, "ROUTE_HAS_CLIENTS"), (True, None)])
+async def test_a_topic_of_gateways_is_promoted_only_by_force(engine, is_forced, reason):
+    await engine.sync()
+    stops = StopCommands(engine.state, None, SimpleNamespace(statuses=lambda _: {}), None, None)
+    wanted = OrderlyStop(Stop.PROMOTE, is_forced=is_forced)
+    (outcome,) = await stops.stop_when_equal(["a"], "", wanted, validate_only=True)
+    assert (outcome.error and outcome.error.reason) == reason
+
+
 async def test_a_gateway_that_was_taken_for_dead_ends_a_switchover(engine):
     await engine.begin()
     await engine.sync(name="new")

@@ -41,8 +41,9 @@ _MAX_QUIET_MS = 24 * 3600 * 1000
 _IDLE = (MirrorTopicState.STOPPED, MirrorTopicState.PAUSED, MirrorTopicState.LINK_PAUSED)
 
 
-def mirror_spec(message: v1.MirrorTopic) -> MirrorTopicSpec:
-    """Convert a mirror topic message to the wanted settings of the mirror topic."""
+def mirror_spec(request: v1.CreateMirrorTopicRequest) -> MirrorTopicSpec:
+    """Convert a request to the wanted settings of the new mirror topic."""
+    message = request.mirror_topic
     return MirrorTopicSpec(
         link=message.link,
         source_topic=message.source_topic,
@@ -51,6 +52,7 @@ def mirror_spec(message: v1.MirrorTopic) -> MirrorTopicSpec:
         config=dict(message.config),
         paused=message.paused,
         retention_ms=message.retention_ms,
+        direction=direction(request.direction) or Direction.REMOTE_TO_LOCAL,
     )
 
 
@@ -87,6 +89,7 @@ def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
         is_together=request.together,
         ignores_transactions=request.ignore_transactions,
         start=request.start_offset,
+        is_forced=request.force,
     )
 
 

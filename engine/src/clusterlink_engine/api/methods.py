@@ -25,8 +25,9 @@ from clusterlink_engine.lifecycle.commands.link_removal import delete_with_autom
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
 from clusterlink_engine.lifecycle.leader import Leader
+from clusterlink_engine.lifecycle.status import left_behind
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups, groups_with_members
-from clusterlink_engine.model.resources import MIRRORED, Link, MirrorTopic, Phase, Stop
+from clusterlink_engine.model.resources import MIRRORED, Direction, Link, MirrorTopic, Phase, Stop
 from clusterlink_proto import v1
 
 _MAX_GROUPS = 1000
@@ -136,7 +137,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
     topics, describe, done = leader.mirror_topics, partial(_mirror_topic, leader), partial(_done, leader)
 
     async def create(request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
-        spec = convert_mirrors.mirror_spec(request.mirror_topic)
+        spec = convert_mirrors.mirror_spec(request)
         return describe(await topics.create(spec, request.client_token, validate_only=request.validate_only))
 
     async def update(request: v1.UpdateMirrorTopicRequest) -> v1.MirrorTopic:
@@ -184,7 +185,8 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         return done(outcome)
 
     async def delete(request: v1.DeleteMirrorTopicRequest) -> v1.DeleteMirrorTopicResponse:
-        await topics.delete(request.name, request.link, convert_mirrors.disposal(request.topic_disposal))
+        disposal = convert_mirrors.disposal(request.topic_disposal)
+        await topics.delete(request.name, request.link, disposal, is_forced=request.force)
         return v1.DeleteMirrorTopicResponse()
 
     async def pause(request: v1.PauseMirrorTopicRequest) -> v1.MirrorTopic:
@@ -211,7 +213,7 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
     stops, done = leader.stop_commands, partial(_done, leader)
 
     async def promote(request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.terms(request.options))
+        wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.terms(request.options), is_forced=request.force)
         (outcome,) = await stops.stop_when_equal(
             [request.name], request.link, wanted, validate_only=request.validate_only
         )
@@ -253,12 +255,13 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
             ready = [one.mirror_topic for one in results if not one.reason and not one.mirror_topic.note]
             known = [mirror for mirror in ready if mirror.link in leader.state.links]
             response.consequences.extend(consequences.of_change(wanted, known, leader.state.links))
+        possible = [one.mirror for one in outcomes if one.mirror and not one.error]
         if wanted.validate_only and wanted.action in Stop.__members__:
-            await _add_groups(
-                leader, response, [one.mirror for one in outcomes if one.mirror and not one.error], wanted.action
+            await asyncio.gather(
+                _add_groups(leader, response, possible, wanted.action),
+                _add_left_behind(leader, response, possible, is_for_all=wanted.is_for_all),
             )
         if wanted.validate_only and wanted.action is Action.FAILOVER:
-            possible = [one.mirror for one in outcomes if one.mirror and not one.error]
             response.readiness.extend(await preview_findings(leader, possible))
         return response
 
@@ -271,6 +274,19 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         "AcknowledgeFormerSource": acknowledge,
         "ChangeMirrorTopics": change,
     }
+
+
+async def _add_left_behind(
+    leader: Leader, response: v1.ChangeMirrorTopicsResponse, mirrors: Iterable[MirrorTopic], *, is_for_all: bool
+) -> None:
+    """Add the topics without a mirror to the preview of a promote, reverse or failover."""
+    for name, direction in sorted({(mirror.link, mirror.direction) for mirror in mirrors if mirror.phase in MIRRORED}):
+        is_failback = is_for_all and direction is Direction.LOCAL_TO_REMOTE
+        link = leader.state.link(name)
+        if text := await left_behind.topics_left_behind(
+            leader.state, leader.local_worker, link, direction, is_failback=is_failback
+        ):
+            response.consequences.add(code=left_behind.CODE, text=text)
 
 
 async def _add_groups(

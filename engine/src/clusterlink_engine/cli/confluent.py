@@ -36,7 +36,8 @@ def add_options(parser: Parser) -> None:
         parser.add_argument(*names, help=argparse.SUPPRESS, **arguments)  # type: ignore[arg-type]
 
     add("--cluster", "--destination-cluster", dest="local_cluster")
-    add("--force", dest="yes", action="store_true")
+    if parser.option("--force") is None:
+        add("--force", dest="yes", action="store_true")
     for name in _IGNORED:
         add(name, dest=name)
     if parser.option("--remote-bootstrap-server") is not None:

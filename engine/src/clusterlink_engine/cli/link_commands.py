@@ -72,11 +72,12 @@ def add(link: Any) -> None:
                 choices=["DESTINATION", "BIDIRECTIONAL"],
                 help="a failback needs BIDIRECTIONAL, to which a link without a prefix can change later; default DESTINATION",
             )
-        if name in ("create", "check"):
             parser.add_argument(
-                *("--remote-cluster", "--source-cluster"),
+                *("--remote-cluster", "--source-cluster", "--remote-cluster-id"),
                 metavar="ID",
-                help="expected id of the remote cluster; another cluster is rejected",
+                help="new id of a remote cluster that was lost and built again; no mirror topic may still follow it"
+                if name == "update"
+                else "expected id of the remote cluster; another cluster is rejected",
             )
     readiness.add(link)
     task = verbs_of(link, "task", "show the synchronization tasks of a link")
@@ -218,6 +219,9 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
 def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
     link = _get(channel, options)
     fields = link_arguments.put(link, options)
+    if getattr(options, "remote_cluster", None) is not None:
+        link.remote_cluster.cluster_id = options.remote_cluster
+        fields.append("remote_cluster.cluster_id")
     if not fields:
         raise UsageError("nothing to change; name a new value, for example with --config")
     request = v1.UpdateLinkRequest(link=link)

@@ -77,7 +77,7 @@ def add(mirror: Any) -> None:
         ),
     ):
         parser = verb(mirror, name, text, _change)
-        parser.set_defaults(what=what, cancel=False, delete_topic=False, wait=True, timeout=None)
+        parser.set_defaults(what=what, cancel=False, delete_topic=False, wait=True, timeout=None, force=False)
         parser.set_defaults(
             quiet_for=0, block_producers=False, ignore_groups=False, together=False, ignore_transactions=False
         )
@@ -95,6 +95,10 @@ def add(mirror: Any) -> None:
                 "--delete-topic",
                 action="store_true",
                 help="also delete the topics and their data; asks for confirmation",
+            )
+        if what in (change_report.PROMOTE, change_report.DELETE):
+            parser.add_argument(
+                "--force", action="store_true", help="go on although gateways of a route use the topics; implies --yes"
             )
         add_question(parser)
 
@@ -125,6 +129,7 @@ def _add_conditions(parser: argparse.ArgumentParser, what: Verb) -> None:
 
 def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     require_names_or_all(options)
+    options.yes |= options.force
     what: Verb = change_report.CANCEL if options.cancel else options.what
     preview = _call(channel, options, what, options.names, validate_only=True)
     found = preview.results
@@ -195,6 +200,7 @@ def _call(
     request = v1.ChangeMirrorTopicsRequest(
         action=what.action, link=options.link, validate_only=validate_only, direction=direction
     )
+    request.force = options.force and what is not change_report.CANCEL
     if what is change_report.DELETE:
         request.topic_disposal = (
             v1.TOPIC_DISPOSAL_DELETE_TOPIC if options.delete_topic else v1.TOPIC_DISPOSAL_KEEP_TOPIC

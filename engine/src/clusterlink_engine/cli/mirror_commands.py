@@ -39,7 +39,9 @@ def add(mirror: Any) -> None:
         "--mirror-status", type=str.upper, choices=states, metavar="STATE", help="list only those in this state"
     )
     add_name(verb(mirror, "describe", "show one mirror topic, with its partitions", _describe))
-    create = verb(mirror, "create", "create a mirror topic for a topic of the remote cluster", _create)
+    create = verb(
+        mirror, "create", "create a mirror topic for a topic of the remote cluster, or of the local one", _create
+    )
     create.add_argument(
         "name", metavar="TOPIC", help="name of the source topic, or of the mirror topic if --source-topic is given"
     )
@@ -53,6 +55,13 @@ def add(mirror: Any) -> None:
         default=0,
         metavar="N",
         help="replication factor; default: that of the cluster, but at least that of the source, up to 3",
+    )
+    create.add_argument(
+        "--direction",
+        type=lambda text: text.upper().replace("-", "_"),
+        choices=["REMOTE_TO_LOCAL", "LOCAL_TO_REMOTE"],
+        default="REMOTE_TO_LOCAL",
+        help="LOCAL_TO_REMOTE mirrors a local topic to the remote cluster of a BIDIRECTIONAL link; default REMOTE_TO_LOCAL",
     )
     _add_retention(create, default=0)
     add_properties(create, "topic settings that the link does not synchronize")
@@ -205,9 +214,13 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
         config=properties(options.config),
         retention_ms=options.retention,
     )
-    if "retention.ms" in mirror.config and not mirror.retention_ms:
-        print("retention.ms has no effect until a promote or failover; --retention has one now.", file=sys.stderr)
     request = v1.CreateMirrorTopicRequest(mirror_topic=mirror, validate_only=options.dry_run)
+    if options.direction == "LOCAL_TO_REMOTE":
+        request.direction = v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+        if mirror.config or mirror.retention_ms:
+            print("--config and --retention apply to the local topic, after a reverse.", file=sys.stderr)
+    elif "retention.ms" in mirror.config and not mirror.retention_ms:
+        print("retention.ms has no effect until a promote or failover; --retention has one now.", file=sys.stderr)
     show_mirror(options, mirrors(channel).CreateMirrorTopic(request, timeout=CALL_SECONDS))
     if options.dry_run:
         check = command_line("link check", [mirror.link], topic=mirror.source_topic)
@@ -230,18 +243,21 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
     mirror = get(channel, options)
-    if mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings:
-        lines = [f"The topic of {mirror.name} will be deleted with its data."]
-        if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
-            preview = v1.RebuildMirrorTopicRequest(name=options.name, link=options.link, validate_only=True)
-            lines = (
-                advice.texts(mirrors(channel).RebuildMirrorTopic(preview, timeout=CALL_SECONDS).consequences) or lines
-            )
-        if not is_confirmed(options, " ".join(lines)):
-            return EXIT_FAILURE
+    request = v1.RebuildMirrorTopicRequest(name=options.name, link=options.link, validate_only=True)
+    if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
+        lines = advice.texts(mirrors(channel).RebuildMirrorTopic(request, timeout=CALL_SECONDS).consequences)
     else:
+        is_wrong = mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings
+        lines = [f"The topic of {mirror.name} will be deleted with its data."] if is_wrong else []
+    if lines and not is_confirmed(options, " ".join(lines)):
+        return EXIT_FAILURE
+    if not lines and mirror.state != v1.MIRROR_TOPIC_STATE_CREATING:
+        # A request would delete the topic without a question if it had failed meanwhile.
         print(f"{mirror.name} is neither FAILED nor DEGRADED, so nothing is changed.", file=sys.stderr)
-    request = v1.RebuildMirrorTopicRequest(name=options.name, link=options.link)
+        mirror.note = "it is neither FAILED nor DEGRADED"
+        mirror.ClearField("partitions")
+        return show_mirror(options, mirror)
+    request.validate_only = False
     return show_mirror(options, mirrors(channel).RebuildMirrorTopic(request, timeout=CALL_SECONDS))
 
 

@@ -5,7 +5,7 @@ from uuid import uuid4
 
 from clusterlink_engine.errors import StateUnavailableError
 from clusterlink_engine.lifecycle.leader import Leader
-from clusterlink_engine.model.resources import Link, Named, SyncedAcls
+from clusterlink_engine.model.resources import Direction, Link, Named, SyncedAcls
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.state.records import key_of
@@ -26,11 +26,11 @@ class LeaderAccess:
         leader = self._leader()
         return leader.state if leader is not None else None
 
-    async def create_mirror(self, link: str, source_topic: str) -> None:
+    async def create_mirror(self, link: str, source_topic: str, direction: Direction) -> None:
         """Create the mirror topic of a source topic automatically. Do nothing if this process does not lead."""
         leader = self._leader()
         if leader is not None:
-            spec = MirrorTopicSpec(link, source_topic, automatic=True)
+            spec = MirrorTopicSpec(link, source_topic, automatic=True, direction=direction)
             await leader.mirror_topics.create(spec, uuid4().hex, validate_only=False)
 
     async def store(self, records: Sequence[Named]) -> None:

@@ -67,8 +67,8 @@ class RemoteCluster(Stored):
     bootstrap_servers: tuple[str, ...]
     """Sorted addresses `host:port`, at least one."""
     cluster_id: str = ""
-    """Cluster id that the remote cluster reported when the link was created. Immutable. A request may leave it
-    empty to accept any cluster."""
+    """Cluster id that the remote cluster reported when the link was created, or that a user confirmed after
+    that cluster was built again. A request for a new link may leave it empty to accept any cluster."""
     security_protocol: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"] = "PLAINTEXT"
     sasl: Sasl | None = None
     tls: Tls | None = None
@@ -158,7 +158,7 @@ class Link(LinkSpec):
     """Producer id from the local cluster (InitProducerId). All batches of this link on that cluster
     contain it. Immutable."""
     remote_producer_id: int = -1
-    """Producer id from the remote cluster. It is -1 until the first mirror topic is reversed, and set only once."""
+    """Producer id from the remote cluster. It is -1 until the link writes there, and changes only with the cluster."""
 
     def producer_id_of(self, direction: Direction) -> int:
         """Return the producer id for the cluster that has the mirror topics of a direction."""

@@ -20,6 +20,8 @@ MAX_TOPICS = 1000
 _SHORTEST_PAUSE_MS, _LONGEST_PAUSE_MS = 100, 300_000
 _LAST_PORT = 65535
 
+_ENDED = (Phase.STOPPED, Phase.DETACHING, Phase.DELETING)
+
 Versions = Mapping[int, tuple[int, int]]
 
 
@@ -185,5 +187,18 @@ def check_not_turned_away(mirror: MirrorTopic, routes: Iterable[Route]) -> None:
                 f'The gateways of the route "{route.name}" would keep writing to the topic "{mirror.name}" after it has '
                 f"become the mirror; reverse it together with its clients by `clusterlink switchover {route.name} "
                 f"--to {other_side(route.active)}`.",
+                reason="ROUTE_HAS_CLIENTS",
+            )
+
+
+def check_not_in_use(mirror: MirrorTopic, routes: Iterable[Route]) -> None:
+    """Raise FailedPreconditionError if clients of a route would go on writing to a topic that has no mirror any more."""
+    for route in routes:
+        if route.gateways and route.covers(mirror) and mirror.phase not in _ENDED:
+            raise FailedPreconditionError(
+                f'The gateways of the route "{route.name}" use the topic "{mirror.name}", so its new records would have no '
+                "copy, and could not be switched over. Stop the gateways, remove the topic from the route, or add --force "
+                "(`force` in the API).",
+                field="name",
                 reason="ROUTE_HAS_CLIENTS",
             )

@@ -204,6 +204,7 @@ class RouteChanges(TypedDict, total=False):
     max_pause_ms: int
     active: Side
     generation: int
+    cluster_ids: dict[Side, str]
     broker_ports: dict[int, int]
     apis: dict[int, tuple[int, int]]
     topic_ids: dict[str, TopicIds]
@@ -229,7 +230,7 @@ class Route(RouteSpec):
     cluster_id: str
     """Cluster id that clients see. Immutable."""
     cluster_ids: dict[Side, str] = Field(default_factory=dict)
-    """Real ids of both clusters. Immutable."""
+    """Real ids of both clusters. Only that of the standby cluster follows the link."""
     broker_ports: dict[int, int] = Field(default_factory=dict)
     """Advertised ports by broker id. An id keeps its port for ever."""
     apis: dict[int, tuple[int, int]] = Field(default_factory=dict)

@@ -20,6 +20,7 @@ from clusterlink_engine.model.resources import (
     EARLIEST,
     LATEST,
     AutoCreateMirrorTopics,
+    Direction,
     LinkMode,
     LinkSpec,
     RemoteCluster,
@@ -242,6 +243,7 @@ class MirrorTopicSpec:
     paused: bool = False
     automatic: bool = False
     retention_ms: int = 0
+    direction: Direction = Direction.REMOTE_TO_LOCAL
 
     def mirror_name(self, prefix: str) -> str:
         """Return the name of the mirror topic on a link with this prefix.
@@ -257,6 +259,12 @@ class MirrorTopicSpec:
             )
         if not self.is_renamed(prefix):
             return names.mirror_topic_name(prefix, self.source_topic, at)
+        if self.direction is Direction.LOCAL_TO_REMOTE:
+            raise InvalidArgumentError(
+                f'A mirror on the remote cluster has the name of its source, "{self.source_topic}"; remove the name '
+                f'"{self.name}".',
+                field="mirror_topic.name",
+            )
         names.check_topic_name(self.name, "mirror_topic.name")
         if self.name in _INTERNAL_TOPICS:
             raise InvalidArgumentError(

@@ -291,7 +291,7 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
             {
                 STOPPED: CLEARING,
                 (CLEARING, CREATING, SEEDING): If(lambda mirror: mirror.is_restoring, _IN_PROGRESS, _NOT_STOPPED),
-                # Only a restore gives a mirror topic a start of its own.
+                # A mirror topic has a start of its own if it was created for a failback.
                 ACTIVE: If(
                     lambda mirror: mirror.is_restoring,
                     _IN_PROGRESS,

@@ -39,7 +39,7 @@ from clusterlink_engine.settings import Replication
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.acls import AclSync
 from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync
-from clusterlink_engine.sync.discovery import AutoCreateMirror
+from clusterlink_engine.sync.discovery import AutoCreateMirror, AutoCreateOutbound
 from clusterlink_engine.sync.offset_writer import Mirrors
 from clusterlink_engine.sync.task import SyncTask
 from clusterlink_engine.sync.topic_configs import MirrorAccess, TopicConfigSync
@@ -95,7 +95,7 @@ class LinkRuntime:
         outbound: Flow from the local cluster to the remote one. None unless the link is
             BIDIRECTIONAL.
         acl_sync: ACL sync.
-        discovery: Task that creates mirror topics automatically.
+        discoveries: Tasks that create mirror topics automatically, one for each flow.
         throttle: Read limit of the link.
         is_started: Whether `start` was called.
     """
@@ -144,9 +144,13 @@ class LinkRuntime:
             listeners.may_write,
             listeners.leader.is_above_acls,
         )
-        self.discovery = AutoCreateMirror(
-            cluster, admin, self._now, self._known_sources, listeners.leader.create_mirror
-        )
+        inward, outward = (partial(listeners.leader.create_mirror, direction=one) for one in Direction)
+        self.discoveries = [AutoCreateMirror(cluster, admin, self._now, self._known_sources, inward)]
+        if self.outbound is not None:
+            self.discoveries.append(
+                AutoCreateOutbound(local.end.cluster, local.end.admin, self._now, view, outward, listeners.leader.store)
+            )
+        self._directions: set[Direction] = set()  # Those in which topics were mirrored at the last `lead`.
 
     def _return_flow(self) -> ReplicationFlow:
         gaps = GapStrategy(self._remote.cluster, self._local.settings, self._tasks)
@@ -297,14 +301,19 @@ class LinkRuntime:
             writers = self._local.destination if flow is self.inbound else self._remote_destination
             if writers is not None:
                 writers.watch.follow(self.name, (mirror.name for mirror in going))
+        directions = {mirror.direction for mirror in mirrors}
+        # A new link shows within seconds whether its filters select the right topics, and so does a failback.
+        if not self._leads or Direction.LOCAL_TO_REMOTE in directions - self._directions:
+            for discovery in self.discoveries:
+                discovery.run_now()
+        self._directions = directions
         if not self._leads:
             self._leads = True
-            self.discovery.run_now()  # A new link shows within seconds whether its filters select the right topics.
             for task in self._all_syncs():
                 self._tasks.start(f"{task.name} of link {self.name}", task.run())
 
     def _all_syncs(self) -> list[SyncTask]:
-        return [*(task for flow in self.flows for task in flow.syncs), self.acl_sync, self.discovery]
+        return [*(task for flow in self.flows for task in flow.syncs), self.acl_sync, *self.discoveries]
 
     @property
     def syncs(self) -> dict[str, list[SyncTask]]:

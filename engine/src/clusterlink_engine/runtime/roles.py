@@ -31,7 +31,7 @@ class TopicObserver(Protocol):
 class LeaderFunctions(Protocol):
     """Functions of the leader that only the sync tasks use, which run only in the process that leads."""
 
-    async def create_mirror(self, link: str, source_topic: str) -> None:
+    async def create_mirror(self, link: str, source_topic: str, direction: Direction) -> None:
         """Create the mirror topic of a source topic automatically."""
 
     async def store(self, records: Sequence[Named]) -> None:

@@ -17,6 +17,7 @@ from typing import Any
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from clusterlink_engine.errors import StateError, StateTooNewError
+from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.properties import CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR
 from clusterlink_engine.model.resources import (
     DetachedMirror,
@@ -116,6 +117,7 @@ KINDS: dict[str, type[Stored]] = {
     "denial": GuardAcl,
     "group": SyncedGroup,
     "former": FormerMirror,
+    "older": OlderTopics,
     "route": Route,
     "claim": Claim,
 }
@@ -147,7 +149,10 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
         content = _without_unused(content)
     elif isinstance(value, Link) and not value.property_texts:
         del content["property_texts"]
-    version = 11 if _needs_11(content) else 10 if isinstance(value, Route) or _needs_10(content) else PLAIN_VERSION
+    if isinstance(value, OlderTopics) or _needs_11(content):
+        version = 11
+    else:
+        version = 10 if isinstance(value, Route) or _needs_10(content) else PLAIN_VERSION
     if keyring.current:
         use = _use(type(value), content)
         replace_secrets(type(value), content, lambda field, secret: keyring.encrypt(secret, _place(key, field), use))

@@ -27,26 +27,19 @@ from clusterlink_engine.errors import (
     StateUnavailableError,
 )
 from clusterlink_engine.model.resources import (
-    DetachedMirror,
-    FormerMirror,
-    GuardAcl,
     Link,
     MirrorTopic,
     MirrorTopicChanges,
     Named,
     PartitionProgress,
-    SavedOffsets,
     Stored,
-    SyncedAcls,
-    SyncedGroup,
 )
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.printable import duration, some_of
 from clusterlink_engine.retries import PATIENCE_SECONDS
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
-from clusterlink_engine.state.records import key_of
+from clusterlink_engine.state.records import KINDS, key_of
 from clusterlink_engine.state.topic import Records, StateTopic
 from clusterlink_engine.state.transaction import RecordTooLargeError
 from clusterlink_engine.state.view import View
@@ -60,19 +53,7 @@ _LOOK_SECONDS = 5.0  # Interval at which the state topic is checked while nothin
 # Maximum number of requests in one transaction, so that none waits for long.
 _TOGETHER = 200
 
-_KINDS: dict[type[Stored], str] = {
-    Link: "link",
-    MirrorTopic: "mirror",
-    DetachedMirror: "detached",
-    PartitionProgress: "partition",
-    ShardAssignment: "allocation",
-    SyncedAcls: "acls",
-    SavedOffsets: "offsets",
-    GuardAcl: "denial",
-    SyncedGroup: "group",
-    FormerMirror: "former",
-    Route: "route",
-}
+_KINDS = {kind: name for name, kind in KINDS.items()}
 
 
 @dataclass(frozen=True, slots=True, eq=False)

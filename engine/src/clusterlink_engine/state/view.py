@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
+from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.resources import (
     DetachedMirror,
     Failure,
@@ -43,6 +44,7 @@ class View:
         self.denials: dict[str, GuardAcl] = {}
         self.groups: dict[str, SyncedGroup] = {}
         self.former: dict[str, FormerMirror] = {}
+        self.older: dict[str, OlderTopics] = {}
         self.routes: dict[str, Route] = {}
         self.listeners: list[Listener] = []
         # Partitions that have failed, or have warnings or fillers, by mirror topic and partition number.
@@ -60,6 +62,7 @@ class View:
             "denial": self.denials,
             "group": self.groups,
             "former": self.former,
+            "older": self.older,
             "route": self.routes,
         }
 
@@ -156,6 +159,11 @@ class View:
             for index, progress in sorted(self._notable.get(mirror.name, {}).items())
             if progress.topic_id == mirror.topic_id and index < mirror.partition_count
         ]
+
+    def older_topics(self, link: Link) -> OlderTopics | None:
+        """Return the topics that the local cluster had when it became the active one of a link, if that is stored."""
+        found = self.older.get(link.name)
+        return found if found is not None and found.link_id == link.link_id else None
 
     def mirrors_of(self, link: str) -> list[MirrorTopic]:
         """Return the mirror topics of a link, sorted by name."""

@@ -1,4 +1,6 @@
-"""Creates mirror topics automatically for the remote topics that the link's filters select.
+"""Creates mirror topics automatically for the topics that the link's filters select.
+
+These are topics of the remote cluster, and new topics of the local cluster while that is the active one.
 
 Topics that are mirrors themselves are not selected. Otherwise clusters that mirror everything from
 each other would mirror each other's mirrors endlessly. The remote cluster has a separate engine, so
@@ -10,16 +12,19 @@ prefix in front, so the name of such a topic ends with that of the link's own mi
 """
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from itertools import islice
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.errors import AlreadyExistsError, ClusterlinkError
+from clusterlink_engine.model.active_side import OlderTopics, following
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_internal
 from clusterlink_engine.model.properties import value_of
-from clusterlink_engine.model.resources import Link
+from clusterlink_engine.model.resources import Direction, Link, Named
 from clusterlink_engine.model.topic_settings import is_mirror
+from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import (
     LEFT_ALONE,
     NOTHING_SELECTED,
@@ -31,6 +36,8 @@ from clusterlink_engine.sync.task import (
 )
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
+
+log = logging.getLogger(__name__)
 
 # Maximum number of mirror topics that are created at the same time. They take the same steps together, so
 # they share the requests to the clusters. While a busy broker creates the logs of a thousand topics, it may
@@ -61,7 +68,7 @@ class AutoCreateMirror(SyncTask):
 
     def __init__(
         self,
-        remote: Cluster,
+        source: Cluster,
         admin: TopicAdmin,
         link: Callable[[], Link],
         known: Callable[[], Collection[str]],
@@ -70,7 +77,7 @@ class AutoCreateMirror(SyncTask):
         """Configure the task.
 
         Args:
-            remote: Source cluster.
+            source: Source cluster.
             admin: Administration of its topics.
             link: Returns the current link.
             known: Returns the source topics that this link mirrors, has mirrored, or must not
@@ -78,11 +85,11 @@ class AutoCreateMirror(SyncTask):
             create: Creates a mirror topic for a link and a source topic.
         """
         super().__init__(link)
-        self._remote = remote
+        self._source = source
         self._admin = admin
         self._known = known
         self._create = create
-        self._mirrors: dict[str, float] = {}  # Remote topics that were mirrors, with the time of that observation.
+        self._mirrors: dict[str, float] = {}  # Source topics that were mirrors, with the time of that observation.
 
     @property
     def is_enabled(self) -> bool:
@@ -98,12 +105,13 @@ class AutoCreateMirror(SyncTask):
         """Create the missing mirror topics."""
         link, known = self._link(), self._known()
         filters = link.auto_create_mirror_topics.filters
-        names = await self._remote.topic_names()
+        names = await self._source.topic_names()
         errors = await self._forbidden(named(filters).difference(names))
         selected, new = await asyncio.to_thread(_selected, filters, names, known)
         if not selected and not errors:
-            text = f"No topic of the {self._remote.side} cluster matches the filters."
+            text = f"No topic of the {self._source.side} cluster matches the filters."
             return [TaskError(NOTHING_SELECTED, text, is_retriable=False)]
+        new = await self._eligible(new, names)
         room = max(_MAX_TOPICS - len(known), 0)
         found = await self._without_mirrors(new, room + 1, errors)
         copies = await asyncio.to_thread(_copies_of_ours, found, link.topic_prefix, [*selected, *known])
@@ -125,6 +133,10 @@ class AutoCreateMirror(SyncTask):
         for first in range(0, min(len(found), room), _CREATES_AT_ONCE):
             await asyncio.gather(*map(create, found[first : min(first + _CREATES_AT_ONCE, room)]))
         return errors
+
+    async def _eligible(self, new: list[str], _names: Collection[str]) -> list[str]:
+        """Return those of the selected topics without a mirror that may get one. `_names` are all of the cluster."""
+        return new
 
     async def _without_mirrors(self, topics: Sequence[str], most: int, errors: list[TaskError]) -> list[str]:
         """Return topics that are not mirror topics of another engine: all of them, or at least `most`.
@@ -152,12 +164,47 @@ class AutoCreateMirror(SyncTask):
 
         The list omits them, but a request by name returns an error.
         """
-        found = (await self._remote.metadata(unseen)).topics if unseen else {}
+        found = (await self._source.metadata(unseen)).topics if unseen else {}
         return [
-            task_error(broker_error(topic.error, f'Describing the topic "{name}"', self._remote.side))
+            task_error(broker_error(topic.error, f'Describing the topic "{name}"', self._source.side))
             for name, topic in found.items()
             if topic.error == Code.TOPIC_AUTHORIZATION_FAILED
         ]
+
+
+class AutoCreateOutbound(AutoCreateMirror):
+    """Automatic creation of mirrors on the remote cluster, while the link writes there. See `model.active_side`."""
+
+    def __init__(
+        self,
+        local: Cluster,
+        admin: TopicAdmin,
+        link: Callable[[], Link],
+        view: Callable[[], View],
+        create: Callable[[str, str], Awaitable[object]],
+        store: Callable[[Sequence[Named]], Awaitable[None]],
+    ) -> None:
+        """Configure the task. `store` writes records to the state. See `AutoCreateMirror` for the others."""
+        super().__init__(local, admin, link, lambda: {*view().mirrors, *view().former, *view().detached}, create)
+        self._view = view
+        self._store = store
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether the link has enabled automatic mirror topics, and a reverse or restore has made it write there."""
+        return super().is_enabled and self._has_mirrors(Direction.LOCAL_TO_REMOTE)
+
+    def _has_mirrors(self, direction: Direction) -> bool:
+        return bool(following(self._view().mirrors.values(), self._link().name, direction))
+
+    async def _eligible(self, new: list[str], names: Collection[str]) -> list[str]:
+        if (older := self._view().older_topics(self._link())) is not None:
+            return older.newer(new)
+        # An earlier engine has reversed the topics, or the filters are newer than that.
+        if self.is_enabled and not self._has_mirrors(Direction.REMOTE_TO_LOCAL):
+            await self._store([OlderTopics.of(self._link(), set(names) - self._view().mirrors.keys())])
+            log.info("link %s mirrors new local topics from now on, and leaves the older topics", self._link().name)
+        return []
 
 
 def _selected(

@@ -64,6 +64,11 @@ _MAX_BYTES_WITHOUT_TOPICS = 1024 * 1024
 
 Result = TypeVar("Result")
 
+_IF_REBUILT = (
+    " If a link's cluster was lost and built again, fail over, and then confirm its new id with "
+    "`clusterlink link update LINK --remote-cluster {}`."
+)
+
 
 class Cluster:
     """Client for one Kafka cluster.
@@ -437,7 +442,7 @@ class Cluster:
         elif found != self.cluster_id:
             raise WrongClusterError(
                 f"The {self.side} cluster has the id {found or '(none)'}, but {self.cluster_id} was expected; "
-                "check the bootstrap servers.",
+                f"check the bootstrap servers.{_IF_REBUILT.format(found) if self.side is Side.REMOTE and found else ''}",
                 side=self.side,
             )
 

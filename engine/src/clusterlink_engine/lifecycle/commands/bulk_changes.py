@@ -63,6 +63,7 @@ class Change:
         is_together: Whether all mirror topics are promoted or reversed, or none.
         ignores_transactions: Whether a reverse or restore goes on although open transactions may be invisible.
         start: Where restored topics start. See `Restores.truncate_and_restore`.
+        is_forced: Whether a promote or deletion goes on although gateways use the topic.
     """
 
     action: Action
@@ -76,6 +77,7 @@ class Change:
     is_together: bool = False
     ignores_transactions: bool = False
     start: str = ""
+    is_forced: bool = False
 
 
 class BulkChanges:
@@ -156,6 +158,7 @@ class BulkChanges:
             ("together", change.is_together, _ORDERLY),
             ("ignore_transactions", change.ignores_transactions, (*_REVERSALS, Action.TRUNCATE_AND_RESTORE)),
             ("start_offset", change.start, (Action.TRUNCATE_AND_RESTORE,)),
+            ("force", change.is_forced, (Action.PROMOTE, Action.DELETE)),
         ):
             if is_set and change.action not in actions:
                 raise InvalidArgumentError(f"`{field}` is only allowed for {', '.join(actions)}.", field=field)
@@ -184,7 +187,12 @@ class BulkChanges:
         match change.action:
             case Action.PROMOTE | Action.REVERSE_AND_START | Action.REVERSE_AND_PAUSE:
                 wanted = OrderlyStop(
-                    Stop[change.action], change.terms, change.is_together, change.direction, change.ignores_transactions
+                    Stop[change.action],
+                    change.terms,
+                    change.is_together,
+                    change.direction,
+                    change.ignores_transactions,
+                    change.is_forced,
                 )
                 return await stops.stop_when_equal(names, change.link, wanted, validate_only=only)
             case Action.FAILOVER:
@@ -210,7 +218,8 @@ class BulkChanges:
                 return await self._restores.truncate_and_restore(
                     name, link, change.start, ignores_transactions=change.ignores_transactions, validate_only=only
                 )
-        await topics.delete(name, link, change.disposal or TopicDisposal.KEEP_TOPIC, validate_only=only)
+        disposal = change.disposal or TopicDisposal.KEEP_TOPIC
+        await topics.delete(name, link, disposal, is_forced=change.is_forced, validate_only=only)
         return Outcome(name, None)
 
 

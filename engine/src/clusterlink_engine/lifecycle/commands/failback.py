@@ -1,11 +1,11 @@
-"""Check that a link can write to the topic that a reverse or a restore makes the mirror."""
+"""Check that a link can write to the cluster on which a reverse, a restore or a new mirror topic puts the mirror."""
 
 from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError, UnsupportedClusterError
-from clusterlink_engine.model.resources import Direction, LinkMode, MirrorTopic
+from clusterlink_engine.model.resources import Direction, Link, LinkMode, MirrorTopic
 from clusterlink_engine.printable import command_line
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.capabilities import Use
@@ -33,6 +33,29 @@ async def prepare_failback(
         KafkaError: The source does not respond.
     """
     link = state.link(mirror.link, "link")
+    if mirror.direction is Direction.REMOTE_TO_LOCAL:  # The link has written to the local cluster before.
+        await prepare_outbound(state, local_worker, link, mirror.source_topic, validate_only=validate_only)
+    cluster = local_worker.flow(mirror).source.cluster
+    if not ignores_transactions and not await sees_all_transactions(cluster):
+        raise FailedPreconditionError(
+            f"The engine cannot see open transactions on the {cluster.side} cluster. If one of them ends later, its marker "
+            "is written to the new mirror, which then fails. Grant DESCRIBE on the transactional id *. If no producer of "
+            "these topics uses transactions, go on with --ignore-transactions (`ignore_transactions` in the API and in "
+            "Terraform).",
+            field="ignore_transactions",
+            reason="TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+        )
+
+
+async def prepare_outbound(
+    state: StateStore, local_worker: LocalWorker, link: Link, topic: str, *, validate_only: bool
+) -> None:
+    """Check that a link can write mirrors to its remote cluster, and store the producer id that it needs there.
+
+    Raises:
+        FailedPreconditionError: The link is not BIDIRECTIONAL, lacks permissions, or its remote cluster is too old.
+        KafkaError: The remote cluster does not respond.
+    """
     if link.mode is not LinkMode.BIDIRECTIONAL:
         remedy = (
             "A link with a topic prefix cannot become one."
@@ -46,27 +69,17 @@ async def prepare_failback(
             field="name",
             reason="LINK_NOT_BIDIRECTIONAL",
         )
-    cluster = local_worker.flow(mirror).source.cluster
-    is_remote = mirror.direction is Direction.REMOTE_TO_LOCAL  # The link has written to the local cluster before.
-    if is_remote and (refusal := (await cluster.capabilities()).refusal(Use.FAILBACK)):
+    cluster = local_worker[link.name].inbound.source.cluster
+    if refusal := (await cluster.capabilities()).refusal(Use.FAILBACK):
         raise FailedPreconditionError(refusal, field="name", reason=UnsupportedClusterError.reason)
-    if is_remote and not await may_write_markers(cluster, mirror.source_topic):
+    if not await may_write_markers(cluster, topic):
         raise FailedPreconditionError(
             "The link has no permission to fill gaps on the remote cluster. Grant ALTER on the cluster, and DESCRIBE, READ, "
             "WRITE, DELETE, ALTER, ALTER_CONFIGS and DESCRIBE_CONFIGS on the source topics.",
             field="name",
             reason="CLUSTER_AUTHORIZATION_FAILED",
         )
-    if not ignores_transactions and not await sees_all_transactions(cluster):
-        raise FailedPreconditionError(
-            f"The engine cannot see open transactions on the {cluster.side} cluster. If one of them ends later, its marker "
-            "is written to the new mirror, which then fails. Grant DESCRIBE on the transactional id *. If no producer of "
-            "these topics uses transactions, go on with --ignore-transactions (`ignore_transactions` in the API and in "
-            "Terraform).",
-            field="ignore_transactions",
-            reason="TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
-        )
-    if is_remote and link.remote_producer_id < 0 and not validate_only:
+    if link.remote_producer_id < 0 and not validate_only:
         producer_id = await partitions.init_producer_id(cluster)
         await state.change(
             state.links,

@@ -17,12 +17,13 @@ from clusterlink_engine.errors import (
     LimitExceededError,
     Side,
 )
-from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact
+from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact, new_producer_id
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
+from clusterlink_engine.model.active_side import following
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.recipients import new_recipient
 from clusterlink_engine.model.renaming import check_acl_sync
-from clusterlink_engine.model.resources import Link, LinkMode, LinkSpec, Phase, RemoteCluster
+from clusterlink_engine.model.resources import Direction, Link, LinkMode, LinkSpec, Phase, RemoteCluster
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
@@ -49,6 +50,7 @@ _NOT_REACHED = "The remote cluster could not be reached, so credentials and perm
 _SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_cluster.proxy"
 _CHANGEABLE = (
     "remote_cluster.bootstrap_servers",
+    "remote_cluster.cluster_id",
     "remote_cluster.security_protocol",
     _SASL,
     _TLS,
@@ -197,6 +199,7 @@ class Links:
             link = self.get(spec.name)
             changed = _merged(link, spec, fields)
             _check_mode(link, changed.mode)
+            self._check_cluster(link, changed)
             await self._check(changed, link)
             self._check_overrides(changed)
             check_acl_sync(changed, self._state.mirrors_of(link.name))
@@ -208,7 +211,15 @@ class Links:
             changed, _ = await self.try_out(changed, link, fields)
             if changed == link:
                 return link
-            await self._state.write(changed, guard=lambda: check_acl_sync(changed, self._state.mirrors_of(link.name)))
+            if changed.remote.cluster_id != link.remote.cluster_id and link.remote_producer_id >= 0:
+                # The new cluster may give the earlier id to another client.
+                changed = changed.model_copy(update={"remote_producer_id": await new_producer_id(changed)})
+
+            def check_again() -> None:
+                self._check_cluster(link, changed)
+                check_acl_sync(changed, self._state.mirrors_of(link.name))
+
+            await self._state.write(changed, guard=check_again)
             if changed.paused and not link.paused:
                 for mirror in self._state.mirrors_of(link.name):
                     await self._coordinator.wait_until_stopped(mirror.name)
@@ -269,9 +280,9 @@ class Links:
         self.check_empty(name)
         topics = {mirror.name for mirror in self._state.mirrors_of(name)}
         mirrors = [key_of("mirror", topic) for topic in topics]
-        acls = [key_of("acls", name)] if name in self._state.acls else []
+        own = [key for key in (key_of("acls", name), key_of("older", name)) if self._state.get(key) is not None]
         former = [key_of("former", topic) for topic, record in self._state.former.items() if record.link == name]
-        return dict.fromkeys([*mirrors, *self._state.group_keys(topics), *acls, *former, key_of("link", name)])
+        return dict.fromkeys([*mirrors, *self._state.group_keys(topics), *own, *former, key_of("link", name)])
 
     async def _set_paused(self, name: str, *, paused: bool) -> Link:
         link = self.get(name)
@@ -333,6 +344,24 @@ class Links:
                 + (hint if all(mirror.automatic for mirror in mirrors) else ""),
                 field="name",
                 reason="LINK_HAS_MIRROR_TOPICS",
+            )
+
+    def _check_cluster(self, link: Link, changed: Link) -> None:
+        """Raise RequestError if a link would get another remote cluster while mirror topics follow the present one."""
+        if changed.remote.cluster_id == link.remote.cluster_id:
+            return
+        if not changed.remote.cluster_id:
+            raise InvalidArgumentError(
+                "The cluster id is empty; name the id of the remote cluster that was built again.",
+                field="link.remote_cluster.cluster_id",
+            )
+        if mirrors := following(self._state.mirrors_of(link.name), link.name, Direction.REMOTE_TO_LOCAL):
+            raise FailedPreconditionError(
+                f'The link "{link.name}" cannot change to the cluster {changed.remote.cluster_id}, because these mirror '
+                f"topics still follow {link.remote.cluster_id}: {some_of([one.name for one in mirrors])}. If that cluster "
+                f"is lost, first run `{command_line('mirror failover', link=link.name, all=True)}`.",
+                field="link.remote_cluster.cluster_id",
+                reason="LINK_FOLLOWS_CLUSTER",
             )
 
     def _check_overrides(self, spec: LinkSpec) -> None:

@@ -22,6 +22,7 @@ from clusterlink_engine.errors import (
     LimitExceededError,
 )
 from clusterlink_engine.lifecycle.commands.attachment import continued_ends
+from clusterlink_engine.lifecycle.commands.failback import prepare_outbound
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, require_creation, source_of
@@ -29,7 +30,17 @@ from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model import renaming, transitions
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
-from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, Stored, TopicDisposal
+from clusterlink_engine.model.resources import (
+    EARLIEST,
+    Direction,
+    Link,
+    MirrorTopic,
+    Origin,
+    Phase,
+    Stored,
+    TopicDisposal,
+)
+from clusterlink_engine.model.route_rules import check_not_in_use
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.topic_settings import desired_settings, retention_while_mirrored
 from clusterlink_engine.model.transitions import Command, Unchanged
@@ -92,7 +103,9 @@ class MirrorTopics:
                     raise _exists(existing, spec)
             else:
                 self._check_link(link, spec)  # It may have changed while this request waited for the lock.
-                source = await source_of(self._local_worker[link.name].inbound.source, spec.source_topic)
+                if spec.direction is Direction.LOCAL_TO_REMOTE:
+                    await prepare_outbound(self._state, self._local_worker, link, name, validate_only=validate_only)
+                source = await source_of(self._local_worker[link.name].flow(spec.direction).source, spec.source_topic)
                 if spec.automatic:
                     self._check_partitions(link, len(source.partitions))
                 mirror, detached = await self._plan(spec, name, client_token, link, source)
@@ -214,8 +227,8 @@ class MirrorTopics:
         """
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
-            is_wrong = self._state.failures(mirror) or self._state.warnings(mirror)
             found = transitions.outcome(mirror, Command.REBUILD)
+            is_wrong = isinstance(found, Phase) and await self._needs_rebuild(mirror)
             note = (
                 found.note if isinstance(found, Unchanged) else "" if is_wrong else "it is neither FAILED nor DEGRADED"
             )
@@ -230,6 +243,15 @@ class MirrorTopics:
             elif mirror.phase not in (Phase.CLEARING, Phase.CREATING):
                 return Outcome(name, mirror, note=note)
         return Outcome(name, await self._until_created(name), note=note)
+
+    async def _needs_rebuild(self, mirror: MirrorTopic) -> bool:
+        """Return whether a mirror topic is FAILED or DEGRADED, or will fail because one of its topics was replaced."""
+        if self._state.failures(mirror) or self._state.warnings(mirror):
+            return True
+        flow = self._local_worker.flow(mirror)
+        source = await source_of(flow.source, mirror.source_topic)
+        present = await flow.destination.topics.find(mirror.name)
+        return source.topic_id != mirror.source_topic_id or present is None or present.topic_id != mirror.topic_id
 
     def _rebuild_changes(self, name: str, source_topic_id: str) -> dict[str, Stored | None]:
         rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id)
@@ -265,7 +287,9 @@ class MirrorTopics:
             )
         return source
 
-    async def delete(self, name: str, link: str, disposal: TopicDisposal, *, validate_only: bool = False) -> None:
+    async def delete(
+        self, name: str, link: str, disposal: TopicDisposal, *, is_forced: bool = False, validate_only: bool = False
+    ) -> None:
         """Delete a mirror topic, and detach or delete its topic. The topic of a STOPPED one is kept by default.
 
         A topic that is being created or seeded is always deleted, because it contains fillers that
@@ -274,14 +298,16 @@ class MirrorTopics:
 
         Raises:
             NotFoundError: The mirror topic does not exist.
-            FailedPreconditionError: The state of the mirror topic does not allow this, or the cluster
-                rejects the deletion.
+            FailedPreconditionError: The state of the mirror topic does not allow this, gateways use the topic
+                (unless `is_forced`), or the cluster rejects the deletion.
             KafkaError: The cluster did not respond. The engine continues to retry. Until then, a
                 detach can replace a deletion, and vice versa.
         """
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
             phase = transitions.outcome(mirror, Command[disposal.name])
+            if not is_forced:
+                check_not_in_use(mirror, self._state.routes.values())
             if validate_only:
                 return
             log_kept_block(mirror)
@@ -300,6 +326,7 @@ class MirrorTopics:
             RequestError: The name of the topic is taken, or a setting is unknown.
         """
         await self._check_settings(spec.config)
+        is_outbound = spec.direction is Direction.LOCAL_TO_REMOTE
         mirror = MirrorTopic(
             name=name,
             link=link.name,
@@ -314,11 +341,22 @@ class MirrorTopics:
             automatic=spec.automatic,
             renamed=spec.is_renamed(link.topic_prefix),
             knows_groups=True,
+            direction=spec.direction,
+            # The link's start is meant for its first copy. A failback needs all records.
+            origin=Origin(start=EARLIEST if is_outbound else ""),
         )
-        present = await self._topics.find(name)
+        topics = self._local_worker.flow(mirror).destination.topics
+        present = await topics.find(name)
         if present is None:
-            wanted = spec.replication_factor or value_of(link.config, REPLICATION_FACTOR)
-            return mirror.changed(replication_factor=wanted or await self._topics.replicas_like(source, name)), False
+            wanted = spec.replication_factor or (0 if is_outbound else value_of(link.config, REPLICATION_FACTOR))
+            return mirror.changed(replication_factor=wanted or await topics.replicas_like(source, name)), False
+        if is_outbound:
+            raise AlreadyExistsError(
+                f'The remote cluster already has a topic "{name}", so the local topic cannot be mirrored there. Delete the '
+                "remote topic if no application needs it.",
+                field=SOURCE_FIELD,
+                reason="TOPIC_EXISTS",
+            )
         detached = self._state.detached.get(name)
         if detached is None:
             raise AlreadyExistsError(

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 
+from clusterlink_engine.admin.partitions import init_producer_id
 from clusterlink_engine.errors import (
     AuthenticationFailedError,
     BrokerRefusedError,
@@ -114,3 +115,16 @@ class RemoteContact:
                 field=_BOOTSTRAP,
                 reason="SAME_CLUSTER",
             )
+
+
+async def new_producer_id(link: Link) -> int:
+    """Return a new producer id of the remote cluster of a link.
+
+    Raises:
+        KafkaError: The cluster does not respond, or rejects the request.
+    """
+    cluster = open_remote(link.remote, link.config, _CONNECT_SECONDS)
+    try:
+        return await init_producer_id(cluster)
+    finally:
+        cluster.close()

@@ -97,13 +97,14 @@ class Restores:
             if kept.topic_id != mirror.topic_id:
                 raise _replaced(mirror.name, new)
             discarded = await old.topics.find(mirror.source_topic)
-            if discarded is not None and discarded.topic_id != mirror.source_topic_id:
-                raise _replaced(mirror.source_topic, old)
+            is_replaced = discarded is not None and discarded.topic_id != mirror.source_topic_id
             await require_creation(old, mirror.source_topic)
             truncations: list[Truncation] = []
             saved = SavedOffsets(name=name)
             if discarded is not None:
                 starts, ends = await old.topics.log_starts(discarded), await old.topics.log_ends(discarded)
+                if is_replaced and any(ends.values()):  # Tools create empty topics on a cluster that is built again.
+                    raise _has_other_records(mirror.source_topic, old)
                 truncations = _truncations(starts, ends, await new.topics.log_starts(kept), mirror.end_offsets)
                 committed = await committed_offsets(old.cluster, mirror.source_topic)
                 await self._check_idle(old, mirror.source_topic, committed)
@@ -115,7 +116,7 @@ class Restores:
                 _check_saved(name, truncations, kept_copy)
             if validate_only:
                 return Outcome(name, mirror, truncations=truncations)
-            saved_ends = {one.partition: one.offset + one.size for one in truncations if kept_copy}
+            saved_ends = {one.partition: one.offset + one.size for one in truncations if kept_copy or is_replaced}
             turned = await self._turned(mirror, kept, discarded, old, start=start or EARLIEST, saved_ends=saved_ends)
             await self._state.transact(lambda: _changes(turned(self._state.mirror(name)), saved))
             log.info("the former source of mirror topic %s is being deleted and re-created as its mirror", name)
@@ -131,9 +132,11 @@ class Restores:
         start: str,
         saved_ends: dict[int, int],
     ) -> Transition:
-        config, replicas = mirror.remote_config, mirror.replication_factor
+        config = mirror.remote_config
         retention: dict[str, str] = {}
-        if discarded is not None:
+        if discarded is None:
+            replicas = await old.topics.replicas_like(kept, mirror.name)
+        else:
             replicas = await old.topics.replication_factor(mirror.source_topic)
             present, own = await old.admin.settings_and_own(mirror.source_topic)
             other, _ = await self._local_worker.flow(mirror).destination.admin.settings_and_own(mirror.name)
@@ -232,6 +235,15 @@ def _replaced(topic: str, end: ClusterHandle) -> FailedPreconditionError:
     return FailedPreconditionError(
         f'The topic "{topic}" of the {end.cluster.side} cluster was deleted or re-created after it was mirrored, so it was not '
         "changed. Delete the mirror topic with KEEP_TOPIC, then create a new one.",
+        field="name",
+        reason="TOPIC_REPLACED",
+    )
+
+
+def _has_other_records(topic: str, end: ClusterHandle) -> FailedPreconditionError:
+    return FailedPreconditionError(
+        f'The topic "{topic}" of the {end.cluster.side} cluster was re-created after it was mirrored, and has records, so it '
+        "was not changed. If no application needs them, delete that topic, and try again.",
         field="name",
         reason="TOPIC_REPLACED",
     )

@@ -20,7 +20,7 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.resources import Cohort, Direction, MirrorTopic, Phase, SourceAtFailover, Stop, Terms
-from clusterlink_engine.model.route_rules import check_not_switching, check_not_turned_away
+from clusterlink_engine.model.route_rules import check_not_in_use, check_not_switching, check_not_turned_away
 from clusterlink_engine.model.transitions import Unchanged
 from clusterlink_engine.state.store import StateStore
 
@@ -35,6 +35,7 @@ class OrderlyStop:
         is_together: Whether all mirror topics stop or none.
         to: Direction after a reverse. A mirror topic that has it is not changed. None to reverse it in any case.
         ignores_transactions: Whether a reverse goes on although open transactions may be invisible.
+        is_forced: Whether a promote goes on although gateways use the topic.
     """
 
     stop: Stop
@@ -42,6 +43,7 @@ class OrderlyStop:
     is_together: bool = False
     to: Direction | None = None
     ignores_transactions: bool = False
+    is_forced: bool = False
 
 
 class StopCommands:
@@ -96,6 +98,8 @@ class StopCommands:
         if isinstance(found, MirrorTopic) and wanted.stop.is_reverse:
             check_not_turned_away(mirror, self._state.routes.values())
         if isinstance(found, MirrorTopic) and mirror.phase is Phase.ACTIVE:
+            if wanted.stop is Stop.PROMOTE and not wanted.is_forced:
+                check_not_in_use(mirror, self._state.routes.values())
             is_seeding = any(status.is_seeding for status in self._coordinator.statuses(mirror.name).values())
             transitions.require_complete(mirror, is_seeding=is_seeding, has_failed=bool(self._state.failures(mirror)))
         return found

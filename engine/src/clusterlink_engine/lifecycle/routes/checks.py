@@ -30,13 +30,15 @@ from clusterlink_engine.lifecycle.routes import findings, groups, producers
 from clusterlink_engine.lifecycle.routes.findings import Access, Facts, Finding, TopicFacts, Usage
 from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.lifecycle.routes.step import now_ms
+from clusterlink_engine.lifecycle.status import left_behind
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import total
+from clusterlink_engine.model.resources import Direction
 from clusterlink_engine.model.route_tables import PartitionProducer
-from clusterlink_engine.model.routes import Route, other_side
+from clusterlink_engine.model.routes import Route, other_side, source_side
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.state.store import StateStore
@@ -96,6 +98,8 @@ class Checks:
         has_reports = not found
         found += findings.of_target(route, self._gateways.target_problems(route))
         found += findings.of_topics(route, self._topics(route))
+        if text := await self._left_behind(route):
+            found.append(Finding(left_behind.CODE, text, refuses=False))
         if has_reports:
             try:
                 facts = await _in_time(old, self._facts(route, old, target, max_pause_ms or route.max_pause_ms))
@@ -117,6 +121,11 @@ class Checks:
             return await self._usage(route, active, await groups.list_all(active))
 
         return findings.past_gateways(await _in_time(active, look()))
+
+    async def _left_behind(self, route: Route) -> str:
+        direction = next(one for one in Direction if source_side(one) is route.active)
+        link = self._state.link(route.link)
+        return await left_behind.topics_left_behind(self._state, self._local_worker, link, direction)
 
     def _cluster(self, route: Route, side: Side) -> Cluster:
         runtime = self._local_worker.find(route.link)

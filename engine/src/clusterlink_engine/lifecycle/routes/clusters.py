@@ -80,6 +80,9 @@ class RouteClusters:
         wanted = route.changed(
             broker_ports=route_rules.broker_ports(route, brokers, self._state.routes.values()),
             apis=route_rules.common_apis(*versions) if len(versions) == len(Side) else route.apis,
+            # Clients must not be led to a cluster that was built again, because it lacks their records.
+            cluster_ids=route.cluster_ids
+            | {side: one.cluster_id for side, one in facts.items() if side is not route.active},
             topic_ids=route_rules.topic_ids(route, self._state.mirrors.values()),
             bootstrap_servers=route.bootstrap_servers
             | {cluster.side: tuple(cluster.bootstrap_servers) for cluster in self._clusters(route.link)},

@@ -240,8 +240,8 @@ async def source_of(source: ClusterHandle, topic: str) -> TopicInfo:
     found = await source.topics.described(topic)
     if found is None or found.error or not found.partitions:
         raise FailedPreconditionError(
-            f'The source topic "{topic}" does not exist on the remote cluster, or the link has no permission to describe it. '
-            "Check the name, or grant DESCRIBE on the topic.",
+            f'The source topic "{topic}" does not exist on the {source.cluster.side} cluster, or the link has no permission to '
+            "describe it. Check the name, or grant DESCRIBE on the topic.",
             field=SOURCE_FIELD,
             reason="SOURCE_TOPIC_NOT_FOUND",
         )

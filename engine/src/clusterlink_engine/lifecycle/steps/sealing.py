@@ -19,6 +19,7 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import BrokerRefusedError, is_retriable
 from clusterlink_engine.lifecycle.steps.late_seals import FILLERS_REMAIN
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
+from clusterlink_engine.lifecycle.steps.side_change import note_side_change
 from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
 from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
@@ -81,6 +82,7 @@ class Sealing:
         await flow.config_sync.settle()
         changes = await all_of(self._end_mirroring(mirror, unsealed[mirror.name]) for mirror in mirrors)
         await flow.offset_sync.settle()
+        await note_side_change(self._state, mirrors[0].link, flow)
         await store_steps(self._state, list(zip(mirrors, changes, strict=True)))
         for mirror in mirrors:
             self._timers.reset(mirror.name, "seals", "owners", "ends")

@@ -1,0 +1,47 @@
+"""Which local topics a link mirrors to its remote cluster automatically. Pure.
+
+The local cluster is active from the moment at which the last mirror topic stops following the remote one. Topics that are
+created there from then on belong to the applications that have moved. Older ones belong to others, so they are never
+copied by a filter. Kafka does not know when a topic was created, so the names of the older ones are stored.
+"""
+
+from collections.abc import Iterable
+from zlib import crc32
+
+from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Named, Phase
+
+_NOT_FOLLOWING = (Phase.SEALING, Phase.RELEASING, Phase.STOPPED, Phase.DETACHING, Phase.DELETING)
+
+
+class OlderTopics(Named):
+    """Topics that the local cluster had when it became active. It exists while that cluster is active.
+
+    The name is the link's name.
+    """
+
+    link_id: str
+    checksums: tuple[int, ...]
+    """Sorted CRC-32 of each name, which keeps the record small. A new topic with such a checksum is not copied."""
+
+    @classmethod
+    def of(cls, link: Link, topics: Iterable[str]) -> "OlderTopics":
+        """Return the record for the topics that the local cluster has now."""
+        return cls(name=link.name, link_id=link.link_id, checksums=tuple(sorted(set(map(_checksum, topics)))))
+
+    def newer(self, topics: Iterable[str]) -> list[str]:
+        """Return the topics that were created later."""
+        older = frozenset(self.checksums)
+        return [name for name in topics if _checksum(name) not in older]
+
+
+def _checksum(topic: str) -> int:
+    return crc32(topic.encode())
+
+
+def following(mirrors: Iterable[MirrorTopic], link: str, direction: Direction) -> list[MirrorTopic]:
+    """Return the mirror topics of a link that follow their sources in a direction, or will do so."""
+    return [
+        mirror
+        for mirror in mirrors
+        if mirror.link == link and mirror.direction is direction and mirror.phase not in _NOT_FOLLOWING
+    ]
