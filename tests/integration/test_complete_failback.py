@@ -118,7 +118,7 @@ def test_a_primary_that_was_built_again_is_failed_back_to(start_cluster, destina
         _wait_for_mirror(engine, name)
         engine.wait_until_caught_up(name, lost)
     engine.run("mirror", "reverse-and-start", reversed_before)
-    lost.stop()
+    lost.nodes[0].kill()
     rebuilt = start_cluster(past=clusters.DESTINATION)
     topics.create(rebuilt.bootstrap_servers, declared, is_empty=True)
     update = ("link", "update", "dr", "--remote-bootstrap-server", rebuilt.bootstrap_servers)

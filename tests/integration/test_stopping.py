@@ -12,7 +12,7 @@ from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND
 from clusterlink_proto import v1
 from tests.support import aging, produce, raw, reading, sources, topics
 from tests.support.engine import EngineProcess
-from tests.support.equality import assert_becomes_equal, caught_up
+from tests.support.equality import assert_becomes_equal
 from tests.support.mirrored import PARTITIONS, StartEngine, mirrored, refused, write
 from tests.support.points import around
 from tests.support.waiting import wait_until
@@ -56,12 +56,10 @@ def test_a_promoted_topic_has_everything_and_is_a_topic_like_any_other(
     assert begun.stop == v1.MIRROR_TOPIC_STOP_PROMOTE
     stopped = _wait_until_stopped(engine, topic_name)
     assert (stopped.error, stopped.state_detail) == ("", "")
-    # One more offset, which consumers do not see.
-    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {
-        index: end + 1 for index, end in ends.items()
-    }
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == ends
+    assert not stopped.sealed_partitions
     wanted = _contents(source_cluster, topic_name, ends)
-    assert _contents(destination_cluster, topic_name, {index: end + 1 for index, end in ends.items()}) == {
+    assert _contents(destination_cluster, topic_name, ends) == {
         index: [(at, reading.mirrored(record)) for at, record in records] for index, records in wanted.items()
     }
     settings = topics.settings(destination_cluster.bootstrap_servers, topic_name)
@@ -85,10 +83,10 @@ def test_a_promoted_topic_has_everything_and_is_a_topic_like_any_other(
     assert topics.exists(destination_cluster.bootstrap_servers, topic_name)
 
 
-def test_what_an_earlier_owner_sent_late_is_refused_after_the_seal(
+def test_what_an_earlier_owner_sent_late_is_not_appended_after_a_promote(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
-    """A copy of the link's own last batch: a producer id and an epoch from before the seal."""
+    """A copy of the link's own batch. The broker knows it by its sequence, so no seal is needed."""
     topics.create(source_cluster.bootstrap_servers, topic_name)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(50))
     engine = start_engine()
@@ -101,8 +99,9 @@ def test_what_an_earlier_owner_sent_late_is_refused_after_the_seal(
     leader = raw.leaders(destination_cluster.bootstrap_servers, topic_name)[0]
     _, batch = next(raw.batches(leader, topic_name, 0, aging.LOG_END, aging.LOG_END + 1))
     late = bytes(8) + bytes(batch)[8:]  # as a producer sends it: the offset is the broker's
-    with pytest.raises(AssertionError, match="error 47"):  # INVALID_PRODUCER_EPOCH
+    with suppress(AssertionError):  # A broker acknowledges one of the last five batches again, and refuses others.
         raw.write(destination_cluster.bootstrap_servers, topic_name, late, 1)
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: aging.LOG_END + 50}
 
 
 def test_a_promote_waits_while_producers_write_and_can_be_cancelled(
@@ -176,8 +175,7 @@ def test_a_failover_takes_what_is_there(
     assert asked.stop != v1.MIRROR_TOPIC_STOP_FAILOVER
     assert engine.failover(topic_name).stop == v1.MIRROR_TOPIC_STOP_FAILOVER
     _wait_until_stopped(engine, topic_name)
-    sealed = {index: end + (before != "FAILED" or index != 0) for index, end in ends.items()}
-    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == sealed
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == ends
     write(destination_cluster, topic_name, 3)
 
 
@@ -199,7 +197,7 @@ def test_a_failover_while_the_source_is_dead(
     engine.start()
     assert engine.state(topic_name) == "PENDING_STOPPED"
     engine.failover(topic_name)
-    _wait_until_stopped(engine, topic_name)
+    assert _wait_until_stopped(engine, topic_name).sealed_partitions == sorted(ends)
     assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {
         index: end + 1 for index, end in ends.items()
     }
@@ -226,7 +224,7 @@ def test_an_engine_that_dies_at_any_step_ends_in_the_same_place(
     verb: str,
     point: str,
 ) -> None:
-    """Before and after each step is stored; the seal itself may have been written twice, which consumers do not see."""
+    """Before and after each step is stored. The next process may not know that no write is in doubt."""
     engine = mirrored(source_cluster, destination_cluster, start_engine(), topic_name)
     ends = topics.log_ends(source_cluster.bootstrap_servers, topic_name)
     wanted = _contents(source_cluster, topic_name, ends)
@@ -238,11 +236,10 @@ def test_an_engine_that_dies_at_any_step_ends_in_the_same_place(
     if point == "write:1:before":
         wait_until(lambda: engine.state(topic_name) == "ACTIVE", 30, "the mirror topic to go on")
         getattr(engine, verb)(topic_name)
-    _wait_until_stopped(engine, topic_name)
+    stopped = _wait_until_stopped(engine, topic_name)
     sealed = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)
-    assert all(end < sealed[index] <= end + 2 for index, end in ends.items())
+    assert sealed == {index: end + (index in stopped.sealed_partitions) for index, end in ends.items()}
     assert _contents(destination_cluster, topic_name, sealed) == {
         index: [(at, reading.mirrored(record)) for at, record in records] for index, records in wanted.items()
     }
     assert topics.settings(destination_cluster.bootstrap_servers, topic_name)["compression.type"] == "lz4"
-    assert not caught_up(source_cluster, destination_cluster, topic_name)

@@ -194,7 +194,7 @@ def test_a_mirror_that_fails_over_at_any_time_has_no_filler_left(
         world.finish(is_sealed=True)
         world.writer.trim()
         assert world.writer.partition.failure is None
-        world.writer.restart()
+        world.writer = world.writer.succeed()
     assert broker.misplaced == 0
     assert not [entry for entry in broker.entries if entry.is_filler and entry.base + entry.size > broker.log_start]
     assert broker.entries[-1].sequence == MARKER
@@ -222,3 +222,30 @@ def test_the_next_owner_finds_a_marker_that_came_twice(kinds: list[tuple[str, bo
         assert failure.error is MirrorError.FOREIGN_WRITE
     else:
         world.assert_exact()
+
+
+@settings(max_examples=300)
+@given(kinds=_BATCHES, events=_events([*_WORK, "cut", "stale", "succeed", "doubt", "refuse", "write", "overtake"]))
+def test_no_batch_is_appended_after_a_failover_however_late_it_arrives(kinds, events):
+    """With a seal or without. The batches arrive in their order, as they do on one connection."""
+    world, unanswered = World(kinds), []
+    for event in events:
+        if event[0] in ("cut", "succeed", "overtake"):
+            unanswered += [request for request in world.writer.requests if request.sequence != MARKER]
+        world.happen(event)
+    world.broker.visible, world.source.batches = frozenset(), []
+    world.finish(is_sealed=True)
+    end = world.broker.end
+    for request in unanswered:
+        world.broker.produce(request)
+    assert world.broker.end == end
+
+
+@given(kinds=_BATCHES, events=_events([*_WORK, "cut", "stale", "succeed", "doubt", "refuse", "write"]))
+def test_a_mirror_that_has_caught_up_needs_no_seal_whatever_happened_before(kinds, events):
+    world = World(kinds)
+    for event in events:
+        world.happen(event)
+    world.finish()
+    world.finish(is_sealed=True)
+    assert world.broker.end == world.source.end

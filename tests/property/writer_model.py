@@ -150,13 +150,17 @@ class Writer:
             self.partition.forget_fillers()
 
     def seal(self) -> None:
-        """Fail the mirror over: mirroring ends, and one marker follows."""
+        """Fail the mirror over: mirroring ends, and one marker follows if a batch is in doubt."""
         if not self.partition.is_sealing:
             self.queue.clear()
             self.apply(self.partition.seal())
         if self.partition.may_seal and not self.queue and not self.is_sealed:
-            self.queue.append(self.partition.begin_seal())
-            self._sealed_end = self.partition.fetch_offset
+            if self.partition.needs_seal:
+                self.queue.append(self.partition.begin_seal())
+                self._sealed_end = self.partition.fetch_offset
+            else:
+                self.apply(self.partition.log_end_seen(self.broker.end))
+                self.is_sealed = self.partition.may_seal
 
     def send(self) -> None:
         piece = self.queue[0] if self.queue else None

@@ -8,6 +8,7 @@ import asyncio
 import random
 import struct
 import threading
+from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from types import TracebackType
@@ -34,6 +35,7 @@ class Proxy:
     Attributes:
         faults: How many faults it made.
         held: Number of requests that `stall` has kept back.
+        responses: Number of the broker's responses, by API key.
     """
 
     def __init__(self, port: int, seed: int, *, own_port: int = 0, others: Mapping[int, int] | None = None) -> None:
@@ -48,6 +50,7 @@ class Proxy:
         self.port = own_port or ports.free_port()
         self.faults = 0
         self.held = 0
+        self.responses: Counter[int] = Counter()
         self._target = port
         self._replaced = {**(others or {}), port: self.port}
         self._stalled: frozenset[int] = frozenset()
@@ -178,6 +181,7 @@ class Proxy:
             while True:
                 frame = await read_frame(reader)
                 key, request = await asked.get()
+                self.responses[key] += 1
                 if key not in (PRODUCE, FETCH):
                     for theirs, ours in self._replaced.items():
                         frame = frame.replace(b"127.0.0.1" + _SIZE.pack(theirs), b"127.0.0.1" + _SIZE.pack(ours))

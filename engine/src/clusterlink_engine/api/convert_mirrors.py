@@ -209,6 +209,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{stored.direction}"),
         producers_blocked=bool(stored.producer_block),
         incomplete=is_incomplete(stored),
+        sealed_partitions=stored.seals,
     )
     if (chosen := stored.stopping.terms) != Terms():
         message.stop_options.quiet_for_ms = chosen.quiet_ms

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from clusterlink_engine.cli import advice
 from clusterlink_engine.cli.lag import missing_records, short_lag, sum_of
 from clusterlink_engine.cli.output import name_of
+from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.printable import command_line, counted
 from clusterlink_proto import v1
 
@@ -227,6 +228,8 @@ def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping
         text += f" {missing_records(total)}"
         if more > 0:
             text += f" These are {more:,} more than in the preview, because the source has received records since then."
+    if verb.stop and (seals := describe_seals({one.name: one.mirror_topic.sealed_partitions for one in done})):
+        text += f" {seals}"
     if blocked := [result.mirror_topic for result in done if result.mirror_topic.stop_options.block_producers]:
         command = command_line("mirror unblock-producers", link=blocked[0].link, all=True)
         text += f" Producers at the source stay blocked; `{command}` lifts the block."

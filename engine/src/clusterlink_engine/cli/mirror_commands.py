@@ -126,6 +126,7 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("former source", former_source(mirror)),
         ("retention", {0: "", -1: "forever"}.get(mirror.retention_ms, duration(mirror.retention_ms / 1000))),
         ("kept retention", ", ".join(f"{name}={value}" for name, value in sorted(mirror.kept_retention.items()))),
+        ("sealed partitions", ", ".join(map(str, mirror.sealed_partitions))),
         ("last write", time_of(mirror.last_write_at) if mirror.HasField("last_write_at") else ""),
         ("producers", "blocked at the source" if mirror.producers_blocked else ""),
         ("unchanged", mirror.note),

@@ -14,6 +14,7 @@ depends on another one:
 * `SourcePosition`: where the next fetch starts, and the plan for what was fetched,
 * `SendWindow`: batches in flight, with their epochs and sequences,
 * `LogOwnership`: who wrote the end of the mirror's log,
+* `LateBatches`: whether a batch without a response could still be appended,
 * `LogStart`: where the mirror's log starts, and what has to be deleted,
 * `LostTombstones`: deletions that the source has forgotten,
 * `GapDivision`: what gaps are filled with.
@@ -39,6 +40,7 @@ from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep
 from clusterlink_engine.core.events import AppendError, Fetched, LogState, Probe, ProbeResult, Producer, Step
 from clusterlink_engine.core.gap_division import GapDivision
 from clusterlink_engine.core.gap_filling import MarkerFilling
+from clusterlink_engine.core.late_batches import LateBatches
 from clusterlink_engine.core.log_ownership import Certainty, Fill, LogOwnership
 from clusterlink_engine.core.log_start import LogStart
 from clusterlink_engine.core.lost_tombstones import LostTombstones
@@ -67,7 +69,7 @@ class Partition:
         times_gone_back: Number of times that the mirror's log end was below an acknowledged offset.
         hold_at: No batch or gap that ends above this offset is written. None means no limit. Set by
             the cursor. Fillers for records that the source has deleted raise it, because they never wait.
-        is_sealing: Whether fetching has ended permanently, and one last offset is filled.
+        is_sealing: Whether fetching has ended permanently.
         gaps: Decision what each gap is filled with.
         lost_tombstones: Tombstones that the source removed before they were mirrored, and the holes
             that wait for them.
@@ -120,6 +122,7 @@ class Partition:
         self._store_request = StoreRequest()
         self._source = SourcePosition(memory.source_epochs, self._store_request)
         self._window = SendWindow()
+        self._late = LateBatches(is_settled=settled)
         self._fill: Fill | None = None  # In flight.
         # Newest timestamp in the last source batch before `log_end`, in milliseconds. -1 if unknown.
         self._newest_timestamp = -1
@@ -201,12 +204,17 @@ class Partition:
 
     @property
     def may_seal(self) -> bool:
-        """Whether the seal can be written.
+        """Whether the mirroring can end, with or without a seal.
 
         Nothing is in flight, no filler is left, and this is stored for the next owner.
         """
         is_ready = self.is_sealing and self.is_idle and not self.waits_for_store
         return is_ready and self.log_start >= self._log_start.target(self.log_end, is_sealing=True)
+
+    @property
+    def needs_seal(self) -> bool:
+        """Whether a late batch could be appended, unless a marker in a new epoch makes the broker refuse it."""
+        return self._late.may_arrive
 
     # State of both logs.
 
@@ -303,6 +311,8 @@ class Partition:
             return None
         self.source_high_watermark = response.high_watermark
         self.source_last_stable = response.last_stable
+        self._late.source_seen(response.last_stable, response.now)
+        self._late.log_seen(self.log_end, self._newest_timestamp)
         log_start = response.log_start
         self._log_start.source_seen(log_start, response.now)
         self._source.skip_comparisons(log_start, self.log_end)
@@ -444,7 +454,7 @@ class Partition:
         return self._trim_if_due()
 
     def begin_seal(self) -> Gap:
-        """Return the last gap, which is filled like other gaps. Call this only while `may_seal` is true.
+        """Return the last gap, which is filled like other gaps. Call this only while `may_seal` and `needs_seal` are true.
 
         From this offset on, the logs differ, because the source has no record there or a different
         one. The marker has a new epoch, so that brokers refuse late requests of earlier owners.
@@ -490,6 +500,7 @@ class Partition:
             if self.log_end > self.gaps.bulk_until:
                 self._newest_timestamp = flight.newest_timestamp
             self._ownership.certain = Certainty(flight.end_offset, flight.epoch, flight.next_sequence)
+            self._late.log_seen(self.log_end, self._newest_timestamp, has_appended=True)
         return self._settle_refusal() or self._trim_if_due()
 
     def filled(self, log_end: int) -> Step | None:
@@ -507,6 +518,7 @@ class Partition:
         self.log_end = log_end
         self._window.continue_after_gap(self._ownership.filling, fill.epoch)
         self._ownership.certain = Certainty(log_end, self._window.epoch, self._window.next_sequence)
+        self._late.log_seen(log_end, self._newest_timestamp)
         return self._settle_refusal() or self._trim_if_due()
 
     def lost(self) -> Step | None:
@@ -585,6 +597,7 @@ class Partition:
             start.trimmed_to = max(start.trimmed_to, min(result.log_start, self._start_offset))
         self.log_state, self.in_doubt = LogState.COPYING, False
         self.log_end = self.next_offset = result.log_end
+        self._late.log_seen(self.log_end, self._newest_timestamp)
         if self.is_sealing:  # The source may be unavailable.
             self._source.move(self.log_end)
         elif self.log_end < self._first_offset:
@@ -607,6 +620,8 @@ class Partition:
     def _probe(self, *, settle: bool = False, later: bool = False) -> Step | None:
         self.log_state = LogState.PROBING
         self.in_doubt |= settle
+        if settle:
+            self._late.given_up(self.next_offset)
         return Step(probe=Probe(settle=self.in_doubt, later=later))
 
     def _fail(self, refusal: Refusal) -> Step:

@@ -179,7 +179,7 @@ class Phase(StrEnum):
     PROMOTING = "PROMOTING"
     """Like ACTIVE, until the mirror has everything that the source has."""
     SEALING = "SEALING"
-    """Mirroring has ended. The last offset is being filled, and the topic gets its own settings back."""
+    """Mirroring has ended. Partitions get a seal if they need one, and the topic gets its own settings back."""
     RELEASING = "RELEASING"
     """The engine does not copy to the topic any more, and the write guard is being removed. Other clients may
     already write to it."""
@@ -399,7 +399,7 @@ class MirrorTopic(Named):
     origin: Origin = Origin()
     replacement: Replacement = Replacement()
     end_offsets: dict[int, int] = Field(default_factory=dict)
-    """End of the records that came from the source, by partition: the offset of the seal. Set when
+    """End of the records that came from the source, by partition: the offset of a seal. Set when
     the partitions are sealed. During a restore, the end of the records that both topics had."""
     producer_block: dict[str, str] = Field(default_factory=dict, alias="held_off")  # words: stored name
     """Settings of the source that block its producers, with their original values. Stored before
@@ -419,6 +419,8 @@ class MirrorTopic(Named):
 
     seed: Seed = Seed()
     stopping: Stopping = Stopping()
+    seals: tuple[int, ...] = ()
+    """Partitions that got a seal in the last stop or reverse, or will get one because they are `unsealed`."""
     cohort: Cohort | None = None
     before: "MirrorTopic | None" = None
     """Record to restore if the cluster refuses to delete the topic."""

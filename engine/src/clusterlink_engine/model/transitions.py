@@ -5,7 +5,7 @@ the next record, and are the only place where a phase is written. Callers apply 
 transaction of the state, so a command and a step never overwrite each other.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple, Unpack
@@ -111,6 +111,7 @@ VALID_IN: Mapping[str, frozenset[Phase]] = {
     "seed": frozenset({SEEDING, SEALING, DETACHING, DELETING}),
     "stopping": frozenset({PROMOTING, SEALING, RELEASING, STOPPED, DETACHING, DELETING}),
     "cohort": frozenset({PROMOTING, SEALING, RELEASING, REVERSING}),
+    "seals": frozenset({RELEASING, STOPPED, REVERSING, ACTIVE, DETACHING, DELETING}),
     "before": frozenset({CLEARING, DETACHING, DELETING}),
 }
 """Phases in which fields of `MirrorTopic` can have a value. In all others they are empty."""
@@ -369,6 +370,7 @@ class _Changes(MirrorTopicChanges, total=False):
     remote_config: dict[str, str]
     origin: Origin
     knows_groups: bool
+    seals: tuple[int, ...]
     cohort: Cohort | None
     before: MirrorTopic | None
 
@@ -612,11 +614,22 @@ def caught_up(mirror: MirrorTopic, ends: dict[int, int], warnings: Mapping[Mirro
 
 
 def sealed(
-    mirror: MirrorTopic, ends: dict[int, int], unsealed: tuple[int, ...], warnings: Mapping[MirrorWarning, str]
+    mirror: MirrorTopic,
+    ends: dict[int, int],
+    unsealed: tuple[int, ...],
+    warnings: Mapping[MirrorWarning, str],
+    seals: Collection[int] = (),
 ) -> MirrorTopic:
-    """Note that the topic has its own settings, and that all partitions except `unsealed` have a seal."""
+    """Note that the topic has its own settings. The partitions `seals` have a seal, and `unsealed` will get one."""
     stopping = mirror.stopping.model_copy(update={"unsealed": unsealed})
-    return _after(mirror, Result.SEALED, end_offsets=ends, stopping=stopping, warnings={**mirror.warnings, **warnings})
+    return _after(
+        mirror,
+        Result.SEALED,
+        end_offsets=ends,
+        stopping=stopping,
+        seals=tuple(sorted({*seals, *unsealed})),
+        warnings={**mirror.warnings, **warnings},
+    )
 
 
 def released(mirror: MirrorTopic) -> MirrorTopic:

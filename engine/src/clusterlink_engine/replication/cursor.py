@@ -83,7 +83,9 @@ class Cursor:
             replicator.
         was_placed: Whether the destination metadata were read after the cursor was created. Set by the
             destination.
-        is_sealed: Whether the last offset is written, after which this link never writes again.
+        is_sealed: Whether the mirroring has ended, after which this link never writes again.
+        has_seal: Whether it has ended with a seal, which takes one offset.
+        wants_log_end: Whether it ends as soon as the prober has confirmed the mirror's log end.
         fetch_error: Kafka's error code of the last fetch, or 0 if it succeeded.
         refusal: Last refusal of a batch by the mirror's cluster.
         is_unstorable: Whether the last attempt to store the core's memory failed. Set by the worker.
@@ -143,7 +145,7 @@ class Cursor:
         self.refusal = WriteRefusal()
         self.is_unstorable = False
         self.was_sought = self.was_placed = self.is_denied = False
-        self.is_sealed = False
+        self.is_sealed = self.has_seal = self.wants_log_end = False
         self.fillers_may_return = False
         self._seal: Gap | None = None
         self.lag = Lag()
@@ -458,7 +460,7 @@ class Cursor:
         self.core.fill_by(filling)
 
     def seal(self) -> None:
-        """Stop mirroring permanently. After all requests in flight have finished, fill one last offset."""
+        """Stop mirroring permanently. Wait for all requests in flight, and write a seal if one is needed."""
         if not self.core.is_sealing:
             self._drop_queue()
             self._carry_out(self.core.seal())
@@ -466,16 +468,20 @@ class Cursor:
         self.continue_sealing()
 
     def continue_sealing(self) -> None:
-        """Start to fill the last offset, if the core is ready for it."""
+        """Take the next step to end the mirroring, if the core is ready for it."""
         if not self.core.may_seal or self.is_sealed or self._queue:
             return
         if self._seal is not None and self._seal.end == self.core.log_end:
-            self.is_sealed = True  # The log end proves it, also if the response was lost.
+            self.is_sealed = self.has_seal = True  # The log end proves it, also if the response was lost.
             self._watcher.sealed(self)
-            return
-        self._seal = self.core.begin_seal()
-        self._queue.add_gap(self._seal)
-        self.offer()
+        elif self.core.needs_seal:
+            self._seal = self.core.begin_seal()
+            self._queue.add_gap(self._seal)
+            self.offer()
+        else:
+            self.wants_log_end = True  # Another client may have written since the last check.
+            if self.prober is not None:
+                self.prober.wake(self)
 
     @property
     def is_filling(self) -> bool:
@@ -655,6 +661,9 @@ class Cursor:
     def log_end_seen(self, log_end: int) -> None:
         """Process a log end of the mirror that was read while nothing was in flight."""
         self._carry_out(self.core.log_end_seen(log_end))
+        if self.wants_log_end and self.core.may_seal and not self.core.needs_seal:
+            self.is_sealed, self.wants_log_end = True, False
+            self._watcher.sealed(self)
 
     def out_of_range(self, log_start: int, log_end: int) -> None:
         """Process the start and end of the source's log after a fetch was out of range."""
@@ -675,7 +684,7 @@ class Cursor:
         self._check_drained()
         if not await wait_for(self._drained, timeout):
             log.warning("%s-%d: timed out while waiting for the responses to batches in flight", self.topic, self.index)
-        if not self._drained.is_set() or self.core.in_doubt:
+        if not self._drained.is_set() or self.core.in_doubt or (self.core.needs_seal and not self.is_sealed):
             self.grant.gave_up()
         self._give_up()
         for trouble in (self._fetch_backoff, self._write_backoff, *self._troubles.values()):

@@ -6,7 +6,7 @@ a log, and moves log starts.
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 
 from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.brokers import topic_settings
@@ -72,7 +72,7 @@ class Prober:
         self._pending = pending
         self._on_replicated = on_replicated
         self._cursors: dict[tuple[str, int], Cursor] = {}
-        # Cursors that need a probe or a deletion. Some of them may not need it any more.
+        # Cursors that need a probe, a deletion or a log end. Some of them may not need it any more.
         self._wanting: dict[Cursor, None] = {}
         self._retry = JointRetry()
         self._wake = asyncio.Event()
@@ -93,7 +93,7 @@ class Prober:
             cursor.prober = None
 
     def wake(self, cursor: Cursor) -> None:
-        """Register that a cursor needs a probe or a deletion."""
+        """Register that a cursor needs a probe, a deletion or a log end."""
         self._wanting[cursor] = None
         self._wake.set()
 
@@ -118,12 +118,16 @@ class Prober:
         now = loop.time()
         wanting = [cursor for cursor in self._wanting if cursor.probe.wanted is not None]
         trims = [cursor for cursor in self._wanting if cursor.trim_to is not None]
-        self._wanting = dict.fromkeys([*wanting, *trims])
+        ending = [cursor for cursor in self._wanting if cursor.wants_log_end]
+        self._wanting = dict.fromkeys([*wanting, *trims, *ending])
         due = [cursor for cursor in wanting if cursor.core.may_probe and cursor.probe.due_at <= now]
         if due:
             await self._probe(loop, due)
         elif trims:
             await self._trim(loop, trims)
+        elif ending:
+            self._wanting = dict.fromkeys(wanting)  # After an error, the next check of all logs tries again.
+            await self._check_ends(ending)
         elif now >= self._watch_at:
             await self._watch()
             self._watch_at = loop.time() + max(self._watch_interval, _WATCH_SECONDS_EACH * len(self._cursors))
@@ -249,7 +253,11 @@ class Prober:
         for cursor in copying:
             if not starts[cursor.key].error:
                 cursor.log_start_seen(starts[cursor.key].offset)
-        quiet = [(cursor, cursor.activity) for cursor in self._cursors.values() if cursor.core.is_idle]
+        await self._check_ends(self._cursors.values())
+
+    async def _check_ends(self, cursors: Iterable[Cursor]) -> None:
+        """Read the log ends of those partitions to which nothing is in flight."""
+        quiet = [(cursor, cursor.activity) for cursor in cursors if cursor.core.is_idle]
         if not quiet:
             return
         ends = await partitions.log_ends(self._cluster, self.node, [cursor.key for cursor, _ in quiet])

@@ -86,7 +86,7 @@ class Watcher(Generic[C]):
             warned: Called with a message when the partition may differ from its source. An empty message
                 withdraws the warning.
             holes_wait: Called after each fetch while holes wait for lost tombstones.
-            sealed: Called when the seal of a partition is written.
+            sealed: Called when the mirroring of a partition has ended.
         """
         self.failed = failed
         self.memory_changed = memory_changed

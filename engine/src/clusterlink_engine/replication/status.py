@@ -52,7 +52,7 @@ class PartitionStatus(NamedTuple):
         last_filler: Offset of the last of these records, or -1 if this process wrote none.
         hold_at: No batch or gap that ends above this offset is written. -1 means no limit.
         waits_at: End offset of the next portion if only `hold_at` prevents its writing. Otherwise -1.
-        is_sealed: Whether the last offset is written, after which the link never writes again.
+        is_sealed: Whether the mirroring has ended, after which the link never writes again.
         fillers_may_return: Whether a crash of the mirror's brokers could restore deleted fillers.
         behind_since: Time since which the mirror has been behind, in milliseconds since 1970. 0 if it is not
             behind.
@@ -65,6 +65,7 @@ class PartitionStatus(NamedTuple):
         end_since: Time since which the source has had its log end, as far as this process has seen. 0 if unknown.
         end_has_moved: Whether this process has seen a write to the source. Then `end_since` is the time of the last one.
         is_slowed: Whether its backlog is slowed down for clients of the destination.
+        has_seal: Whether the mirroring has ended with a seal, which takes the last offset.
     """
 
     log_state: str
@@ -96,6 +97,7 @@ class PartitionStatus(NamedTuple):
     end_since: int = 0
     end_has_moved: bool = False
     is_slowed: bool = False
+    has_seal: bool = False
 
     @property
     def is_copying(self) -> bool:
@@ -106,7 +108,7 @@ class PartitionStatus(NamedTuple):
         """Return the lag at this time in milliseconds since 1970, or None if it is unknown."""
         if self.log_end < 0 or self.source_high_watermark < 0 or self.silent_since < 0:
             return None
-        mirror_end = self.log_end - self.is_sealed
+        mirror_end = self.log_end - self.has_seal
         return PartitionLag(mirror_end, self.source_high_watermark, self.behind_since, self.silent_since or now)
 
     @property
@@ -198,7 +200,7 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         known += 1
         if not oldest or heard_at < oldest:
             oldest = heard_at
-        missing = source_end - log_end + cursor.is_sealed
+        missing = source_end - log_end + cursor.has_seal
         if missing > 0:
             records += missing
             partitions += 1
@@ -294,6 +296,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         end_since=cursor.lag.end_since,
         end_has_moved=cursor.lag.has_moved,
         is_slowed=_is_slowed(cursor),
+        has_seal=cursor.has_seal,
     )
 
 

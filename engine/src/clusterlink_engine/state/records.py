@@ -61,7 +61,7 @@ _NEW_FIELDS = {
     "renamed": False,
     "renamed_on": "",
 }
-_FIELDS_OF_11: Mapping[str, object] = {"kept_retention": {}}
+_FIELDS_OF_11: Mapping[str, object] = {"kept_retention": {}, "seals": []}
 _NEW_WARNINGS = {MirrorWarning.GROUPS_STILL_ACTIVE}
 _NEW_PROPERTIES = {CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR}
 

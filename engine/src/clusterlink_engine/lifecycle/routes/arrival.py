@@ -15,6 +15,7 @@ from clusterlink_engine.lifecycle.routes.step import LOOK_SECONDS, Step, now_ms
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.resources import Phase
 from clusterlink_engine.model.routes import GroupHandover, Route, RoutePhase, other_side
+from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.printable import quoted_name, some_of
 
 # Longest wait for a gateway that reports, but does not confirm. The clients of all others are waiting.
@@ -87,6 +88,8 @@ async def settle(step: Step) -> None:
 
     # Consumers wait for the first part, so the errors of the second one must not delay it.
     await run_all([step.persist(_Handovers(step).complete), step.persist(leave_old)])
+    if seals := describe_seals({mirror.name: mirror.seals for mirror in step.mirrors}):
+        warnings.append(seals)
     await step.store(
         lambda route: switchovers.completed(route, warnings, step.parts.gateways.pause_ms(route), now_ms())
     )

@@ -1,7 +1,7 @@
 """End the mirroring of a topic after a promote, failover or reverse: the steps of the phases SEALING and RELEASING.
 
-1. The engine stops fetching and seals each partition. The seal is a marker in a new epoch that takes
-   one more offset. From then on, the broker rejects late batches of an earlier owner.
+1. The engine stops fetching. A partition to which a late batch could still be appended gets a seal: a marker
+   in a new epoch, which takes one more offset. The others count as sealed without one. See `core.late_batches`.
 2. The topic gets its own values of the settings that mirroring had overridden.
 3. After this is stored, the write guard is removed, and other clients can write to the topic. No process
    may look at the partitions from then on, because it would take their records for foreign writes.
@@ -129,7 +129,9 @@ class Sealing:
         warnings = await self._restore_settings(mirror)
         if mirror.seed.seeded_settings and mirror.seed.seed_until:
             warnings[MirrorWarning.FILLERS_MAY_REMAIN] = FILLERS_REMAIN
-        return partial(transitions.sealed, ends=await self._ends(mirror), unsealed=tuple(unsealed), warnings=warnings)
+        seals = {index for index, status in self._coordinator.statuses(mirror.name).items() if status.has_seal}
+        ends = await self._ends(mirror)
+        return partial(transitions.sealed, ends=ends, unsealed=tuple(unsealed), warnings=warnings, seals=seals)
 
     def _unsealed(self, mirror: MirrorTopic) -> list[int]:
         """Return the partitions that still need a seal. Failed ones do not."""
@@ -191,7 +193,7 @@ class Sealing:
 
     def _known_ends(self, mirror: MirrorTopic) -> dict[int, int]:
         statuses = self._coordinator.statuses(mirror.name)
-        read = {index: status.log_end - status.is_sealed for index, status in statuses.items() if status.log_end >= 0}
+        read = {index: status.log_end - status.has_seal for index, status in statuses.items() if status.log_end >= 0}
         return {**read, **mirror.end_offsets}
 
     async def _ends(self, mirror: MirrorTopic) -> dict[int, int]:
