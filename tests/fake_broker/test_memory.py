@@ -100,7 +100,7 @@ async def test_a_broker_that_is_left_for_another_keeps_no_connection(broker: Fak
         broker.handlers[METADATA] = normal
         released.clear()
         await cluster.metadata([TOPIC])
-    await cluster.controlled(NODE)
+    await cluster.controlled(NODE, 2)
     await until(lambda: broker.opened - broker.closed <= 2, "the connections that are not used to be closed")
 
 

@@ -100,19 +100,12 @@ def test_a_failover_asks_the_source_how_much_is_missing(source_cluster, secured_
     assert engine.mirror(topic_name).missing_at_failover.records == 100
 
 
-_SHARED_CONNECTION = "The request for the log end waits behind those for groups, so all groups wait for a minute."
-
-
-class _FalseAlarmError(AssertionError):
-    """The sync has reported OFFSETS_AHEAD for a mirror that has everything."""
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("side", "is_leader"),
     [
         ("source", False),
-        pytest.param("source", True, marks=pytest.mark.xfail(reason=_SHARED_CONNECTION, raises=_FalseAlarmError)),
+        ("source", True),
         ("destination", False),
         ("destination", True),
     ],
@@ -153,8 +146,7 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
             wait_until(
                 lambda offset=offset: at(offset) == others or is_alarmed(), 25, "the groups of the other coordinator"
             )
-            if is_alarmed():
-                raise _FalseAlarmError
+            assert not is_alarmed()
         ages = {
             one["name"]: one["offsets_age_ms"] for one in as_json(engine, "link", "group", "list", "link")["groups"]
         }

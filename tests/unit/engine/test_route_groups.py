@@ -33,7 +33,7 @@ class _Cluster:
     async def topics(self, _: Collection[str]) -> None:
         pass
 
-    async def controlled(self, _: int) -> "_Cluster":
+    async def controlled(self, *_: int) -> "_Cluster":
         return self
 
     async def list_all(self) -> list[ListedGroup]:

@@ -21,6 +21,7 @@ from clusterlink_engine.wire.protocol.types import TopicPartition
 _OFFSET_FETCH = (3, 8)  # API key 9; before version 7, offsets of open transactions are not reported (KIP-447)
 _MANY_GROUPS = 8  # From this version on, a request can have many groups (KIP-709).
 _OFFSET_COMMIT = (8, 8)  # API key 8
+COMMIT_API_KEY = OffsetCommitRequest.API_KEY
 
 # Requests for single groups that are in flight together, so that a long distance does not delay each group.
 _REQUESTS_AT_ONCE = 20
@@ -68,7 +69,7 @@ async def fetch_offsets(
     found: dict[str, Offsets] = {}
     errors: dict[str, int] = {}
     for some in chunks(groups):
-        connection = await cluster.controlled(node)
+        connection = await cluster.controlled(node, OffsetFetchRequest.API_KEY)
         parts = [some] if _version(connection) >= _MANY_GROUPS else [[group] for group in some]
         for start in range(0, len(parts), _REQUESTS_AT_ONCE):
             calls = (

@@ -1,6 +1,6 @@
 """Kafka cluster: bootstrap, metadata, and requests to the responsible broker.
 
-A cluster has one control connection for each broker. Fetching and writing use separate connections
+A cluster has control connections for each broker. Fetching and writing use separate connections
 (`open`), so that they do not block each other.
 """
 
@@ -25,6 +25,7 @@ from clusterlink_engine.errors import (
     Side,
     WrongClusterError,
 )
+from clusterlink_engine.printable import command_line, printable
 from clusterlink_engine.retries import Backoff
 from clusterlink_engine.security.connection import Security, Tls
 from clusterlink_engine.wire import rpc
@@ -33,6 +34,7 @@ from clusterlink_engine.wire.auth import Authenticator
 from clusterlink_engine.wire.capabilities import METADATA_VERSIONS, Capabilities
 from clusterlink_engine.wire.connection import CLIENT_ID, MAX_RESPONSE_BYTES, Connection, choose_version
 from clusterlink_engine.wire.connection_limits import ConnectionLimits
+from clusterlink_engine.wire.control_connections import ControlConnections
 from clusterlink_engine.wire.dialing import Dialer
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.frames import FramePool
@@ -56,6 +58,10 @@ _HEAD_START_SECONDS = 1.0
 # Seconds before a request for any broker is sent to a second one.
 _HEDGE_SECONDS = 2.0
 
+# The same for all reads, whose responses can be large: Metadata, FindCoordinator, DescribeAcls and DescribeConfigs.
+_LATEST_HEDGE_SECONDS = 5.0
+_READS = frozenset({3, 10, 29, 32})
+
 # Seconds for which a request follows a controller that moves. ZooKeeper notices a dead one after 18 s by default.
 _CONTROLLER_SECONDS = 25.0
 
@@ -63,11 +69,6 @@ _CONTROLLER_SECONDS = 25.0
 _MAX_BYTES_WITHOUT_TOPICS = 1024 * 1024
 
 Result = TypeVar("Result")
-
-_IF_REBUILT = (
-    " If a link's cluster was lost and built again, fail over, and then confirm its new id with "
-    "`clusterlink link update LINK --remote-cluster {}`."
-)
 
 
 class Cluster:
@@ -106,11 +107,11 @@ class Cluster:
         self._dialer = Dialer(security.via)
         self._share = Share()
         self._limits = ConnectionLimits(self._share) if side is Side.REMOTE else None
-        self._control: dict[int, Connection] = {}
+        self._control = ControlConnections(self.open)
         self._bootstrapped: Connection | None = None
         # Connection to the controller of a cluster with ZooKeeper. Its responses can take long, so it has its own.
         self._controller: Connection | None = None
-        self._locks: dict[int, asyncio.Lock] = {}
+        self._controller_lock = asyncio.Lock()
 
     def __repr__(self) -> str:
         return f"<Cluster {self.side} {self.cluster_id or '?'}, {len(self._control)} control connections>"
@@ -139,7 +140,7 @@ class Cluster:
             self.ask_another()
             raise
         self._brokers = found.brokers
-        self._forget_brokers()
+        self._control.keep_only(self._brokers)
         advertised = [format_address(*address) for address in self._brokers.values()]
         is_known = connection.address in advertised
         self.last_responder = connection.address if is_known else advertised[0] if len(advertised) == 1 else ""
@@ -154,9 +155,13 @@ class Cluster:
             WrongClusterError: See `metadata`.
             KafkaError: No broker responded.
         """
-        connection = await self._any()
+
+        async def ask() -> Metadata:
+            connection = await self._any()
+            return await self._read_metadata(connection, names, *await self._ask_metadata(connection, names))
+
         try:
-            found = await self._read_metadata(connection, names, *await self._ask_metadata(connection, names))
+            found = await self._read_anywhere(ask)
         except KafkaError:
             self.ask_another()
             raise
@@ -169,7 +174,7 @@ class Cluster:
         Raises:
             KafkaError: The broker does not respond, or belongs to another cluster.
         """
-        connection = await self.controlled(node)
+        connection = await self.controlled(node, MetadataRequest.API_KEY)
         version, body = await self._ask_metadata(connection, topics)
         return await self._last_other.of(body, partial(self._read_metadata, connection, topics, version, body))
 
@@ -201,8 +206,12 @@ class Cluster:
         Raises:
             KafkaError: No broker responded.
         """
-        connection = await self._any()
-        version, body = await self._ask_metadata(connection, None)
+
+        async def ask() -> tuple[Connection, int, memoryview]:
+            connection = await self._any()
+            return connection, *await self._ask_metadata(connection, None)
+
+        connection, version, body = await self._read_anywhere(ask)
 
         async def read() -> list[str]:
             cluster_id, names = await rpc.decoded(connection, MetadataResponse, body, version, names_of)
@@ -238,9 +247,13 @@ class Cluster:
         Raises:
             KafkaError: The broker is unknown or unreachable, or supports none of the versions.
         """
-        connection = await (self._any() if node < 0 else self.controlled(node))
-        version = choose_version(connection, request.API_KEY, *versions)
-        return await rpc.call(connection, request, response, version, timeout=timeout, use=use, last=last)
+
+        async def ask() -> Any:
+            connection = await self.controlled(node, request.API_KEY)
+            version = choose_version(connection, request.API_KEY, *versions)
+            return await rpc.call(connection, request, response, version, timeout=timeout, use=use, last=last)
+
+        return await (self._read_anywhere(ask) if node < 0 and request.API_KEY in _READS else ask())
 
     async def call_controller(
         self, request: Any, response: Any, versions: tuple[int, int], codes: Callable[[Any], Iterable[int]]
@@ -285,7 +298,7 @@ class Cluster:
         Raises:
             KafkaError: The broker is unknown or unreachable.
         """
-        async with self._locks.setdefault(-1, asyncio.Lock()):
+        async with self._controller_lock:
             if self._controller is refusing:
                 self._controller = None
                 refusing.retire()
@@ -311,9 +324,9 @@ class Cluster:
         Raises:
             KafkaError: The broker is unknown or unreachable.
         """
-        return api_key in (await (self._any() if node < 0 else self.controlled(node))).versions
+        return api_key in (await self.controlled(node, api_key)).versions
 
-    async def hedged(self, ask: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+    async def hedged(self, ask: Callable[[], Coroutine[Any, Any, Result]], seconds: float = _HEDGE_SECONDS) -> Result:
         """Run a request that any broker can process and that changes nothing. If it takes long, ask another one too.
 
         Otherwise a broker that hangs would delay the caller until the time limit of the request.
@@ -326,7 +339,11 @@ class Cluster:
             self.ask_another()
             return await ask()
 
-        return await first_of([ask, ask_again], _HEDGE_SECONDS)
+        return await first_of([ask, ask_again], seconds)
+
+    async def _read_anywhere(self, ask: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+        """Run a read so that one broker that hangs delays no task for long."""
+        return await (self.hedged(ask, _LATEST_HEDGE_SECONDS) if len(self._brokers) > 1 else ask())
 
     async def open(self, node: int, frames: FramePool | None = None) -> Connection:
         """Open a separate connection to a broker. It receives responses into buffers of `frames`.
@@ -390,10 +407,10 @@ class Cluster:
 
     def close(self) -> None:
         """Close the control connections."""
-        for connection in [*self._control.values(), self._bootstrapped, self._controller]:
+        for connection in (self._bootstrapped, self._controller):
             if connection is not None:
                 connection.close()
-        self._control.clear()
+        self._control.keep_only(())
         self._bootstrapped = self._controller = None
 
     @staticmethod
@@ -428,23 +445,18 @@ class Cluster:
         self._check_cluster_id(found.cluster_id)
         return found
 
-    def _forget_brokers(self) -> None:
-        """Close the connections of brokers that no longer exist, so that a hostile cluster cannot fill the memory."""
-        for node in self._control.keys() - self._brokers.keys():
-            self._control.pop(node).close()
-        for node in self._locks.keys() - self._brokers.keys():
-            if not self._locks[node].locked():
-                del self._locks[node]
-
     def _check_cluster_id(self, found: str) -> None:
         if not self.cluster_id:
             self.cluster_id = found
         elif found != self.cluster_id:
-            raise WrongClusterError(
+            text = (
                 f"The {self.side} cluster has the id {found or '(none)'}, but {self.cluster_id} was expected; "
-                f"check the bootstrap servers.{_IF_REBUILT.format(found) if self.side is Side.REMOTE and found else ''}",
-                side=self.side,
+                "check the bootstrap servers."
             )
+            if self.side is Side.REMOTE and found:
+                update = command_line("link update", ["LINK"], remote_cluster=printable(found))
+                text += f" If that cluster was lost and built again, fail over, and confirm its new id with `{update}`."
+            raise WrongClusterError(text, side=self.side)
 
     async def _any(self) -> Connection:
         """Return the shared connection for metadata. Several callers may connect at once, so none waits for another."""
@@ -458,17 +470,13 @@ class Cluster:
         self._bootstrapped = connection
         return connection
 
-    async def controlled(self, node: int) -> Connection:
-        """Return the shared control connection to a broker, for requests with a quick response.
+    async def controlled(self, node: int, api_key: int) -> Connection:
+        """Return the shared connection for requests of an API to a broker. The node id -1 means any broker.
 
         Raises:
             KafkaError: The broker is unknown or unreachable.
         """
-        async with self._locks.setdefault(node, asyncio.Lock()):
-            connection = self._control.get(node)
-            if connection is None or not connection.is_open:
-                connection = self._control[node] = await self.open(node)
-            return connection
+        return await (self._any() if node < 0 else self._control.get(node, api_key))
 
     async def _open(self, host: str, port: int, frames: FramePool | None = None) -> Connection:
         if self._limits is None:

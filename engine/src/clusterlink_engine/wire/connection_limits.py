@@ -13,8 +13,8 @@ from clusterlink_engine.errors import ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.wire.arrivals import Share
 from clusterlink_engine.wire.connection import Connection
 
-# One process uses two connections for each broker that leads mirrored partitions, so this is enough
-# for 300 brokers.
+# One process uses two connections for each broker that leads mirrored partitions, and the engine leader
+# a third one for its groups. So this is enough for 200 brokers in one process.
 _MAX_CONNECTIONS = 600
 
 # Number of connections that a cluster may refuse or close before new ones are delayed, and the rate

@@ -12,7 +12,14 @@ from clusterlink_engine.admin.consumer_groups import SHARE, ListedGroup, describ
 from clusterlink_engine.admin.coordinators import Outcome, at_all_brokers, at_coordinators, for_each
 from clusterlink_engine.admin.group_members import Group, Member, describe_members, remove_members
 from clusterlink_engine.admin.group_membership import GROUP, GroupConnection
-from clusterlink_engine.admin.group_offsets import UNDECIDED, Offsets, commit_offsets, fetch_offsets, is_in_use
+from clusterlink_engine.admin.group_offsets import (
+    COMMIT_API_KEY,
+    UNDECIDED,
+    Offsets,
+    commit_offsets,
+    fetch_offsets,
+    is_in_use,
+)
 from clusterlink_engine.errors import FailedPreconditionError, KafkaError, is_retriable
 from clusterlink_engine.model.routes import GroupHandover, Seat
 from clusterlink_engine.printable import quoted_name, some_of
@@ -236,7 +243,7 @@ async def copy_offsets(
             changes[name] = changed
 
     async def commit(node: int, group: str) -> None:
-        connection = await target.controlled(node)
+        connection = await target.controlled(node, COMMIT_API_KEY)
         codes = (await commit_offsets(connection, group, changes[group], *seats.get(group, Seat("", -1)))).values()
         if group in seats and any(map(is_in_use, codes)):  # The session of the seat has ended.
             codes = (await commit_offsets(connection, group, changes[group])).values()
