@@ -162,7 +162,9 @@ def compare(
     for isolation, lowest in ((COMMITTED, 0), (UNCOMMITTED, own_until)):
         for first, last in report.ranges:
             if last > lowest:
-                work.compare_records(isolation, max(first, lowest), last, both_only=compacted and not options.strict)
+                work.compare_records(
+                    isolation, max(first, lowest), last, both_only=compacted and not options.strict, own_until=own_until
+                )
         if compacted and not options.strict and options.sample >= 100 and start >= lowest:
             work.compare_keys(isolation, start, end)
     work.finish()
@@ -216,7 +218,7 @@ class _Verification:
         if ours.end > theirs.end or (self._options.at_rest and ours.end != theirs.end):
             self._differs("log end", min(ours.end, theirs.end), "", str(theirs.end), str(ours.end))
 
-    def compare_records(self, isolation: str, start: int, end: int, *, both_only: bool) -> None:
+    def compare_records(self, isolation: str, start: int, end: int, *, both_only: bool, own_until: int) -> None:
         """Compare the records at each offset. With `both_only`, ignore offsets at which only one side has a record."""
         partition = self._report.partition
         left = self._source.records(partition, COMMITTED, start, end)
@@ -228,6 +230,8 @@ class _Verification:
             if theirs is not None:
                 compared += 1
                 theirs = as_mirrored(theirs)  # noqa: PLW2901 - the expected record on the mirror
+            if ours is not None and offset < own_until:
+                ours = as_mirrored(ours)  # noqa: PLW2901 - its own records may have the time of their append
             if theirs != ours and not (both_only and (theirs is None or ours is None)):
                 self._differs(_kind(theirs, ours), offset, isolation, _shown(theirs), _shown(ours))
             if compared - reported >= _PROGRESS_EVERY:
