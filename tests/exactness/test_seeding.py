@@ -1,12 +1,13 @@
 """Heads and holes that are too many for markers: fillers that are gone once the mirror is ACTIVE."""
 
+import time
 from collections.abc import Callable
 
 import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.exactness.test_kinds_of_source import assert_exact
-from tests.support import aging, produce, reading, sources, topics
+from tests.support import aging, produce, raw, reading, sources, topics
 from tests.support.clusters import DESTINATION
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -200,3 +201,30 @@ def test_a_mirror_that_begins_later(
         with reading.consumer(destination_cluster.bootstrap_servers, isolation) as copy:
             assert list(reading.records(copy, topic_name, 0, first, end)) == wanted
         assert len(wanted) == end - first
+
+
+@pytest.mark.slow
+def test_a_compacted_topic_without_timestamps(source_cluster, destination_cluster, start_engine, topic_name):
+    bootstrap = source_cluster.bootstrap_servers
+    topics.create(bootstrap, topic_name, config=sources.COMPACTED, is_empty=True)
+    raw.write(bootstrap, topic_name, raw.repeated(30_000, b"again", b"v", -1), 1)
+    for first in range(0, 11_000, 1000):
+        time.sleep(0.12)  # what segments are rolled by
+        raw.write(bootstrap, topic_name, raw.keyed([b"%d" % key for key in range(first, first + 1000)], -1), 1)
+    wait_until(lambda: len(reading.visible(bootstrap, topic_name)) < 12_000, 120, "the cleaner")
+    engine = start_engine()
+    engine.create_link("link", bootstrap)
+    engine.create_mirror("link", topic_name)
+    assert_exact(source_cluster, destination_cluster, engine, topic_name, 11_001, strict=False)
+    assert "copied again" not in engine.log()
+
+
+@pytest.mark.slow
+def test_seeding_ends_although_the_cleaner_never_runs(source_cluster, start_cluster, start_engine, topic_name):
+    destination = start_cluster(settings={"log.cleaner.backoff.ms": 3_600_000}, past=DESTINATION)
+    visible = sources.many_holes(source_cluster, topic_name, 100_000)
+    engine = start_engine(destination.bootstrap_servers)
+    engine.create_link("link", source_cluster.bootstrap_servers)
+    engine.create_mirror("link", topic_name)
+    wait_until(lambda: "copied again" in engine.log(), 400, "the seeding to give up")
+    assert_exact(source_cluster, destination, engine, topic_name, visible, strict=False)

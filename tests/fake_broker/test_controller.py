@@ -6,7 +6,7 @@ from uuid import UUID
 import pytest
 from kafka.protocol.admin.topics import DeleteTopicsResponse
 
-from clusterlink_engine.admin.partitions import delete_topic
+from clusterlink_engine.admin.destruction import NeverWritten, delete_topic
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.wire import cluster as clusters
 from clusterlink_engine.wire.cluster import Cluster
@@ -31,16 +31,16 @@ def _returning(broker: FakeBroker, *codes: int) -> None:
 
 async def test_a_request_is_repeated_until_the_controller_is_active(broker: FakeBroker, cluster: Cluster) -> None:
     _returning(broker, Code.NOT_CONTROLLER, Code.NOT_CONTROLLER, Code.NONE)
-    await delete_topic(cluster, TOPIC_ID)
+    await delete_topic(cluster, TOPIC_ID, NeverWritten(TOPIC_ID, {}))
     opened = broker.opened
-    await delete_topic(cluster, TOPIC_ID)
+    await delete_topic(cluster, TOPIC_ID, NeverWritten(TOPIC_ID, {}))
     assert (broker.count(_DELETE_TOPICS), broker.opened) == (4, opened)
 
 
 async def test_other_errors_are_not_repeated(broker: FakeBroker, cluster: Cluster) -> None:
     _returning(broker, Code.REQUEST_TIMED_OUT)
     with pytest.raises(BrokerRefusedError, match="REQUEST_TIMED_OUT"):
-        await delete_topic(cluster, TOPIC_ID)
+        await delete_topic(cluster, TOPIC_ID, NeverWritten(TOPIC_ID, {}))
     assert broker.count(_DELETE_TOPICS) == 1
 
 
@@ -50,5 +50,5 @@ async def test_a_cluster_without_a_controller_is_reported(
     monkeypatch.setattr(clusters, "_CONTROLLER_SECONDS", 0.2)
     _returning(broker, Code.NOT_CONTROLLER)
     with pytest.raises(BrokerRefusedError, match="NOT_CONTROLLER") as raised:
-        await delete_topic(cluster, TOPIC_ID)
+        await delete_topic(cluster, TOPIC_ID, NeverWritten(TOPIC_ID, {}))
     assert raised.value.retriable

@@ -200,6 +200,7 @@ async def test_an_epoch_that_no_batch_can_have_is_not_used(broker: FakeBroker, c
 async def test_a_late_error_of_a_former_leader_does_not_discard_what_is_queued() -> None:
     """The partition has continued with its new leader. Nothing would fetch the discarded records again."""
     made = cursor(0)
+    made.core._late.given_up(5)
     made.seal()
     assert made.is_waiting
     made.unreadable("not the leader")

@@ -9,6 +9,7 @@ from clusterlink_engine.admin import (
     brokers,
     clients,
     consumer_groups,
+    destruction,
     group_membership,
     group_offsets,
     group_settings,
@@ -64,14 +65,14 @@ async def _topics(cluster: AskedCluster) -> None:
     made = (await partitions.create_topics(cluster, {"made": partitions.NewTopic(1, 1, {})}))["made"]
     if isinstance(made, KafkaError):
         raise made  # As callers do. The damage can be in the error code.
-    await partitions.delete_topic(cluster, UUID(made).hex)
+    await destruction.delete_topic(cluster, UUID(made).hex, destruction.NeverWritten(UUID(made).hex, {}))
 
 
 async def _records(cluster: AskedCluster) -> None:
     at = partitions.LogOffset(TOPIC, cluster.topic_id, 0, 1)
     await partitions.batches_at(cluster, NODE, [at])
     await partitions.find_key(cluster, NODE, at._replace(offset=0), 2, KEY)
-    await partitions.delete_records(cluster, NODE, {(TOPIC, 1): 1})
+    await destruction.delete_records(cluster, NODE, {(TOPIC, 1): (1, destruction.Fillers(1))})
 
 
 async def _produce(cluster: AskedCluster) -> None:

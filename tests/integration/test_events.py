@@ -2,14 +2,16 @@
 
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
+import grpc
 import pytest
 
 from clusterlink_engine.api.access import hash_of
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import produce, rights, topics, ways
+from tests.support import aging, cutover, produce, rights, topics, ways
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -141,3 +143,26 @@ def test_without_permission_for_the_topic_events_stay_in_memory_until_it_is_gran
     wait_until(lambda: not warnings() and events(engine)[: len(in_memory)] == in_memory, 60, "the events to be stored")
     settings = topics.settings(local.bootstrap_servers, f"{state_topic}-events")
     assert (settings["cleanup.policy"], settings["retention.ms"]) == ("delete", "7776000000")
+
+
+def test_what_a_command_destroys_is_in_the_history_with_its_offsets(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    engine = cutover.linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
+    offsets = f"It has the offsets {aging.LOG_START} to {cutover.RECORDS - 1} in partition 0."
+    engine.run("mirror", "update", topic_name, "--retention", "20000d", "--yes")
+    engine.run("mirror", "failover", topic_name, "--yes")
+    cutover.add_records(source_cluster, topic_name, 7)
+    engine.crash_at("delete_topic:1:after")
+    with suppress(grpc.RpcError):
+        engine.restore(topic_name)
+    engine.wait(30)
+    engine.start()
+    cutover.wait_for_state(engine, [topic_name], "ACTIVE")
+    engine.run("mirror", "delete", topic_name, "--delete-topic", "--yes")
+    events = cutover.as_json(engine, "events")
+    shortened, restored, deleted = (one for one in events if one["state"] in ("RETENTION_SHORTENED", "DELETING_TOPIC"))
+    assert offsets in shortened["message"]
+    assert f"to {cutover.RECORDS + 6} in partition 0 (discarded from {cutover.RECORDS} on)" in restored["message"]
+    assert (restored["kind"], restored["records_lost"]) == ("DATA_LOSS", 7)
+    assert deleted["message"] == f"The topic on the remote cluster is being deleted. {offsets}"

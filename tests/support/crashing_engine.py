@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin import destruction, partitions
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.cli.main import main
 from clusterlink_engine.lifecycle import write_guard
@@ -22,7 +22,7 @@ STEPS: dict[str, tuple[Any, str]] = {
     "write_denial": (StateTopic, "write"),
     "write_releasing": (StateTopic, "write"),
     "create_topic": (partitions, "create_topics"),
-    "delete_topic": (partitions, "delete_topic"),
+    "delete_topic": (destruction, "delete_topic"),
     "producer_id": (partitions, "init_producer_id"),
     "log_ends": (Topics, "log_ends"),
     "create_acls": (acls, "create_acls"),

@@ -186,8 +186,13 @@ def _fetch(connection: Connection, topic: str, partition: int, offset: int) -> b
 
 def repeated(records: int, key: bytes | None, value: bytes | None, timestamp: int) -> bytes:
     """Create a batch of equal records, which takes little room."""
+    return keyed([key] * records, timestamp, value)
+
+
+def keyed(keys: Iterable[bytes | None], timestamp: int, value: bytes | None = b"v") -> bytes:
+    """Create a batch with one record for each key."""
     builder: Any = DefaultRecordBatchBuilder(2, 1, False, -1, -1, -1, 1 << 30)
-    for number in range(records):
+    for number, key in enumerate(keys):
         builder.append(number, timestamp, key, value, [])
     return bytes(builder.build())
 

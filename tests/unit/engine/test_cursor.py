@@ -51,6 +51,7 @@ async def test_a_partition_that_is_given_up_is_not_probed_while_it_waits_for_res
 async def test_a_seal_whose_response_was_lost_is_not_written_again() -> None:
     """It takes an offset. A failover would report one missing record too few."""
     cursor = _cursor(Mock())
+    cursor.core._late.given_up(5)
     cursor.seal()
     gap, epoch = cursor.next_gap(500)
     cursor.lost()
@@ -58,3 +59,27 @@ async def test_a_seal_whose_response_was_lost_is_not_written_again() -> None:
     cursor.probed(ProbeResult(gap.end, gap.end, 0, Producer(epoch, -1), None, settled=True))
     assert cursor.is_sealed
     assert not cursor.is_waiting
+
+
+async def test_without_a_write_in_doubt_the_mirroring_ends_when_the_log_end_is_confirmed() -> None:
+    cursor = _cursor(Mock())
+    cursor.seal()
+    assert not (cursor.is_waiting)
+    assert not (cursor.is_sealed)
+    cursor.log_end_seen(0)
+    assert (cursor.is_sealed, cursor.has_seal) == (True, False)
+
+
+async def test_a_foreign_write_just_before_the_end_is_noticed() -> None:
+    cursor = _cursor(Mock())
+    cursor.seal()
+    cursor.log_end_seen(1)
+    assert not cursor.is_sealed
+    assert cursor.probe.wanted is not None
+
+
+async def test_the_next_owner_inherits_a_write_in_doubt() -> None:
+    cursor = _cursor(Mock())
+    cursor.core._late.given_up(5)
+    await cursor.drain(1)
+    assert not cursor.grant.is_drained

@@ -5,7 +5,7 @@ from typing import Any, cast
 
 import pytest
 
-from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin import destruction, partitions
 from clusterlink_engine.admin.partitions import LogEnd, LogOffset
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
 from clusterlink_engine.errors import Side
@@ -43,12 +43,14 @@ async def test_exactly_the_fillers_that_were_written_are_deleted(
             raise broker_error(Code.OFFSET_OUT_OF_RANGE, "Fetch", Side.LOCAL)
         return next((offset for offset in range(at.offset, end) if offset in written), None)
 
-    async def delete_records(_: object, __: int, before: dict[tuple[str, int], int]) -> dict[tuple[str, int], LogEnd]:
-        found.extend(before.values())
-        return {key: LogEnd(offset, 0) for key, offset in before.items()}
+    async def delete_records(_, __, wanted):
+        assert all(reason.covers_records(offset) for offset, reason in wanted.values())
+        found.extend(offset for offset, _ in wanted.values())
+        return {key: LogEnd(offset, 0) for key, (offset, _) in wanted.items()}
 
-    for function in (log_starts, find_key, delete_records):
+    for function in (log_starts, find_key):
         monkeypatch.setattr(partitions, function.__name__, function)
+    monkeypatch.setattr(destruction, "delete_records", delete_records)
     state = SimpleNamespace(progress=lambda *_: SimpleNamespace(fillers=(100, 150), trimmed_to=trimmed_to))
     mirror = mirror_topic()
     seals = LateSeals(*cast("Any", (state, None, None)))

@@ -6,6 +6,7 @@ import pytest
 
 from clusterlink_engine.errors import Side, StateError, StateTooNewError
 from clusterlink_engine.model.acls import Acl
+from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.resources import (
     AutoCreateMirrorTopics,
@@ -97,6 +98,7 @@ SAVED = SavedOffsets(name="orders", offsets={"app": {0: (7, "text")}})
 GROUP = SyncedGroup(name="orders/a/b", topic_id="1" * 32, written={0: ((7, 0), (9, 2**32 - 1))}, copied={0: (9, 1)})
 DENIAL = GuardAcl(name="eu.orders")
 FORMER = FormerMirror(name="orders", link="eu")
+OLDER = OlderTopics.of(LINK, ["payroll"])
 ROUTE = Route(name="apps", link="eu", advertise="kafka:9192", active=Side.REMOTE, cluster_id="c")
 CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
 
@@ -114,6 +116,7 @@ CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
         ("denial", DENIAL),
         ("group", GROUP),
         ("former", FORMER),
+        ("older", OLDER),
         ("route", ROUTE),
         ("claim", CLAIM),
     ],
@@ -132,7 +135,21 @@ def test_producer_ids_have_the_stored_name_that_earlier_engines_know() -> None:
 def test_every_kind_is_covered() -> None:
     assert [
         type(value)
-        for value in (LINK, MIRROR, DETACHED, PROGRESS, ASSIGNMENT, ACLS, SAVED, DENIAL, GROUP, FORMER, ROUTE, CLAIM)
+        for value in (
+            LINK,
+            MIRROR,
+            DETACHED,
+            PROGRESS,
+            ASSIGNMENT,
+            ACLS,
+            SAVED,
+            DENIAL,
+            GROUP,
+            FORMER,
+            OLDER,
+            ROUTE,
+            CLAIM,
+        )
     ] == list(records.KINDS.values())
 
 

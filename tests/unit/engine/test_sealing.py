@@ -9,7 +9,7 @@ import pytest
 from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.steps import sealing
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase
 from clusterlink_engine.model.states import MirrorWarning
 from tests.support.stored import mirror_topic, state_of
 
@@ -21,7 +21,7 @@ def _state(**fields):
 
 
 def _status(log_end: int, *, is_sealed: bool = False) -> SimpleNamespace:
-    return SimpleNamespace(log_end=log_end, is_sealed=is_sealed, is_copying=True, is_held=False)
+    return SimpleNamespace(log_end=log_end, is_sealed=is_sealed, has_seal=is_sealed, is_copying=True, is_held=False)
 
 
 class _Scene:
@@ -36,7 +36,10 @@ class _Scene:
         self.offset_sync = Mock(settle=AsyncMock())
         destination = SimpleNamespace(admin=self.admin)
         flow = SimpleNamespace(
-            destination=destination, config_sync=Mock(settle=AsyncMock()), offset_sync=self.offset_sync
+            direction=Direction.REMOTE_TO_LOCAL,
+            destination=destination,
+            config_sync=Mock(settle=AsyncMock()),
+            offset_sync=self.offset_sync,
         )
         self.statuses = dict(enumerate(statuses))
         coordinator = SimpleNamespace(statuses=lambda _: self.statuses, wait_until=AsyncMock())

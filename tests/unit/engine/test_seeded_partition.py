@@ -165,5 +165,6 @@ async def test_a_partition_that_waits_for_others_can_be_failed_over() -> None:
     mirrored.hold_until(6)
     await _fetch(mirrored, batch(0), batch(3), batch(6))
     assert (_write(mirrored), mirrored.waits_at) == (6, 9)
+    mirrored.core._late.given_up(9)
     _apply(_SEEDED.model_copy(update={"phase": Phase.SEALING}), mirrored)
     assert mirrored.may_fill

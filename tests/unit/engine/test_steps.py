@@ -5,7 +5,7 @@ from collections.abc import Collection
 from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
@@ -34,7 +34,6 @@ from clusterlink_engine.model.acls import denial
 from clusterlink_engine.model.resources import (
     DetachedMirror,
     Direction,
-    MirrorTopic,
     Phase,
     SavedOffsets,
     Stop,
@@ -63,10 +62,11 @@ class _Topics:
         self.error = error
         self.deleted: list[str] = []
 
-    async def delete(self, mirror: MirrorTopic) -> None:
-        await self.delete_by_id(mirror.topic_id)
+    async def delete_if_unused(self, _: str) -> None:
+        pass
 
-    async def delete_by_id(self, topic_id: str) -> None:
+    async def delete_by_id(self, topic_id: str, reason) -> None:
+        assert reason.covers_topic(topic_id)
         if self.error is not None:
             raise self.error
         self.deleted.append(topic_id)
@@ -111,7 +111,7 @@ async def test_a_refused_deletion_leaves_the_record_as_it_was(phase):
     parts, state, flow = _make(transitions.remove(before, TopicDisposal.DELETE_TOPIC_WITH_DATA), _REFUSAL)
     await state.write(SavedOffsets(name="t", offsets={"g": {0: (4, "")}}))
     with pytest.raises(FailedPreconditionError, match="was not changed"):
-        await Removal(*parts).delete(state.mirrors["t"])
+        await Removal(*parts, AsyncMock()).delete(state.mirrors["t"])
     assert state.mirrors["t"] == before
     assert state.offsets["t"].offsets == {"g": {0: (4, "")}}
     assert not flow.destination.topics.deleted
@@ -119,9 +119,9 @@ async def test_a_refused_deletion_leaves_the_record_as_it_was(phase):
 
 async def test_a_detach_waits_for_a_log_end_that_cannot_be_read_now():
     parts, state, flow = _make(transitions.remove(mirror_topic(phase="PROMOTING"), TopicDisposal.KEEP_TOPIC), _AWAY)
-    assert "Away." in await Removal(*parts).detach(state.mirrors["t"])
+    assert "Away." in await Removal(*parts, AsyncMock()).detach(state.mirrors["t"])
     flow.destination.topics.error = None
-    assert await Removal(*parts).detach(state.mirrors["t"]) == ""
+    assert await Removal(*parts, AsyncMock()).detach(state.mirrors["t"]) == ""
     assert (state.detached["t"].log_ends, state.mirrors) == ({0: 5}, {})
 
 
@@ -129,7 +129,7 @@ async def test_a_refused_detach_leaves_the_record_as_it_was():
     before = mirror_topic(phase="ACTIVE", desired={"retention.ms": "1"})
     parts, state, _ = _make(transitions.remove(before, TopicDisposal.KEEP_TOPIC), _REFUSAL)
     with pytest.raises(BrokerRefusedError):
-        await Removal(*parts).detach(state.mirrors["t"])
+        await Removal(*parts, AsyncMock()).detach(state.mirrors["t"])
     assert state.mirrors["t"] == before
 
 
@@ -142,7 +142,7 @@ async def test_a_refused_restore_is_stopped_again_and_forgets_what_it_had_saved(
     await state.write(SavedOffsets(name="t"))
     monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.open_transactions", AsyncMock(return_value={}))
     with pytest.raises(FailedPreconditionError):
-        await Creation(*parts, None).clear(turned)
+        await Creation(*parts, None, AsyncMock()).clear(turned)
     assert (state.mirrors["t"], state.offsets) == (before, {})
 
 
@@ -192,8 +192,9 @@ class _Seedings:
     def __call__(self, *_: object) -> "_Seedings":
         return self
 
-    async def run(self) -> None:
+    async def run(self) -> bool:
         self.count += 1
+        return True
 
     async def end(self, _: object) -> None:
         raise _AWAY
@@ -204,7 +205,7 @@ async def test_a_topic_that_takes_the_place_of_a_seeded_one_is_seeded_as_well(mo
     seedings = _Seedings()
     monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.Seeding", seedings)
     parts, state, _ = _make(mirror_topic(phase=Phase.SEEDING, seeded_settings={"a": "b"}))
-    creation = Creation(*parts, Tasks(pytest.fail))
+    creation = Creation(*parts, Tasks(pytest.fail), AsyncMock())
 
     async def settings(*_: object) -> dict[str, str]:
         return {}
@@ -266,7 +267,7 @@ async def test_a_seeding_that_an_earlier_version_began_can_be_failed_over(monkey
     async def settings(*_: object) -> dict[str, str]:
         return {"segment.ms": "8"}
 
-    creation = Creation(*parts, Tasks(pytest.fail))
+    creation = Creation(*parts, Tasks(pytest.fail), AsyncMock())
     monkeypatch.setattr(creation, "_settings", settings)
     await creation.seed(state.mirrors["t"])
     stored = state.mirrors["t"]
@@ -279,7 +280,7 @@ async def test_acls_of_a_topic_stay_alone_after_its_stopped_mirror_topic_is_forg
     _, state, _ = _make(mirror_topic(phase=Phase.STOPPED, direction=direction))
     runtime: Any = SimpleNamespace(name="l", _link=LINK, _view=lambda: state)
     assert LinkRuntime._stopped_topics(runtime) == {"t"}
-    mirrors = MirrorTopics(*cast("Any", (state, None, None, None, None, None)))
+    mirrors = MirrorTopics(state, *[None] * 6)
     await mirrors.delete("t", "", TopicDisposal.KEEP_TOPIC)
     assert not state.mirrors
     assert LinkRuntime._stopped_topics(runtime) == {"t"}
@@ -298,8 +299,9 @@ async def test_a_topic_that_is_attached_again_knows_its_retention_while_it_is_pa
     topics: Any = _Topics(None)
     topics.after_moves = AsyncMock(return_value=SimpleNamespace(replication_factor=1))
     topics.known_settings = AsyncMock(return_value=())
-    worker = {"l": SimpleNamespace(inbound=SimpleNamespace(source=SimpleNamespace(admin=_Admin())))}
-    mirrors = MirrorTopics(*cast("Any", (state, worker, None, topics, None, None)))
+    worker = MagicMock()
+    worker["l"].inbound.source.admin, worker.flow().destination.topics = _Admin(), topics
+    mirrors = MirrorTopics(*cast("Any", (state, worker, None, topics, None, None, None)))
     source: Any = SimpleNamespace(topic_id="s", partitions={0: None})
     mirror, is_attached = await mirrors._plan(MirrorTopicSpec("l", "t", paused=True), "t", "", LINK, source)
     assert is_attached
@@ -315,7 +317,7 @@ async def test_a_new_mirror_topic_does_not_wait_for_a_source_topic_that_was_dele
     source.admin = SimpleNamespace(settings=AsyncMock(side_effect=unknown))
     source.topics = SimpleNamespace(find=AsyncMock(return_value=None if is_gone else object()))
     with pytest.raises(FailedPreconditionError if is_gone else BrokerRefusedError):
-        await Creation(*parts, None).create(state.mirrors["t"])
+        await Creation(*parts, None, AsyncMock()).create(state.mirrors["t"])
     assert bool(state.mirrors) is not is_gone
 
 
@@ -325,7 +327,7 @@ async def test_a_rebuild_looks_again_for_a_source_topic_that_was_recreated() -> 
     source = parts[1].flow(None).source
     source.topics = SimpleNamespace(described=AsyncMock(return_value=SimpleNamespace(topic_id="new")))
     flow.destination.topics.known_settings = AsyncMock(return_value=())
-    assert await Creation(*parts, None).create(state.mirrors["t"]) == ""
+    assert await Creation(*parts, None, AsyncMock()).create(state.mirrors["t"]) == ""
     assert state.mirrors["t"].phase is Phase.CLEARING
 
 
@@ -345,7 +347,7 @@ async def test_a_link_that_is_deleted_during_its_acl_sync_leaves_no_acls_to_the_
 def test_a_link_does_not_fill_the_local_cluster_with_partitions_by_itself() -> None:
     """The remote cluster decides how many topics there are, and how many partitions each has."""
     _, state, _ = _make(mirror_topic(phase=Phase.ACTIVE, partition_count=10_000))
-    mirrors = MirrorTopics(*cast("Any", (state, None, None, None, None, None)))
+    mirrors = MirrorTopics(state, *[None] * 6)
     mirrors._check_partitions(LINK, 40_000)
     with pytest.raises(LimitExceededError, match="has 10,000 mirrored partitions, and this topic has 40,001 more"):
         mirrors._check_partitions(LINK, 40_001)
@@ -405,9 +407,9 @@ async def test_released_producers_get_their_limit_back_whatever_a_late_broker_sh
     _, state, _ = _make(mirror_topic(phase=Phase.ACTIVE, producer_block=limit))
     present = {"max.message.bytes": shown}
     topics = Mock(find=AsyncMock(return_value=SimpleNamespace(topic_id="s")))
-    admin = Mock(reset=AsyncMock(), alter=AsyncMock())
+    admin = Mock(alter=AsyncMock())
     admin.settings_and_own = AsyncMock(return_value=(present, present if is_own else {}))
     worker = SimpleNamespace(flow=lambda _: SimpleNamespace(source=SimpleNamespace(admin=admin, topics=topics)))
     await ProducerBlocks(state, worker).release(state.mirrors["t"])
-    admin.alter.assert_awaited_once_with("t", limit if changes else {})
+    assert [call.args[1] for call in admin.alter.await_args_list] == [dict.fromkeys(limit), limit if changes else {}]
     assert not state.mirrors["t"].producer_block

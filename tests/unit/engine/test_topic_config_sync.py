@@ -8,7 +8,8 @@ from typing import Any, cast
 
 import pytest
 
-from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, Side
+from clusterlink_engine.admin.destruction import _removes_records
+from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.steps.promotion import Promotion
 from clusterlink_engine.model import topic_settings
 from clusterlink_engine.model.resources import Link, MirrorTopic, RemoteCluster, TopicConfigSync
@@ -67,7 +68,8 @@ class _Admin:
     async def unchanged(self, topic_ids: Mapping[str, str]) -> set[str]:
         return topic_ids.keys() - self.replaced
 
-    async def alter_what_is_allowed(self, topic: str, changes: Mapping[str, str]) -> dict[str, BrokerRefusedError]:
+    async def alter_what_is_allowed(self, topic, changes, reason):
+        assert all(reason.covers_setting(*change) for change in changes.items() if _removes_records(*change))
         self.altered.append(dict(changes))
         refusals = {name for name, value in changes.items() if self.refused.get(name) == value}
         self.topics[topic] |= {name: value for name, value in changes.items() if name not in refusals}

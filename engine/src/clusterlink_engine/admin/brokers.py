@@ -1,6 +1,6 @@
 """Information from brokers: settings, and the controller's clock."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 from kafka.protocol.admin import (
@@ -11,7 +11,7 @@ from kafka.protocol.admin import (
 )
 
 from clusterlink_engine.errors import ProtocolViolationError
-from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.last_result import LastResult
 
@@ -112,3 +112,14 @@ async def controller_time(cluster: Cluster) -> int:
     raise ProtocolViolationError(
         f"The {cluster.side} cluster does not report the time of its controller.", side=cluster.side
     )
+
+
+def by_name(cluster: Cluster, what: str, results: Sequence[Any], names: Collection[str]) -> dict[str, Any]:
+    """Return the results for resources by name, after checking that each name occurs exactly once.
+
+    Raises:
+        ProtocolViolationError: A result is missing or unexpected.
+    """
+    found = {result.resource_name: result for result in as_many(cluster, what, results, len(names))}
+    as_many(cluster, what, list(set(names) & found.keys()), len(names))
+    return {name: found[name] for name in names}

@@ -1,4 +1,4 @@
-"""Read log offsets, producer states and batches of partitions, and create and delete topics.
+"""Read log offsets, producer states and batches of partitions, and create topics.
 
 None of this is on the data path, so most requests use the messages of kafka-python.
 """
@@ -7,15 +7,10 @@ import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
-from uuid import UUID
 
 from kafka.protocol.admin.topics import (
     CreateTopicsRequest,
     CreateTopicsResponse,
-    DeleteRecordsRequest,
-    DeleteRecordsResponse,
-    DeleteTopicsRequest,
-    DeleteTopicsResponse,
 )
 from kafka.protocol.admin.transactions import DescribeProducersRequest, DescribeProducersResponse
 from kafka.protocol.producer.transaction import InitProducerIdRequest, InitProducerIdResponse
@@ -41,16 +36,11 @@ _LATEST, _EARLIEST = -1, -2
 DESCRIBE_PRODUCERS = (0, 0)  # API key 61, KIP-664
 _INIT_PRODUCER_ID = (1, 4)  # API key 22, KIP-98
 _CREATE_TOPICS = (7, 7)  # API key 19; version 7 returns the topic id (KIP-516)
-_DELETE_TOPICS = (6, 6)  # API key 20; version 6 accepts the topic id (KIP-516)
-_DELETE_RECORDS = (1, 2)  # API key 21, KIP-107
-_TOPIC_TIMEOUT_MS = 30_000
+TOPIC_TIMEOUT_MS = 30_000
 
 # Used if the response does not contain a requested partition.
 _UNKNOWN_SERVER_ERROR = -1
 
-# Time limit of DeleteRecords. Other requests wait for the same connection, and a replica that does
-# not follow would block them.
-_DELETE_RECORDS_MS = 2_000
 _PRODUCER_ID_SECONDS = 15.0
 _SCAN_BYTES = 1024 * 1024
 
@@ -143,7 +133,7 @@ async def _list_offsets(
     *,
     isolation: int = fetch.READ_UNCOMMITTED,
 ) -> dict[TopicPartition, LogEnd]:
-    connection = await cluster.controlled(node)
+    connection = await cluster.controlled(node, list_offsets.API_KEY)
     await connection.drain()
     view = await _ask_offsets(connection, partitions, timestamp, replica_id, isolation)
     return read_offsets(connection, view, partitions)
@@ -343,28 +333,6 @@ async def find_key(cluster: Cluster, node: int, at: LogOffset, end: int, key: by
     return None
 
 
-async def delete_records(
-    cluster: Cluster, node: int, before: Mapping[TopicPartition, int]
-) -> dict[TopicPartition, LogEnd]:
-    """Delete the records below an offset of each partition, and return the new log start offsets."""
-    topic_class = DeleteRecordsRequest.DeleteRecordsTopic
-    partition_class = topic_class.DeleteRecordsPartition
-    topics = [
-        topic_class(
-            name=name,
-            partitions=[partition_class(partition_index=index, offset=before[name, index]) for index in indexes],
-        )
-        for name, indexes in by_topic(before).items()
-    ]
-    request = DeleteRecordsRequest(topics=topics, timeout_ms=_DELETE_RECORDS_MS)
-    response = await cluster.call(node, request, DeleteRecordsResponse, _DELETE_RECORDS)
-    return {
-        (topic.name, partition.partition_index): LogEnd(partition.low_watermark, partition.error_code)
-        for topic in response.topics
-        for partition in topic.partitions
-    }
-
-
 async def init_producer_id(cluster: Cluster) -> int:
     """Return a new unique producer id without a transactional id.
 
@@ -441,7 +409,7 @@ async def _create_topics(cluster: Cluster, topics: Mapping[str, NewTopic], *, va
         )
         for name, topic in topics.items()
     ]
-    request = CreateTopicsRequest(topics=wanted, timeout_ms=_TOPIC_TIMEOUT_MS, validate_only=validate_only)
+    request = CreateTopicsRequest(topics=wanted, timeout_ms=TOPIC_TIMEOUT_MS, validate_only=validate_only)
     response = await cluster.call_controller(
         request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (one.error_code for one in reply.topics)
     )
@@ -464,30 +432,11 @@ async def default_replication_factor(cluster: Cluster, name: str) -> int:
     topic = CreateTopicsRequest.CreatableTopic(
         name=name, num_partitions=1, replication_factor=-1, assignments=[], configs=[]
     )
-    request = CreateTopicsRequest(topics=[topic], timeout_ms=_TOPIC_TIMEOUT_MS, validate_only=True)
+    request = CreateTopicsRequest(topics=[topic], timeout_ms=TOPIC_TIMEOUT_MS, validate_only=True)
     response = await cluster.call_controller(
         request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (one.error_code for one in reply.topics)
     )
     return max((int(result.replication_factor) for result in response.topics if not result.error_code), default=0)
-
-
-async def delete_topic(cluster: Cluster, topic_id: str) -> None:
-    """Delete a topic by its id, so that a new topic of the same name is not affected.
-
-    Raises:
-        BrokerRefusedError: For example with UNKNOWN_TOPIC_ID if the topic is already gone.
-        KafkaError: The request failed. The topic may have been deleted.
-    """
-    topic = DeleteTopicsRequest.DeleteTopicState(name=None, topic_id=UUID(topic_id))
-    request = DeleteTopicsRequest(topics=[topic], timeout_ms=_TOPIC_TIMEOUT_MS)
-    response = await cluster.call_controller(
-        request, DeleteTopicsResponse, _DELETE_TOPICS, lambda reply: (one.error_code for one in reply.responses)
-    )
-    result = as_many(cluster, "DeleteTopics", response.responses, 1)[0]
-    if result.error_code:
-        raise broker_error(
-            result.error_code, f"Deleting the topic with id {topic_id}", cluster.side, result.error_message
-        )
 
 
 def _complete(

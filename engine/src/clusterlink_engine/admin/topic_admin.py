@@ -1,36 +1,30 @@
 """Read and change settings of topics, and add partitions. Any broker can process these requests."""
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from kafka.protocol.admin import (
     CreatePartitionsRequest,
     CreatePartitionsResponse,
-    IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse,
 )
 
-from clusterlink_engine.admin.brokers import TOPIC, described
+from clusterlink_engine.admin.brokers import TOPIC, by_name, described
+from clusterlink_engine.admin.destruction import NO_REASON, Changes, Reason, alter_topics
 from clusterlink_engine.admin.joint_requests import JointRequests
 from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, RETENTION
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import broker_error, is_about_settings
 from clusterlink_engine.wire.last_result import LastResult
 
-INCREMENTAL_ALTER_CONFIGS = (0, 1)  # API key 44 (KIP-339)
 _CREATE_PARTITIONS = (1, 3)  # API key 37
-SET, DELETE = 0, 1  # Operations of IncrementalAlterConfigs (KIP-339).
 OWN = 1  # Source of a setting that belongs to the topic itself: DYNAMIC_TOPIC_CONFIG.
 _TIMEOUT_MS = 30_000
-
-# Settings by name. None stands for the default of the cluster.
-Changes = Mapping[str, str | None]
 
 Settings = Mapping[str, str]
 LastSettings = LastResult[Sequence["_Described"]]
 
-CLEANUP_POLICY = "cleanup.policy"
-_RETENTION = ("retention.ms", "retention.bytes")
 _NO_LIMIT = "-1"
 
 
@@ -57,7 +51,7 @@ class TopicAdmin:
         """Set the cluster."""
         self._cluster = cluster
         self._descriptions = JointRequests(self._describe)
-        self._alterations = JointRequests(self._alter)
+        self._alterations = JointRequests(partial(alter_topics, cluster))
 
     async def settings(self, topics: Collection[str]) -> dict[str, Settings]:
         """Return the effective settings of each topic, including defaults.
@@ -143,17 +137,11 @@ class TopicAdmin:
             )
             if result.error_code
             else result.settings
-            for topic, result in self._by_topic(what, response, topics).items()
+            for topic, result in by_name(self._cluster, what, response, topics).items()
         }
 
-    def _by_topic(self, what: str, results: Sequence[Any], topics: Collection[str]) -> dict[str, Any]:
-        """Return the results by topic, after checking that each topic occurs exactly once."""
-        by_topic = {result.resource_name: result for result in as_many(self._cluster, what, results, len(topics))}
-        as_many(self._cluster, what, list(set(topics) & by_topic.keys()), len(topics))
-        return {topic: by_topic[topic] for topic in topics}
-
-    async def alter(self, topic: str, changes: Changes) -> None:
-        """Change some settings of a topic, and leave the others as they are.
+    async def alter(self, topic: str, changes: Changes, reason: Reason = NO_REASON) -> None:
+        """Change some settings of a topic, and leave the others as they are. Those that remove records need a reason.
 
         Raises:
             BrokerRefusedError: A setting is unknown, or its value is not allowed. Nothing was
@@ -162,7 +150,7 @@ class TopicAdmin:
         """
         if not changes:
             return
-        await self._alterations.ask(topic, changes)
+        await self._alterations.ask(topic, (changes, reason))
 
     async def validate(self, topic: str, changes: Changes) -> None:
         """Check that the cluster would accept a change of settings.
@@ -170,46 +158,12 @@ class TopicAdmin:
         Raises:
             KafkaError: See `alter`.
         """
-        if error := (await self._alter({topic: changes}, validate_only=True))[topic]:
+        if error := (await alter_topics(self._cluster, {topic: (changes, NO_REASON)}, validate_only=True))[topic]:
             raise error
 
-    async def _alter(
-        self, changes: Mapping[str, Changes], *, validate_only: bool = False
-    ) -> dict[str, BrokerRefusedError | None]:
-        """Change settings of topics, and return the error of each one, if there is any."""
-        resource_class = IncrementalAlterConfigsRequest.AlterConfigsResource
-        entry = resource_class.AlterableConfig
-        resources = [
-            resource_class(
-                resource_type=TOPIC,
-                resource_name=topic,
-                configs=[
-                    entry(name=name, config_operation=DELETE if value is None else SET, value=value)
-                    for name, value in values.items()
-                ],
-            )
-            for topic, values in changes.items()
-        ]
-        request = IncrementalAlterConfigsRequest(resources=resources, validate_only=validate_only)
-        response = await self._cluster.call(-1, request, IncrementalAlterConfigsResponse, INCREMENTAL_ALTER_CONFIGS)
-        return {
-            topic: broker_error(
-                result.error_code, f'Changing settings of the topic "{topic}"', self._cluster.side, result.error_message
-            )
-            if result.error_code
-            else None
-            for topic, result in self._by_topic("IncrementalAlterConfigs", response.responses, changes).items()
-        }
-
-    async def reset(self, topic: str, names: Collection[str]) -> None:
-        """Reset settings of a topic to their defaults.
-
-        Raises:
-            KafkaError: See `alter`.
-        """
-        await self.alter(topic, dict.fromkeys(names))
-
-    async def alter_what_is_allowed(self, topic: str, changes: Changes) -> dict[str, BrokerRefusedError]:
+    async def alter_what_is_allowed(
+        self, topic: str, changes: Changes, reason: Reason = NO_REASON
+    ) -> dict[str, BrokerRefusedError]:
         """Change all settings of a topic that the cluster accepts, and return the errors of the others by name.
 
         If `cleanup.policy` is rejected, retention stays disabled too. Otherwise a topic that should
@@ -220,23 +174,24 @@ class TopicAdmin:
                 the topic is missing.
             KafkaError: The request failed. Some settings may have been changed.
         """
+        alter = partial(self.alter, topic, reason=reason)
         policy = {name: value for name, value in changes.items() if name == CLEANUP_POLICY}
-        limits = [name for name in _RETENTION if changes.get(name, _NO_LIMIT) != _NO_LIMIT]
+        limits = [name for name in RETENTION if changes.get(name, _NO_LIMIT) != _NO_LIMIT]
         if not policy or not limits:
-            return await apply_allowed(changes, lambda part: self.alter(topic, part))
+            return await apply_allowed(changes, alter)
         try:
-            await self.alter(topic, changes)
+            await alter(changes)
         except BrokerRefusedError as error:
             if not is_about_settings(error.code):
                 raise
         else:
             return {}
-        refusals = await apply_allowed(policy, lambda part: self.alter(topic, part))
+        refusals = await apply_allowed(policy, alter)
         rest = {name: value for name, value in changes.items() if name != CLEANUP_POLICY}
         for name in limits if refusals else ():
             del rest[name]
             refusals[name] = _held_back(name, refusals[CLEANUP_POLICY])
-        return {**refusals, **await apply_allowed(rest, lambda part: self.alter(topic, part))}
+        return {**refusals, **await apply_allowed(rest, alter)}
 
     async def grow(self, topic: str, partition_count: int) -> None:
         """Increase the number of partitions of a topic.

@@ -5,7 +5,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import NamedTuple
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.admin.topic_admin import Changes, Settings, TopicAdmin, apply_allowed
+from clusterlink_engine.admin.destruction import Changes
+from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin, apply_allowed
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.topic_settings import differing

@@ -8,12 +8,13 @@ from dataclasses import replace
 from functools import partial
 from weakref import WeakValueDictionary
 
+from clusterlink_engine.admin import destruction
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.joint_requests import JointRequests
 from clusterlink_engine.admin.partitions import NewTopic
 from clusterlink_engine.admin.reassignments import after_moves
 from clusterlink_engine.admin.size_limits import refuses_size
-from clusterlink_engine.admin.topic_admin import Changes, TopicAdmin, apply_allowed
+from clusterlink_engine.admin.topic_admin import TopicAdmin, apply_allowed
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.errors import (
     AlreadyExistsError,
@@ -263,7 +264,7 @@ class Topics:
         """Return the settings of a new topic that the cluster accepts. Raise its error if it rejects a required one."""
         allowed: dict[str, str] = {}
 
-        async def ask(part: Changes) -> None:
+        async def ask(part: destruction.Changes) -> None:
             wanted = {**allowed, **{key: topic.settings[key] for key in part}}
             await self._checks.ask(name, topic._replace(settings=wanted))
             allowed.update(wanted)
@@ -274,24 +275,18 @@ class Topics:
             raise refusals[key]
         return allowed
 
-    async def delete(self, mirror: MirrorTopic) -> None:
-        """Delete the topic of a mirror by its id, if it still exists.
-
-        If the id is unknown, the topic is deleted only if it is empty, because another client may
-        have created it.
+    async def delete_if_unused(self, name: str) -> None:
+        """Delete a topic whose id was never stored, unless it has had records, because another client may have created it.
 
         Raises:
             KafkaError: The request failed.
         """
-        topic_id = mirror.topic_id
-        if not topic_id:
-            present = await self.find(mirror.name)
-            if present is None or any((await self.log_ends(present)).values()):
-                return
-            topic_id = present.topic_id
-        await self.delete_by_id(topic_id)
+        if (present := await self.find(name)) is not None:
+            reason = destruction.NeverWritten(present.topic_id, await self.log_ends(present))
+            if reason.covers_topic(present.topic_id):
+                await self.delete_by_id(present.topic_id, reason)
 
-    async def delete_by_id(self, topic_id: str) -> None:
+    async def delete_by_id(self, topic_id: str, reason: destruction.Reason) -> None:
         """Delete a topic by its id, if it still exists.
 
         Raises:
@@ -301,7 +296,7 @@ class Topics:
         give_up_at = clock() + _DELETED_SECONDS
         while True:
             try:
-                return await logs.delete_topic(self.cluster, topic_id)
+                return await destruction.delete_topic(self.cluster, topic_id, reason)
             except BrokerRefusedError as error:
                 if error.code == Code.UNKNOWN_TOPIC_ID:
                     return None

@@ -314,7 +314,7 @@ class LocalWorker:
     # Status.
 
     def doubt(self, topic: str, which: str, why: str) -> None:
-        """Set why the `source` or `mirror` topic of a mirror topic is in doubt now. An empty reason ends the doubt."""
+        """Set why the `source`, `mirror` or `partitions` of a mirror topic are in doubt now. An empty reason ends the doubt."""
         if why:
             self._doubts.setdefault(topic, {})[which] = why
         elif topic in self._doubts:

@@ -101,12 +101,13 @@ class Filler(NamedTuple):
     Attributes:
         first: First offset.
         end: Offset after the last one.
-        timestamp: Timestamp of the records, in milliseconds. -1 means the oldest possible one.
+        timestamp: Timestamp of the records, in milliseconds. It is -1 among records that have none, because brokers
+            would never close a segment that begins with a timestamp and continues without.
     """
 
     first: int
     end: int
-    timestamp: int = -1
+    timestamp: int = 0
 
 
 PlanStep = Copy | Recode | Gap | Filler | Tombstones

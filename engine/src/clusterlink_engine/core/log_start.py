@@ -58,6 +58,11 @@ class LogStart:
         """Whether no records have to be deleted."""
         return (self.at >= self.source or self.has_own_retention) and self.at >= self.fillers[1]
 
+    @property
+    def fillers_end(self) -> int:
+        """Offset after the last filler that the log may have. A crash of the mirror's brokers may restore earlier ones."""
+        return max(self.fillers[1], self.trimmed_to if self.is_overtaken else 0)
+
     def target(self, log_end: int, *, is_sealing: bool) -> int:
         """Return the offset at which the log should start. 0 means that no change is needed.
 

@@ -229,6 +229,12 @@ class Partition:
         return self._log_start.at
 
     @property
+    def deletable(self) -> tuple[int, int]:
+        """End of the fillers, and the source's log start if the mirror follows it. Records below them may be deleted."""
+        start = self._log_start
+        return start.fillers_end, 0 if start.has_own_retention else start.source
+
+    @property
     def trim_due_at(self) -> int | None:
         """See `LogStart.due_at`."""
         return self._log_start.due_at

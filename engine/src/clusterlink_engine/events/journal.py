@@ -8,6 +8,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 
 from clusterlink_engine.aio import wait_for
@@ -98,14 +99,16 @@ class Journal:
             else:
                 await backoff.wait()
 
-    async def flush(self, seconds: float) -> None:
-        """Write all events now, because the process stops. Give up after some seconds."""
-        try:
+    async def write_now(self, seconds: float) -> None:
+        """Wait until all events are written, but at most some seconds."""
+        with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while (self._new or self._waiting or self._writing) and await self._try_to_write():
                     pass
-        except TimeoutError:
-            pass
+
+    async def flush(self, seconds: float) -> None:
+        """Write all events now, because the process stops. Give up after some seconds."""
+        await self.write_now(seconds)
         left = len(self._writing) + len(self._waiting) + len(self._new)
         if left:
             log.warning("%d events of the history are lost, because they could not be written in time", left)

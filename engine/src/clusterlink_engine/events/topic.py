@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from itertools import chain
 
 from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin.destruction import EngineTopic
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.log_writer import LogWriter
 from clusterlink_engine.admin.partitions import LogOffset
@@ -154,7 +155,7 @@ class EventTopic:
                 if present.get(key) != self._settings[key]
             }
             if changes:
-                await self._admin.alter(self.name, changes)
+                await self._admin.alter(self.name, changes, EngineTopic())
                 log.info("changed settings of the events topic %s: %s", self.name, changes)
         except KafkaError as error:
             log.warning("cannot set how long the topic %s keeps events: %s", self.name, error)

@@ -33,6 +33,7 @@ from clusterlink_engine.lifecycle.routes.history import RouteHistory
 from clusterlink_engine.lifecycle.routes.launch import Launch
 from clusterlink_engine.lifecycle.routes.switchover import Switchovers
 from clusterlink_engine.lifecycle.status.chronicle import Chronicle
+from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
@@ -157,8 +158,9 @@ class Leader:
             gap_filling=settings.replication.gap_filling,
             write_guard=lambda: guard.method,
         )
-        creation = Creation(state, local_worker, self.coordinator, self._tasks)
-        steps = all_steps(state, local_worker, self.coordinator, guard, creation)
+        destroyed = DestructionHistory(journal)
+        creation = Creation(state, local_worker, self.coordinator, self._tasks, destroyed)
+        steps = all_steps(state, local_worker, self.coordinator, guard, creation, destroyed)
         self.reconciler = MirrorTopicReconciler(state, steps, self._tasks)
         self.gateways = Gateways(state)
         self.links = Links(
@@ -170,7 +172,9 @@ class Leader:
             LinkCheck(engine_settings),
             self.gateways.clients,
         )
-        self.mirror_topics = MirrorTopics(state, local_worker, self.coordinator, topics, self.reconciler, creation)
+        self.mirror_topics = MirrorTopics(
+            state, local_worker, self.coordinator, topics, self.reconciler, creation, destroyed
+        )
         self.lags = Lags(state, local_worker)
         self.former_sources = FormerSources(state, local_worker, journal.add)
         self.stop_commands = StopCommands(state, local_worker, self.coordinator, self.reconciler, self.lags)

@@ -115,9 +115,11 @@ class TopicWatcher:
             if claim is not None or seen.error:
                 cluster.ask_another()
                 continue
+            text = ""
             if len(found.partitions) > mirror.partition_count and mirror.name not in self._growing:
                 text = f"The topic has {len(found.partitions)} partitions, but its source has {mirror.partition_count}."
                 self._trouble(mirror, EXTRA_PARTITIONS).failed(text)
+            self._local_worker.doubt(mirror.name, "partitions", text)
             if found.replication_factor != mirror.replication_factor:
                 self._change_soon(mirror, self._note_replicas)
 

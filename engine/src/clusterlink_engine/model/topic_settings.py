@@ -103,7 +103,7 @@ _OF_MIRRORS = _MARKS | {"compression.type", "message.timestamp.type"}
 
 
 CLEANUP_POLICY = "cleanup.policy"
-_RETENTION = ("retention.ms", "retention.bytes")
+RETENTION = ("retention.ms", "retention.bytes")
 
 BLOCK: Mapping[str, str] = {"max.message.bytes": "78"}
 """Settings with which a reversal blocks the producers of a source for some seconds.
@@ -296,11 +296,17 @@ def kept_retention(
         has_older_records: Whether a partition starts before that of the new source.
         retention_ms: Retention that its user has chosen for it as a mirror, or 0. It applies unless it is shorter.
     """
-    retention = {name: own[name] for name in _RETENTION if name in own}
+    retention = {name: own[name] for name in RETENTION if name in own}
     if retention_ms:
         present = whole_number(own.get("retention.ms"), -1)
         return retention if retention_ms > 0 and not 0 <= present <= retention_ms else {}
     return retention if has_older_records or differing(retention, source) else {}
+
+
+def shortens_retention(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
+    """Return whether a mirror may delete records because its own retention changes. Empty means that of the source."""
+    old, new = (whole_number(own.get("retention.ms"), 0) for own in (before, after))
+    return old != new and new != -1 and not 0 < old < new
 
 
 def retention_while_mirrored(retention: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
@@ -309,7 +315,7 @@ def retention_while_mirrored(retention: Mapping[str, str], own: Mapping[str, str
     The mirror of a compacted topic may be `compact,delete` on a cluster that never changes a policy, and must keep its keys.
     """
     is_only_compacted = has_policy(own, "compact") and not has_policy(own, "delete")
-    return {name: FORCED[name] for name in _RETENTION} | ({} if is_only_compacted else dict(retention))
+    return {name: FORCED[name] for name in RETENTION} | ({} if is_only_compacted else dict(retention))
 
 
 def mirror_settings(

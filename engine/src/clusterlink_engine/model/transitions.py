@@ -603,6 +603,12 @@ def seeded(mirror: MirrorTopic) -> MirrorTopic:
     return _after(mirror, Result.SEEDED)
 
 
+def fillers_stayed(mirror: MirrorTopic) -> MirrorTopic:
+    """Give up a first copy whose fillers the brokers do not remove, and begin it again."""
+    found = rebuild(mirror, mirror.source_topic_id)
+    return mirror if isinstance(found, Unchanged) else found
+
+
 def abandoned(mirror: MirrorTopic) -> MirrorTopic:
     """Cancel a promote or reverse that can never be completed."""
     return _after(mirror, Result.ABANDONED, paused=mirror.stopping.was_paused)

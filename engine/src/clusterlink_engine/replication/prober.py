@@ -8,11 +8,11 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable
 
-from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin import destruction, partitions
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.model.topic_settings import allows
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.probe_schedule import JointRetry
@@ -276,9 +276,10 @@ class Prober:
         offsets = {cursor.key: cursor.trim_to or 0 for cursor in cursors}
         for cursor in cursors:
             cursor.trim_to = None
-        starts: dict[TopicPartition, partitions.LogEnd] = {}
+        wanted = {cursor.key: (offsets[cursor.key], _reason_to_trim(cursor)) for cursor in cursors}
+        starts: dict[TopicPartition, partitions.LogEnd | BrokerRefusedError] = {}
         try:
-            starts = await partitions.delete_records(self._cluster, self.node, offsets)
+            starts = await destruction.delete_records(self._cluster, self.node, wanted)
         except KafkaError as error:
             for cursor in cursors:
                 cursor.troubled("deleting old records", f"DeleteRecords for {cursor.core.name} fails: {error}")
@@ -286,10 +287,13 @@ class Prober:
         finally:
             for cursor in cursors:
                 start = starts.get(cursor.key)
-                if start is not None and not start.error and start.offset >= offsets[cursor.key]:
+                if isinstance(start, BrokerRefusedError):
+                    log.warning("%s", start)
+                    cursor.troubled("deleting old records", str(start))
+                elif start is not None and not start.error and start.offset >= offsets[cursor.key]:
                     cursor.trimmed(start.offset)
                     continue
-                if start is not None:
+                elif start is not None:
                     log.warning("%s-%d: the broker did not move the log start: %s", *cursor.key, name_of(start.error))
                     result = f"ends with {name_of(start.error)}" if start.error else "has no effect"
                     cursor.troubled("deleting old records", f"DeleteRecords for {cursor.core.name} {result}.")
@@ -309,3 +313,9 @@ class Prober:
         if moved:
             self._on_moved()
         cursor.unreadable(f"{request} for {cursor.core.name} ends with {name_of(code)}.")
+
+
+def _reason_to_trim(cursor: Cursor) -> destruction.Reason:
+    """Return the reason that covers most. It is taken now, because the retention may have changed since the decision."""
+    fillers_end, source_start = cursor.core.deletable
+    return destruction.Fillers(fillers_end) if fillers_end >= source_start else destruction.SourceDeleted(source_start)

@@ -140,7 +140,7 @@ class WriteQueue:
             count = min(piece.end - piece.first, _FILLER_RECORDS)
             if piece.first + count < piece.end:
                 self._waiting.appendleft(Filler(piece.first + count, piece.end, piece.timestamp))
-            return Waiting(record.tombstones(piece.first, count, FILLER_KEY, max(piece.timestamp, 0)), None)
+            return Waiting(record.tombstones(piece.first, count, FILLER_KEY, piece.timestamp), None)
         assert isinstance(piece, Waiting)  # noqa: S101 - the caller looked at `next_batch_end`
         return piece
 

@@ -2,6 +2,7 @@
 
 import logging
 
+from clusterlink_engine.admin.destruction import EngineTopic
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import KafkaError
@@ -84,7 +85,7 @@ class StateTopicProvisioner:
             present = (await self._admin.settings([self.topic]))[self.topic]
             policy = present.get(_POLICY)
             if policy != _SETTINGS[_POLICY]:
-                await self._admin.alter(self.topic, {_POLICY: _SETTINGS[_POLICY]})
+                await self._admin.alter(self.topic, {_POLICY: _SETTINGS[_POLICY]}, EngineTopic())
                 log.warning("changed cleanup.policy of the state topic %s from %s to compact", self.topic, policy)
             if whole_number(present.get(_SEGMENT)) > _SEGMENT_BYTES:
                 await self._admin.alter_what_is_allowed(self.topic, {_SEGMENT: _SETTINGS[_SEGMENT]})

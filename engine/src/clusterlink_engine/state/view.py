@@ -160,6 +160,10 @@ class View:
             if progress.topic_id == mirror.topic_id and index < mirror.partition_count
         ]
 
+    def managed_topics(self) -> set[str]:
+        """Return the local topics that belong to a mirror topic, or did until a user ended that."""
+        return {*self.mirrors, *self.former, *self.detached}
+
     def older_topics(self, link: Link) -> OlderTopics | None:
         """Return the topics that the local cluster had when it became the active one of a link, if that is stored."""
         found = self.older.get(link.name)

@@ -13,8 +13,9 @@ prefix in front, so the name of such a topic ends with that of the link's own mi
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from itertools import islice
+from typing import Protocol
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.errors import AlreadyExistsError, ClusterlinkError
@@ -22,9 +23,8 @@ from clusterlink_engine.model.active_side import OlderTopics, following
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_internal
 from clusterlink_engine.model.properties import value_of
-from clusterlink_engine.model.resources import Direction, Link, Named
+from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Named
 from clusterlink_engine.model.topic_settings import is_mirror
-from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import (
     LEFT_ALONE,
     NOTHING_SELECTED,
@@ -172,6 +172,20 @@ class AutoCreateMirror(SyncTask):
         ]
 
 
+class Records(Protocol):
+    """Stored records by name, as `state.view.View` has them."""
+
+    @property
+    def mirrors(self) -> Mapping[str, MirrorTopic]:
+        """Mirror topics of all links."""
+
+    def managed_topics(self) -> set[str]:
+        """Return the local topics that belong to a mirror topic, or did until a user ended that."""
+
+    def older_topics(self, link: Link) -> OlderTopics | None:
+        """Return the topics that the local cluster had when it became active, if that is stored."""
+
+
 class AutoCreateOutbound(AutoCreateMirror):
     """Automatic creation of mirrors on the remote cluster, while the link writes there. See `model.active_side`."""
 
@@ -180,12 +194,12 @@ class AutoCreateOutbound(AutoCreateMirror):
         local: Cluster,
         admin: TopicAdmin,
         link: Callable[[], Link],
-        view: Callable[[], View],
+        view: Callable[[], Records],
         create: Callable[[str, str], Awaitable[object]],
         store: Callable[[Sequence[Named]], Awaitable[None]],
     ) -> None:
         """Configure the task. `store` writes records to the state. See `AutoCreateMirror` for the others."""
-        super().__init__(local, admin, link, lambda: {*view().mirrors, *view().former, *view().detached}, create)
+        super().__init__(local, admin, link, lambda: view().managed_topics(), create)
         self._view = view
         self._store = store
 

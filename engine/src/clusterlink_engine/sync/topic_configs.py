@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, 
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.admin.topic_admin import LastSettings, Settings, TopicAdmin
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.numbers import whole_number
@@ -397,7 +398,8 @@ class TopicConfigSync(MirrorSyncTask):
         }
         changes = {name: value for name, value in changes.items() if name not in held}
         memory.changed_at = now if changes else memory.changed_at
-        refusals = await self._destination.alter_what_is_allowed(mirror.name, changes) if changes else {}
+        reason = OwnerChose(mirror, source)
+        refusals = await self._destination.alter_what_is_allowed(mirror.name, changes, reason) if changes else {}
         if refusals:
             wanted = {**wanted, **await self._substitute(mirror, memory, refusals, source, present)}
         memory.refused = held
@@ -442,8 +444,8 @@ class TopicConfigSync(MirrorSyncTask):
         if MAX_BYTES in others:
             memory.ceiling = await self._access.max_bytes(mirror.name) or whole_number(present.get(MAX_BYTES))
             others[MAX_BYTES] = str(memory.ceiling)
-        changes = differing(others, present)
-        rejected = await self._destination.alter_what_is_allowed(mirror.name, changes) if changes else {}
+        changes, reason = differing(others, present), OwnerChose(mirror, source)
+        rejected = await self._destination.alter_what_is_allowed(mirror.name, changes, reason) if changes else {}
         # A concession means that the source has a larger batch than its present limit allows.
         is_usable = MAX_BYTES in others.keys() - rejected.keys() - memory.concession.settings.keys()
         if is_usable and whole_number(source[MAX_BYTES]) <= memory.ceiling:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import partial
 
 from clusterlink_engine.admin import reassignments
+from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -25,6 +26,7 @@ from clusterlink_engine.lifecycle.commands.attachment import continued_ends
 from clusterlink_engine.lifecycle.commands.failback import prepare_outbound
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
+from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, require_creation, source_of
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
@@ -37,12 +39,18 @@ from clusterlink_engine.model.resources import (
     MirrorTopic,
     Origin,
     Phase,
+    Seed,
     Stored,
     TopicDisposal,
 )
 from clusterlink_engine.model.route_rules import check_not_in_use
 from clusterlink_engine.model.specs import MirrorTopicSpec
-from clusterlink_engine.model.topic_settings import desired_settings, retention_while_mirrored
+from clusterlink_engine.model.topic_settings import (
+    FORCED,
+    desired_settings,
+    retention_while_mirrored,
+    shortens_retention,
+)
 from clusterlink_engine.model.transitions import Command, Unchanged
 from clusterlink_engine.printable import counted
 from clusterlink_engine.state.records import key_of
@@ -70,6 +78,7 @@ class MirrorTopics:
         topics: Topics,
         reconciler: MirrorTopicReconciler,
         creation: Creation,
+        history: DestructionHistory,
     ) -> None:
         """Configure the commands. `topics` belongs to the local cluster."""
         self._state = state
@@ -78,6 +87,7 @@ class MirrorTopics:
         self._topics = topics
         self._reconciler = reconciler
         self._creation = creation
+        self._history = history
 
     def list(self, link: str = "", names: Collection[str] = ()) -> list[MirrorTopic]:
         """Return mirror topics sorted by name: all, or only those of one link, or only those with these names."""
@@ -191,8 +201,7 @@ class MirrorTopics:
                 return await apply_one(self._state, name, link, update, validate_only=True)
             await self._check_settings(spec.config)
             if mirror.direction is Direction.REMOTE_TO_LOCAL:
-                await self._change_retention(mirror, spec.retention_ms)
-                await self._reset_removed(mirror, spec.config)
+                await self._apply_own_settings(mirror, spec)
             changed = await apply_one(self._state, name, link, update)
             self._local_worker.flow(mirror).config_sync.run_now_for(mirror.name)
             return changed
@@ -427,20 +436,19 @@ class MirrorTopics:
             metadata={"command": reassignments.command(name, replicas, self._topics.cluster.bootstrap_servers)},
         )
 
-    async def _change_retention(self, mirror: MirrorTopic, retention_ms: int) -> None:
-        """Apply another own retention at once. Topic config sync would wait for a source that may be lost."""
-        is_seeded = mirror.phase is Phase.ACTIVE and not mirror.seed.seeded_settings
-        if retention_ms != mirror.retention_ms and is_seeded:
-            updated = transitions.update(mirror, mirror.config, retention_ms)
-            own = updated.own_retention if isinstance(updated, MirrorTopic) else mirror.own_retention
-            settings = retention_while_mirrored(own, mirror.desired)
-            await self._local_worker.flow(mirror).destination.admin.alter(mirror.name, settings)
-
-    async def _reset_removed(self, mirror: MirrorTopic, config: Mapping[str, str]) -> None:
-        """Reset the settings to their defaults that the new `config` does not contain any more."""
-        removed = [name for name in mirror.config if name not in config]
-        if removed:
-            await self._local_worker.flow(mirror).destination.admin.reset(mirror.name, removed)
+    async def _apply_own_settings(self, mirror: MirrorTopic, spec: MirrorTopicSpec) -> None:
+        """Apply an own retention, and reset removed settings. Topic config sync would wait for a source that may be lost."""
+        updated = transitions.update(mirror, spec.config, spec.retention_ms)
+        if isinstance(updated, Unchanged):
+            return
+        # Mirroring overrides some settings. A reset of the retention would let brokers delete records.
+        changes: dict[str, str | None] = dict.fromkeys(mirror.config.keys() - spec.config.keys() - FORCED.keys())
+        end = self._local_worker.flow(mirror).destination
+        if shortens_retention(mirror.own_retention, updated.own_retention):
+            await self._history.before_retention(end.topics, mirror, spec.retention_ms)
+        if spec.retention_ms != mirror.retention_ms and mirror.phase is Phase.ACTIVE:
+            changes |= retention_while_mirrored(updated.own_retention, mirror.desired)
+        await end.admin.alter(mirror.name, changes, OwnerChose(updated.changed(desired={}, seed=Seed())))
 
     def _check_partitions(self, link: Link, added: int) -> None:
         """Raise LimitExceededError if automatic creation would give a link too many partitions."""

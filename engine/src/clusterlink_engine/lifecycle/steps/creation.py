@@ -5,6 +5,7 @@ import logging
 from collections.abc import Mapping
 from functools import partial
 
+from clusterlink_engine.admin.destruction import Accepted
 from clusterlink_engine.admin.open_transactions import described, open_transactions
 from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.aio import Tasks
@@ -19,6 +20,7 @@ from clusterlink_engine.errors import (
     Side,
     is_retriable,
 )
+from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.seeding import Seeding, hasten_deletion
 from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_gone
 from clusterlink_engine.lifecycle.steps.storing import Change, link_of, store_step, undo_step
@@ -50,13 +52,22 @@ class Creation:
             topics.
     """
 
-    def __init__(self, state: StateStore, local_worker: LocalWorker, coordinator: Coordinator, tasks: Tasks) -> None:
+    def __init__(
+        self,
+        state: StateStore,
+        local_worker: LocalWorker,
+        coordinator: Coordinator,
+        tasks: Tasks,
+        history: DestructionHistory,
+    ) -> None:
         self.new: set[str] = set()
         self._state = state
         self._local_worker = local_worker
         self._coordinator = coordinator
         self._tasks = tasks
-        self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
+        self._seedings: dict[str, tuple[Seeding, asyncio.Future[bool]]] = {}  # By topic id.
+        self._history = history
+        self._uncleaned: set[str] = set()  # Ids of source topics whose fillers stayed. A new engine leader tries again.
 
     async def clear(self, mirror: MirrorTopic) -> str:
         """Delete the topic that the mirror replaces. A rebuilt mirror starts with the source topic as it is after that.
@@ -76,7 +87,8 @@ class Creation:
         if mirror.replacement.replaces:
             try:
                 await _require_saved(flow.destination, mirror)
-                await flow.destination.topics.delete_by_id(mirror.replacement.replaces)
+                await self._history.before_deletion(flow.destination.topics, mirror, mirror.replacement.replaces)
+                await flow.destination.topics.delete_by_id(mirror.replacement.replaces, Accepted(mirror))
             except (BrokerRefusedError, FailedPreconditionError) as error:
                 await undo_step(self._state, mirror, error)
         source_id, count = mirror.source_topic_id, mirror.partition_count
@@ -152,11 +164,12 @@ class Creation:
         link = link_of(self._state, mirror.link)
         start = mirror.origin.start or link.mirror_start_offset
         topics = flow.destination.topics
-        begin = await plan_start(flow.source.topics, topics.limits, mirror, start, settings)
+        has_cleaner = mirror.source_topic_id not in self._uncleaned
+        begin = await plan_start(flow.source.topics, topics.limits, mirror, start, settings, has_cleaner=has_cleaner)
         initial = {**settings, **begin.settings, **tiering(source, mirror.overrides)}
         topic = await topics.create(mirror, initial, first=is_new)
         if begin.first_offsets:
-            await hasten_deletion(flow.destination.admin, mirror.name, initial)
+            await hasten_deletion(flow.destination.admin, mirror, initial)
         seed = Seed(has_head=bool(begin.first_offsets), seed_until=begin.seed_until, seeded_settings=settings)
         return partial(
             transitions.created,
@@ -191,6 +204,8 @@ class Creation:
             self._seedings[mirror.topic_id] = seeding, asyncio.ensure_future(seeding.run())
             self._tasks.start(f"seed {name}", self._watch(mirror))
         seeding, running = self._seedings[mirror.topic_id]
+        if running.done() and not running.result():
+            return await self._copy_again(mirror, flow)
         if running.done() and mirror.seed.seeded_settings:
             source = await flow.source.admin.settings([mirror.source_topic])
             await seeding.end(await self._settings(mirror, flow, source[mirror.source_topic]))
@@ -201,6 +216,16 @@ class Creation:
         if not mirror.seed.seeded_settings:
             await self._store_settings(mirror, flow)
         return seeding.waits_for
+
+    async def _copy_again(self, mirror: MirrorTopic, flow: ReplicationFlow) -> str:
+        """Start again without fillers in the gaps, which takes longer but needs no log cleaner."""
+        await require_creation(flow.destination, mirror.name)
+        if (await source_of(flow.source, mirror.source_topic)).topic_id != mirror.source_topic_id:
+            raise source_is_gone(mirror)  # The copy is all that is left of the records.
+        self._uncleaned.add(mirror.source_topic_id)
+        if await store_step(self._state, mirror, transitions.fillers_stayed):
+            log.warning("the brokers do not remove the fillers of %s, so it is copied again without them", mirror.name)
+        return ""
 
     async def _store_settings(self, mirror: MirrorTopic, flow: ReplicationFlow) -> None:
         """Store the settings that a failover needs without the source. Versions before 7 of the state did not have them."""

@@ -13,7 +13,7 @@ import logging
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin import destruction, partitions
 from clusterlink_engine.admin.markers import offers_markers, write_marker
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.coordination.coordinator import Coordinator
@@ -147,7 +147,10 @@ class LateSeals:
         end = end or min(earlier_end, log_end)  # None were written after the earlier ones, which end there.
         if end <= start.offset:
             return
-        deleted = (await partitions.delete_records(cluster, at.leader, {key: end}))[key]
+        reason = destruction.Fillers(max(until, earlier_end))
+        deleted = (await destruction.delete_records(cluster, at.leader, {key: (end, reason)}))[key]
+        if isinstance(deleted, BrokerRefusedError):
+            raise deleted
         if deleted.error == Code.POLICY_VIOLATION:  # The topic is compacted, so its log cleaner removes the fillers.
             await self._state.warn(mirror.name, MirrorWarning.FILLERS_MAY_REMAIN, FILLERS_REMAIN)
         elif deleted.error:

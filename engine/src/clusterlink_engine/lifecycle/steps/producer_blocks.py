@@ -81,7 +81,7 @@ class ProducerBlocks:
         found = await source.topics.find(topic)
         if found is not None and found.topic_id == mirror.source_topic_id:
             # Settings that had their default have no explicit value again.
-            await source.admin.reset(topic, mirror.producer_block)
+            await source.admin.alter(topic, dict.fromkeys(mirror.producer_block))
             present, own = await source.admin.settings_and_own(topic)
             # A broker that still shows an own value has not learned of the reset, and maybe not of the block.
             changes = {

@@ -2,10 +2,12 @@
 
 import logging
 
+from clusterlink_engine.admin.destruction import Accepted
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, KafkaError, is_retriable
+from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.resources import DetachedMirror, Direction, MirrorTopic
@@ -18,7 +20,10 @@ log = logging.getLogger(__name__)
 class Removal:
     """Steps of mirror topics in the phases DELETING and DETACHING."""
 
-    def __init__(self, state: StateStore, local_worker: LocalWorker, coordinator: Coordinator) -> None:
+    def __init__(
+        self, state: StateStore, local_worker: LocalWorker, coordinator: Coordinator, history: DestructionHistory
+    ) -> None:
+        self._history = history
         self._state = state
         self._local_worker = local_worker
         self._coordinator = coordinator
@@ -34,9 +39,11 @@ class Removal:
         await self._coordinator.wait_until_stopped(mirror.name)
         topics = self._local_worker.flow(mirror).destination.topics
         try:
-            if mirror.replacement.replaces and not mirror.topic_id:
-                await topics.delete_by_id(mirror.replacement.replaces)
-            await topics.delete(mirror)
+            if topic_id := mirror.topic_id or mirror.replacement.replaces:
+                await self._history.before_deletion(topics, mirror, topic_id)
+                await topics.delete_by_id(topic_id, Accepted(mirror))
+            if not mirror.topic_id:
+                await topics.delete_if_unused(mirror.name)
         except BrokerRefusedError as error:
             await undo_step(self._state, mirror, error)
         if (left := await topics.find(mirror.name)) is not None and left.topic_id == mirror.topic_id:

@@ -4,6 +4,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from functools import partial
 
+from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -102,7 +103,7 @@ class Reversal:
         )
         if not mirror.desired:  # Version 6 of the state did not have them, but a failover needs them from now on.
             await store_step(self._state, mirror, lambda stored: stored.changed(desired=desired))
-        await flow.destination.admin.alter(mirror.name, settings)
+        await flow.destination.admin.alter(mirror.name, settings, OwnerChose(mirror, source))
         is_open = await is_applied(flow.destination, mirror.name, blocked=False)
         return partial(transitions.prepared, desired=desired) if is_open else None
 

@@ -13,6 +13,7 @@ import logging
 from collections.abc import Sequence
 from functools import partial
 
+from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -171,7 +172,7 @@ class Sealing:
         latest = {name: value for name, value in mirror.overrides.items() if name in FORCED}
         wanted = own_settings({**following, **mirror.desired, **latest}, present)
         changes = {name: value for name, value in wanted.items() if explicit.get(name) != value}
-        refusals = await admin.alter_what_is_allowed(mirror.name, changes)
+        refusals = await admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror))
         # A cluster also rejects a setting that cannot be edited if the topic has the wanted value already.
         after = {**present, **{name: value for name, value in changes.items() if value and name not in refusals}}
         return {

@@ -20,7 +20,8 @@ the last filler is removed last:
 3. The cleaner removes it, for which another segment must have been closed.
 
 Only an append closes a segment. So copying pauses some way before the end of the source, and continues
-in small portions until the last filler is removed. See `tail_release`.
+in small portions until the last filler is removed. See `tail_release`. If they stay although all is
+copied, the seeding gives up, and `creation` copies the topic again with markers in all gaps.
 """
 
 import asyncio
@@ -30,6 +31,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.brokers import TOPIC, described
+from clusterlink_engine.admin.destruction import FirstCopy
 from clusterlink_engine.admin.log_dirs import log_sizes, log_start_interval
 from clusterlink_engine.admin.topic_admin import OWN, TopicAdmin
 from clusterlink_engine.coordination.coordinator import Coordinator
@@ -41,7 +43,7 @@ from clusterlink_engine.errors import (
     KafkaError,
     is_retriable,
 )
-from clusterlink_engine.lifecycle.steps.tail_release import TailRelease
+from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, TailRelease
 from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.model.seeding_settings import (
     COMPACTED_SETTINGS,
@@ -69,6 +71,11 @@ _POLL_SECONDS = 0.1
 # Interval at which the fillers in the gaps of a compacted topic are looked for.
 _LOOK_SECONDS = 1.0
 
+# Shortest time for which the cleaner may make no progress after all records are copied. It runs every 15 s by default. A
+# large topic waits for as long as giving up would cost: its copy again, and markers at this rate.
+_CLEANER_SECONDS = 90.0
+_MARKERS_PER_SECOND = 10_000
+
 # A broker applies a setting shortly after it shows the new value.
 _SETTING_SECONDS = 1.0
 
@@ -79,18 +86,18 @@ _KNOWN_SECONDS = 10.0
 _FIRST_CHECKPOINT_SECONDS = 32.0
 
 
-async def hasten_deletion(admin: TopicAdmin, topic: str, present: Mapping[str, str]) -> None:
+async def hasten_deletion(admin: TopicAdmin, mirror: MirrorTopic, present: Mapping[str, str]) -> None:
     """Give a new topic the settings with which brokers delete the files of its head, as far as the cluster allows.
 
     Raises:
         KafkaError: The cluster does not respond.
     """
     try:
-        await admin.alter_what_is_allowed(topic, differing(HEAD_SETTINGS, present))
+        await admin.alter_what_is_allowed(mirror.name, differing(HEAD_SETTINGS, present), FirstCopy(mirror))
     except BrokerRefusedError as error:
         if is_retriable(error):
             raise
-        log.warning("seeding of %s: %s", topic, error)
+        log.warning("seeding of %s: %s", mirror.name, error)
 
 
 class Seeding:
@@ -126,8 +133,10 @@ class Seeding:
         self._leaders: Mapping[int, PartitionInfo] = {}  # Of the partitions with a head, when they were last seen.
         self._on_disk_at = 0.0  # Time at which their log starts are on disk, on the clock of the event loop.
 
-    async def run(self) -> None:
-        """Run until all fillers are removed permanently. Errors of the cluster are retried."""
+    async def run(self) -> bool:
+        """Return True when all fillers are removed permanently, or False if they stay. Errors are retried."""
+        clock = asyncio.get_running_loop().time
+        began_at = clock()
         if self._mirror.seed.has_head:
             await self._remove_heads()
         while not self._is_copied():
@@ -137,12 +146,19 @@ class Seeding:
         fillers = self._fillers()
         if fillers:
             await self._alter(ROLL_AT_ONCE)
-            remaining = dict.fromkeys(fillers, False)
-            while remaining := await self._remaining(fillers, remaining):
+            before, progress_at = dict.fromkeys(fillers, False), clock()
+            patience = max(_CLEANER_SECONDS, progress_at - began_at + _bulk_size(self._mirror) / _MARKERS_PER_SECOND)
+            while remaining := await self._remaining(fillers, before):
                 await self._allow_keyless(self._is_keyless_rejected())
                 self._release_portions(remaining)
+                # `before` itself means that a replica could not be checked, which says nothing about its cleaner.
+                if remaining is before or remaining != before or not self._has_all(remaining):
+                    before, progress_at = remaining, clock()
+                elif clock() - progress_at > patience:
+                    return False
                 await asyncio.sleep(_LOOK_SECONDS)
         self.waits_for = ""
+        return True
 
     async def end(self, settings: Mapping[str, str]) -> None:
         """Apply the settings of a mirror topic, and wait until all its brokers use them.
@@ -153,7 +169,7 @@ class Seeding:
         changed = HEAD_SETTINGS.keys() | NEEDED_FOR_GAPS.keys()
         defaults = dict.fromkeys(changed - settings.keys() - {CLEANUP_POLICY, *NO_RETENTION})
         # Topic config sync reports the settings that the cluster rejects or ignores.
-        refused = await self._admin.alter_what_is_allowed(self._name, {**defaults, **settings})
+        refused = await self._admin.alter_what_is_allowed(self._name, {**defaults, **settings}, FirstCopy(self._mirror))
         restored = {name: settings[name] for name in changed & settings.keys() - refused.keys()}
         await self._wait_until_known(restored, may_be_ignored=True)
 
@@ -228,6 +244,13 @@ class Seeding:
         statuses = self._working()
         return statuses is not None and all(_has_head(status) and _is_held(status) for status in statuses.values())
 
+    def _has_all(self, partitions: Collection[int]) -> bool:
+        """Return whether partitions are copied up to where their sources ended when the seeding began."""
+        statuses, planned = self._working() or {}, self._mirror.seed.seed_until
+        return all(
+            index in statuses and statuses[index].log_end >= planned.get(index, 0) + LIVE_TAIL for index in partitions
+        )
+
     def _fillers(self) -> dict[int, tuple[int, int]]:
         """Return the offsets at which each partition may have fillers: the last filler if it is known, else all offsets."""
         fillers: dict[int, tuple[int, int]] = {}
@@ -261,7 +284,8 @@ class Seeding:
         ended = [status for status in statuses.values() if status.log_end >= status.source_last_stable >= 0]
         self.waits_for = (
             "seeding: all records are copied, but the brokers have not removed all fillers yet. They do when their log "
-            "cleaner runs, and may need a new record at the source for that"
+            "cleaner runs, and may need a new record at the source for that. If they stay, the topic is copied again "
+            "without fillers"
             if len(ended) == len(statuses)
             else ""
         )
@@ -310,7 +334,7 @@ class Seeding:
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _alter(self, settings: Mapping[str, str]) -> None:
-        await self._retry(lambda: self._admin.alter(self._name, settings))
+        await self._retry(lambda: self._admin.alter(self._name, settings, FirstCopy(self._mirror)))
         await asyncio.sleep(_SETTING_SECONDS)
 
     async def _alter_and_wait(self, settings: Mapping[str, str]) -> None:
@@ -318,7 +342,7 @@ class Seeding:
 
         It may also reject unlimited retention, unless that would delete keys which a compacted source keeps.
         """
-        refused = await self._admin.alter_what_is_allowed(self._name, settings)
+        refused = await self._admin.alter_what_is_allowed(self._name, settings, FirstCopy(self._mirror))
         may_expire = has_policy(self._mirror.seed.seeded_settings, "delete")
         needed = {name: settings[name] for name in refused if not (may_expire and name in NO_RETENTION)}
         if needed:
@@ -379,6 +403,11 @@ class Seeding:
             else:
                 self.waits_for = ""
                 return
+
+
+def _bulk_size(mirror: MirrorTopic) -> int:
+    """Return the number of offsets whose gaps get fillers."""
+    return sum(end - mirror.origin.first_offsets.get(index, 0) for index, end in mirror.seed.seed_until.items())
 
 
 def _without_head(mirror: MirrorTopic) -> MirrorTopic:

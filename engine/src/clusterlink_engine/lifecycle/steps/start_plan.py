@@ -40,7 +40,13 @@ def source_is_gone(mirror: MirrorTopic) -> FailedPreconditionError:
 
 
 async def plan_start(
-    source: Topics, limits: TopicLimits, mirror: MirrorTopic, start: str, settings: Mapping[str, str]
+    source: Topics,
+    limits: TopicLimits,
+    mirror: MirrorTopic,
+    start: str,
+    settings: Mapping[str, str],
+    *,
+    has_cleaner: bool = True,
 ) -> StartPlan:
     """Return the plan for a new mirror topic, after reading the log offsets of its source topic.
 
@@ -50,6 +56,7 @@ async def plan_start(
         mirror: New mirror topic.
         start: Where mirroring starts, in the format of `Link.mirror_start_offset`.
         settings: Settings of the mirror topic after its seeding.
+        has_cleaner: False if the destination has failed to remove fillers from the gaps of this topic.
 
     Raises:
         FailedPreconditionError: The source topic was re-created in the meantime.
@@ -79,7 +86,7 @@ async def plan_start(
         wanted = {index: offset if offset >= 0 else ends[index] for index, offset in found.items()}
     first = {index: max(offset, starts[index]) for index, offset in wanted.items() if max(offset, starts[index]) > 0}
     bulk: dict[int, int] = {}
-    if is_compacted:
+    if is_compacted and has_cleaner:
         bulk = {index: end - LIVE_TAIL for index, end in ends.items() if end - first.get(index, 0) > 2 * LIVE_TAIL}
     if bulk and not await _removes_fillers(limits, mirror):
         bulk = {}  # All gaps are filled like those of a topic that is already mirrored.

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
+from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
@@ -64,11 +65,16 @@ def _by_cohort(
 
 
 def all_steps(
-    state: StateStore, local_worker: LocalWorker, coordinator: Coordinator, guard: WriteGuard, creation: Creation
+    state: StateStore,
+    local_worker: LocalWorker,
+    coordinator: Coordinator,
+    guard: WriteGuard,
+    creation: Creation,
+    history: DestructionHistory,
 ) -> tuple[Step, ...]:
     """Return the steps of all phases that are not stable, and the side steps."""
     parts = state, local_worker, coordinator
-    blocks, removal, reversal = ProducerBlocks(state, local_worker), Removal(*parts), Reversal(*parts)
+    blocks, removal, reversal = ProducerBlocks(state, local_worker), Removal(*parts, history), Reversal(*parts)
     sealing = Sealing(*parts, guard, reversal)
     return (
         alone(Phase.CLEARING, creation.clear),
