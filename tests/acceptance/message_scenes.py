@@ -555,6 +555,36 @@ def _(s: Scene) -> None:
     s.make(link())
     s.engine.links["from-primary"].mode = v1.LINK_MODE_BIDIRECTIONAL
     s.show("plan")
+    s.engine.links["from-primary"].paused = True
+    stopped = v1.MirrorTopic(state=v1.MIRROR_TOPIC_STATE_STOPPED, stop=v1.MIRROR_TOPIC_STOP_FAILOVER)
+    stopped.link, stopped.name = "from-primary", "orders"
+    s.engine.topics["orders"] = stopped
+    s.show("plan")
+    s.write(link('mode = "BIDIRECTIONAL"\n  paused = true'))
+    s.show("apply")
+    s.terraform.run("taint", "clusterlink_link.x")
+    s.show("plan")
+
+
+@scene("A link that gets another cluster id too early")
+def _(s: Scene) -> None:
+    s.make(link())
+    text = 'The mirror topic "orders" still has its source on the remote cluster.'
+    refusal = Fault(grpc.StatusCode.FAILED_PRECONDITION, reason="LINK_FOLLOWS_CLUSTER", message=text)
+    s.engine.inject("UpdateLink(validate_only)", refusal)
+    s.write(link(remote='cluster_id = "another"'))
+    s.show("plan")
+
+
+@scene("Plans that delete a topic, or replace its link")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    deleting = link('on_destroy = "FAILOVER"')
+    s.make(deleting + mirror('on_destroy = "DELETE_TOPIC"', link_name="clusterlink_link.x.name"))
+    s.show("plan", "-replace=clusterlink_link.x")
+    s.engine.topics["new"] = v1.MirrorTopic(name="new", link="from-primary", state=v1.MIRROR_TOPIC_STATE_CREATING)
+    s.write("")
+    s.show("plan")
 
 
 @scene("A mirror topic that was reversed or restored")
@@ -572,7 +602,6 @@ def _(s: Scene) -> None:
     s.show("apply")
     topic.state, topic.stop = v1.MIRROR_TOPIC_STATE_ACTIVE, v1.MIRROR_TOPIC_STOP_UNSPECIFIED
     s.show("plan")
-    s.show("apply")
     s.write(config + mirror('on_destroy = "DELETE_TOPIC"', link_name=name))
     s.show("plan")
     s.terraform.apply()
@@ -638,7 +667,23 @@ def _(s: Scene) -> None:
     s.write(both_ways + route('active = "LOCAL"').replace("9192", "9292"))
     s.show("plan")
     s.write(route())
+    s.show("plan")
+    del routes.routes["apps"].gateways[:]
     s.show("apply")
+
+
+@scene("A mirror topic that the gateways of a route use")
+def _(s: Scene) -> None:
+    routes = FakeRoutes(s.engine)
+    s.engine.create_source_topic("orders")
+    rest = link('mode = "BIDIRECTIONAL"') + route()
+    s.make(rest + mirror(link_name="clusterlink_link.x.name"))
+    routes.routes["apps"].gateways.add(name="gateway-1")
+    text = 'Clients of the route "apps" use "orders".'
+    refusal = Fault(grpc.StatusCode.FAILED_PRECONDITION, reason="ROUTE_HAS_CLIENTS", message=text)
+    s.engine.always["ChangeMirrorTopics(validate_only)"] = refusal
+    s.write(rest)
+    s.show("plan")
 
 
 @scene("A switchover that does not end well")

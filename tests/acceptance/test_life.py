@@ -408,12 +408,14 @@ def test_other_bootstrap_servers_in_place(applied: Terraform, engine: Engine) ->
     applied.step(changed + mirror(), {LINK: "update"})
 
 
-def test_another_cluster_id_would_replace_the_link_and_must_be_true(applied: Terraform, engine: Engine) -> None:
-    changed = link(engine).replace('"]', '"], cluster_id = "another"')
-    applied.write(changed + mirror())
-    planned = applied.plan()
-    assert "Replaced link has live mirror topics" in [one["summary"] for one in planned.diagnostics("warning")]
-    assert planned.error("Wrong remote cluster", "another")["address"] == LINK
+def test_another_cluster_id_is_refused_while_a_mirror_topic_is_live(applied: Terraform, engine: Engine) -> None:
+    before = applied.state[LINK]
+    applied.write(link(engine).replace('"]', '"], cluster_id = "another"') + mirror())
+    refused = applied.apply(check=False)
+    assert refused.actions == {LINK: "update"}
+    assert "Link cannot get another cluster yet" in [one["summary"] for one in refused.diagnostics("warning")]
+    assert refused.error("LINK_FOLLOWS_CLUSTER")["address"] == LINK
+    assert applied.state[LINK]["remote_cluster"] == before["remote_cluster"]
 
 
 def test_a_source_topic_can_be_paused_from_the_start(

@@ -115,13 +115,16 @@ LINK_REPLACEMENTS: Values = {
     "mode": "DESTINATION",  # From BIDIRECTIONAL. The other way is a change in place.
     "topic_prefix": "p.",
     "mirror_start_offset": "latest",
-    "remote_cluster.cluster_id": "another",
 }
+# It needs a cluster that was built again; see test_recovery.py.
+LINK_ELSEWHERE = {"remote_cluster.cluster_id"}
 MIRROR_REPLACEMENTS = ("link", "source_topic", "name")
 # Only an operator can change it, on the cluster; see `test_replicas_are_moved_by_an_operator`.
 MIRROR_ELSEWHERE = {"replication_factor"}
 # They act only during a promote; see test_cutover.py.
 MIRROR_ELSEWHERE |= {"promote.quiet_for", "promote.block_producers", "promote.ignore_groups"}
+# Only a create uses it; see test_recovery.py.
+MIRROR_ELSEWHERE |= {"initial_direction"}
 ROUTE_UPDATES: Values = {
     "topics": ["orders"],
     "max_pause": "9s",
@@ -148,10 +151,9 @@ def test_tables_contain_every_attribute() -> None:
     link, mirror = dict(_leaves(link_schema.SCHEMA.attributes)), dict(_leaves(mirror_topic_schema.SCHEMA.attributes))
     updates = {*LINK_UPDATES, *LINK_UPDATES_APART, *SECURITY_UPDATES, *OAUTH_UPDATES, *SECURITY_UPDATES_APART}
     updates |= set(ACCESS_UPDATES)
-    assert updates | set(LINK_REPLACEMENTS) == set(link)
+    assert updates | set(LINK_REPLACEMENTS) | LINK_ELSEWHERE == set(link)
     assert set(MIRROR_UPDATES) | set(MIRROR_REPLACEMENTS) | MIRROR_ELSEWHERE == set(mirror)
-    # Plan detects another cluster, but may not know its id yet.
-    replacing = {path for path, attribute in link.items() if attribute.replace} | {"remote_cluster.cluster_id", "mode"}
+    replacing = {path for path, attribute in link.items() if attribute.replace} | {"mode"}
     assert set(LINK_REPLACEMENTS) == replacing
     assert set(MIRROR_REPLACEMENTS) == {path for path, attribute in mirror.items() if attribute.replace}
     route = dict(_leaves(route_schema.SCHEMA.attributes))
@@ -292,7 +294,7 @@ def test_a_mirror_topic_in_place_and_back_imported_and_written(
     terraform.run("state", "rm", ORDERS)
     terraform.run("import", "-input=false", ORDERS, "x/orders")
     imported = terraform.state[ORDERS]
-    assert {name for name in full if full[name] != imported[name]} == NOT_IMPORTED
+    assert {name for name in full if full[name] != imported[name]} == NOT_IMPORTED | {"deleted_on_destroy"}
     _expect_generated(terraform, tmp_path, {LINK: "x", ORDERS: "x/orders"})
 
     _write(terraform, link, _mirror())
@@ -321,10 +323,6 @@ def test_changes_that_replace_a_link(terraform: Terraform, engine: Engine, clien
     terraform.apply()
     before = terraform.state[LINK]["link_id"]
     _write(terraform, _put(base, path, LINK_REPLACEMENTS[path]))
-    if path == "remote_cluster.cluster_id":
-        # Only a new link is checked like this. Its cluster does not exist, so the old link must stay.
-        assert terraform.plan().error("Wrong remote cluster")["address"] == LINK
-        return
     assert terraform.replace_paths(LINK) == [path.split(".")]
     assert terraform.apply().actions == {LINK: "replace"}
     terraform.expect_no_changes()

@@ -116,10 +116,12 @@ def test_life_of_a_route(drill, tmp_path, resident, binary):
     terraform.step(_config(drill), {})
     expect("LOCAL", 4)
     terraform.write(remote)
-    assert terraform.plan().actions == {APPS: "update"}
+    terraform.plan().error("Apply would undo a change from outside", 'active = "LOCAL"')
+    terraform.step(local, {APPS: "update"})
+    expect("LOCAL", 4)
     drill.finish("local")
 
-    terraform.apply("-destroy", check=False).error("ROUTE_HAS_GATEWAYS")
+    terraform.apply("-destroy", check=False).error("Route has gateways")
     applications.kill()
     gateway.leave()
     terraform.destroy()
@@ -174,22 +176,43 @@ def test_the_example_with_its_link_and_mirror_topics(unlinked, tmp_path, residen
 
     # The command moves the clients back, which is drift of the route alone.
     drill.command("remote")
-    drift = terraform.plan()
-    assert drift.actions == {APPS: "update"}
-    assert "Apply undoes a switchover" in _titles(drift)
+    assert terraform.plan().error("Apply would undo a change from outside", 'active = "REMOTE"')["address"] == APPS
     set_values(accept_risks=True)
     expect_at("REMOTE", "REMOTE_TO_LOCAL")
     _expect_found(terraform, tmp_path)
 
     refused = terraform.apply("-destroy", check=False)
-    assert "Route has gateways" in _titles(refused)
-    refused.error("ROUTE_HAS_GATEWAYS")
+    assert "Route has gateways" in {error["summary"] for error in refused.diagnostics()}
     assert terraform.state.keys() == created.actions.keys()
+    terraform.plan(f"-replace={mirror}").error("Mirror topic is in use by a route")
+    cutover.wait_for_state(drill.engine, [topic], "ACTIVE")
     del producer
     gateway.leave()
     terraform.destroy()
     for cluster in drill.clusters.values():
         topics.delete(cluster.bootstrap_servers, topic)
+
+
+def test_a_refused_destroy_of_imported_objects_changes_nothing(drill, tmp_path, resident, binary):
+    """Generated configuration has no references, so nothing makes Terraform destroy the route first."""
+    terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", drill.engine.endpoint, resident.reattach, binary)
+    client = EngineClient(drill.engine.endpoint)
+    names = [topic.name for topic in client.list_mirror_topics()]
+    mirror = "clusterlink_mirror_topic.one"
+    ids = {"clusterlink_link.one": LINK, mirror: f"{LINK}/{names[0]}"}
+    terraform.write(
+        _config(drill) + "".join(f'import {{\n  to = {to}\n  id = "{id_}"\n}}\n' for to, id_ in ids.items())
+    )
+    terraform.run("plan", "-input=false", "-generate-config-out=generated.tf")
+    terraform.apply()
+    gateway = _Gateway(ROUTE, "gateway", drill.bootstrap, drill.engine, drill.directory)
+    drill.gateways.append(gateway)
+    gateway.start()
+    refused = terraform.apply("-destroy", check=False)
+    assert {error["address"] for error in refused.diagnostics()} == {APPS, *ids}
+    assert refused.error("Mirror topic is in use by a route")["address"] == mirror
+    assert [topic.name for topic in client.list_mirror_topics()] == names
+    gateway.leave()
 
 
 def _expect_found(terraform, tmp_path):

@@ -83,7 +83,7 @@ def test_a_failed_mirror_topic_is_rebuilt_in_place(
     planned = applied.plan()
     assert (planned.code, planned.actions) == (2, {ORDERS: "update"})
     (warning,) = planned.diagnostics("warning")
-    assert warning["summary"] == "Mirror topic will be rebuilt"
+    assert warning["summary"] == "Mirror topic from-primary/orders will be rebuilt"
     assert "FOREIGN_WRITE" in warning["detail"]
     applied.step(link(engine, SOON) + mirror(REBUILD), {ORDERS: "update"})
     assert _id(client, "orders") != before

@@ -369,7 +369,7 @@ class FakeEngine:
         topic.CopyFrom(wanted)
         topic.name, topic.partition_count, topic.source_topic_id = name, partitions, "source-" + wanted.source_topic
         topic.topic_id = uuid.uuid4().hex
-        topic.direction = v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL
+        topic.direction = request.direction or v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL
         topic.replication_factor = topic.replication_factor or 1
         topic.state = v1.MIRROR_TOPIC_STATE_PAUSED if wanted.paused else v1.MIRROR_TOPIC_STATE_ACTIVE
         if not request.validate_only:
@@ -642,6 +642,11 @@ class FakeEngine:
             is_reversed = topic.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
             topic.direction = (
                 v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL if is_reversed else v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+            )
+            # A reverse keeps both topics, and a restore re-creates the former source.
+            topic.source_topic_id, topic.topic_id = (
+                topic.topic_id,
+                topic.source_topic_id if topic.stop else uuid.uuid4().hex,
             )
             topic.stop = v1.MIRROR_TOPIC_STOP_UNSPECIFIED
 

@@ -17,6 +17,7 @@ provider "clusterlink" {
 
 resource "clusterlink_link" "primary" {
   name = "from-primary"
+  mode = "BIDIRECTIONAL" # allows a failback after a failover
 
   remote_cluster = {
     bootstrap_servers = var.source_bootstrap_servers

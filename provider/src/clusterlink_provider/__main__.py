@@ -27,10 +27,11 @@ def main() -> None:
 
     try:
         from clusterlink_provider.framework.server import Service
+        from clusterlink_provider.plugin.parent import is_destroying
         from clusterlink_provider.plugin.process import serve
         from clusterlink_provider.resources.provider import ClusterlinkProvider
 
-        serve(Service(ClusterlinkProvider()).handler())
+        serve(Service(ClusterlinkProvider(), is_destroying).handler())
     except Exception as error:
         # If a plugin does not start, Terraform shows only the first line of its standard output.
         line = f"the clusterlink provider cannot start ({type(error).__name__}: {error}); run: {_COMMAND} doctor\n"

@@ -228,7 +228,9 @@ class EngineClient:
         self, topic: v1.MirrorTopic, *, token: str, seconds: float, validate_only: bool = False
     ) -> v1.MirrorTopic:
         """Create a mirror topic. The token makes it safe to repeat the call."""
-        request = v1.CreateMirrorTopicRequest(mirror_topic=topic, client_token=token, validate_only=validate_only)
+        request = v1.CreateMirrorTopicRequest(
+            mirror_topic=topic, client_token=token, validate_only=validate_only, direction=topic.direction
+        )
         action = f"create the mirror topic of {topic.source_topic} on the link {topic.link}"
         # A check during plan must be quick, so it is not retried.
         return self._call_for_topic(self._topics.CreateMirrorTopic, request, seconds, action, retry=not validate_only)
@@ -359,10 +361,10 @@ class EngineClient:
         response = self._call_routes(self._routes.ListRoutes, v1.ListRoutesRequest(), READ_SECONDS, action)
         return sorted((self._require_route(one, "", action) for one in response.routes), key=lambda one: one.name)
 
-    def route_names_of(self, link: str) -> list[str]:
-        """Return the sorted names of the routes of a link. An engine that is too old for routes has none."""
+    def routes_if_any(self) -> Sequence[v1.Route]:
+        """Return all routes, sorted by name. An engine that is too old for routes has none."""
         try:
-            return [route.name for route in self.list_routes() if route.link == link]
+            return self.list_routes()
         except EngineError as error:
             if error.code is grpc.StatusCode.UNIMPLEMENTED:
                 return []

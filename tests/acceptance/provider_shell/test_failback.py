@@ -75,19 +75,16 @@ def applied(terraform: Terraform, fake_engine: FakeEngine) -> Terraform:
 
 
 def refuses_to_stop(terraform: Terraform, engine: FakeEngine) -> None:
-    """Check that plan warns, that apply fails with the same message, and that the engine gets no request."""
+    """Check that plan and apply fail with the line to write, and that the engine gets no request."""
     calls = engine.calls.count("FailoverMirrorTopic")
     planned = terraform.plan()
-    assert (planned.code, planned.actions) == (2, {ORDERS: "update"})
-    (warning,) = planned.diagnostics("warning")
-    assert warning["summary"] == "Mirror topic was reversed"
-    assert 'Set status = "ACTIVE"' in warning["detail"]
-    assert blamed(warning).startswith("status")
+    assert planned.code == 1
+    error = planned.error("Mirror topic was reversed", '\n    status = "ACTIVE"\n')
+    assert blamed(error).startswith("status")
     refused = terraform.apply(check=False)
     assert refused.code == 1
-    assert refused.error("Mirror topic was reversed")["detail"] == warning["detail"]
+    assert refused.error("Mirror topic was reversed")["detail"] == error["detail"]
     assert engine.calls.count("FailoverMirrorTopic") == calls
-    assert terraform.state[ORDERS]["status"] == "ACTIVE"
 
 
 def warning_of(run: Run) -> str:
@@ -103,11 +100,12 @@ def test_old_status_does_not_stop_a_restored_mirror_topic(
     refuses_to_stop(applied, fake_engine)
     # Neither a refused apply nor a plan may count as a new request.
     applied.run("apply", "-refresh-only", "-auto-approve")
-    assert applied.state[ORDERS]["direction"] == "LOCAL_TO_REMOTE"
+    assert (applied.state[ORDERS]["status"], applied.state[ORDERS]["direction"]) == ("ACTIVE", "LOCAL_TO_REMOTE")
     refuses_to_stop(applied, fake_engine)
     operator.reverse()
     refuses_to_stop(applied, fake_engine)
-    assert applied.state[ORDERS]["direction"] == "REMOTE_TO_LOCAL"
+    applied.refresh()
+    assert (applied.state[ORDERS]["status"], applied.state[ORDERS]["direction"]) == ("ACTIVE", "REMOTE_TO_LOCAL")
 
     applied.write(config())
     planned = applied.plan()
@@ -139,6 +137,21 @@ def test_status_that_matches_an_operators_stop_is_not_a_new_request(
     applied.step(config("FAILED_OVER"), {})
     operator.restore()
     refuses_to_stop(applied, fake_engine)
+
+
+@pytest.mark.parametrize("is_back", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_status_that_was_never_applied_does_not_stop_a_restored_mirror_topic(
+    applied: Terraform, fake_engine: FakeEngine, operator: Operator, is_back: bool
+) -> None:
+    applied.write(config("FAILED_OVER"))
+    applied.run("plan", "-out=early.tfplan", "-input=false")
+    operator.fail_over()
+    operator.restore()
+    if is_back:
+        operator.reverse()
+    refuses_to_stop(applied, fake_engine)
+    applied.run("apply", "-json", "early.tfplan", check=False).error("Mirror topic was reversed")
+    assert fake_engine.calls.count("FailoverMirrorTopic") == 1
 
 
 def test_a_cancelled_promote_is_asked_for_again(applied: Terraform, fake_engine: FakeEngine) -> None:
@@ -217,7 +230,7 @@ def test_destroying_a_reversed_mirror_topic_with_its_topic_names_the_one_on_the_
     planned = applied.plan("-destroy")
     (warning,) = [item for item in planned.diagnostics("warning") if item["address"] == ORDERS]
     assert warning["summary"] == "Topic on the remote cluster will be deleted"
-    assert "the topic orders on the remote cluster of the link a" in warning["detail"]
+    assert "the topic orders on the remote cluster (id remote-cluster)" in warning["detail"]
     applied.destroy()
     assert fake_engine.disposals == {"orders": v1.TOPIC_DISPOSAL_DELETE_TOPIC}
 

@@ -5,6 +5,7 @@ Each action is run, interrupted in each way, repeated, and loses its engine. The
 """
 
 import json
+import re
 import threading
 import time
 from collections.abc import Iterator
@@ -380,6 +381,21 @@ def test_a_promote_that_waits_gets_new_options_and_its_block_can_be_lifted(clien
         progress, errors = client.invoke("unblock_producers")
         assert (progress.splitlines()[-1], errors) == (f"{count} of {count} mirror topics unblocked.", "")
     assert not any(topic.producers_blocked for topic in engine.topics.values())
+
+
+@pytest.mark.parametrize(("action", "config"), [("promote", {}), ("failover", {}), REVERSE])
+def test_the_result_names_sealed_partitions(
+    client: Client, engine: FakeEngine, action: str, config: dict[str, Any]
+) -> None:
+    engine.topics["orders"].sealed_partitions.extend([0, 2])
+    progress, errors = client.invoke(action, **config)
+    (line,) = [line for line in progress.splitlines() if "seal" in line]
+    assert (line.rpartition(": ")[2], errors) == ("orders 0, 2.", "")
+
+
+def test_the_plan_of_a_restore_names_the_deleted_topics_and_their_cluster(client: Client, engine: FakeEngine) -> None:
+    _fail_over(engine)
+    assert re.search(r"Deleted on the remote cluster.*: orders, trades\.", client.plan(RESTORE[0], **RESTORE[1]))
 
 
 def test_a_failover_does_not_count_as_a_promote(client: Client, engine: FakeEngine) -> None:

@@ -131,6 +131,28 @@ def test_a_switchover_that_ends_after_its_apply_is_not_taken_for_drift(work: _Wo
     assert work.plan(active="REMOTE") == ("update", [_MOVES])
 
 
+def test_a_switchover_from_outside_is_only_undone_after_the_configuration_has_had_it(work: _Workspace) -> None:
+    work.routes.routes["apps"].active = v1.ROUTE_SIDE_LOCAL
+    refusal = ("error", ["Apply would undo a change from outside"])
+    assert work.plan(active="REMOTE") == refusal
+    work.stored = work.core.refresh(work.stored)[0]
+    assert work.plan(active="REMOTE") == refusal
+    assert work.plan() == ("no-op", [])
+    assert work.plan(active="LOCAL") == ("update", ["Apply records a change from outside"])
+    assert work.apply(active="LOCAL") == []
+    assert "Switchover" not in work.engine.calls
+    assert work.plan(active="LOCAL") == ("no-op", [])
+    assert work.plan(active="REMOTE") == ("update", [_MOVES])
+
+
+def test_topics_of_a_route_are_only_repaired_without_gateways(work: _Workspace) -> None:
+    work.routes.routes["apps"].topics.append("orders")
+    assert work.plan() == ("update", [])
+    work.routes.routes["apps"].gateways.add(name="gateway-1")
+    assert work.plan() == ("error", ["Apply would undo a change from outside"])
+    assert _titles(work.core.plan(work.stored, None).diagnostics) == ["Route has gateways"]
+
+
 def test_a_saved_plan_moves_no_client_that_it_has_not_announced(work: _Workspace) -> None:
     config = work.config(active="REMOTE", max_pause="9s")
     plan = work.core.plan(work.stored, config)

@@ -23,9 +23,11 @@ mock_resource "clusterlink_link" {
 mock_resource "clusterlink_mirror_topic" {
   defaults = {
     config             = null
+    deleted_on_destroy = "mock-deleted-on-destroy"
     direction          = "REMOTE_TO_LOCAL"
     error              = null
     id                 = "mock-id"
+    initial_direction  = "REMOTE_TO_LOCAL"
     name               = "mock-name"
     observed_status    = "ACTIVE"
     on_destroy         = "KEEP_TOPIC"

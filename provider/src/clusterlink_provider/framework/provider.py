@@ -49,12 +49,15 @@ class PlanContext(Context[S]):
     (`is_applied`). Do not report an error then if the create reports it too: it would end the apply
     before Terraform restores an object that `create_before_destroy` has set aside, and the next
     apply would destroy that object.
+
+    `is_destroying` says that the command is known to be a destroy, and no plan of a configuration.
     """
 
     prior: Object | None = None
     config: Object = field(default_factory=dict)
     planned: Object | None = None
     is_applied: bool = False
+    is_destroying: bool = False
     replace: set[Path] = field(default_factory=set)
     private: dict[str, Any] = field(default_factory=dict)
 

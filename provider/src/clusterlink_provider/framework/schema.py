@@ -57,6 +57,7 @@ class Attribute:
             the defaults of its attributes. With the default null, Terraform omits the attribute in
             generated configuration, where it otherwise writes `name = null`.
         replace: Whether a change replaces the resource.
+        create_only: Whether only a create uses the value, so that a change of it is not planned. It needs a default.
         keep_prior: Whether a computed value stays the same in an update.
         write_only: Whether the value is never part of a plan or a state (protocol 6.8).
         validators: Checks of a known value.
@@ -72,6 +73,7 @@ class Attribute:
     sensitive: bool = False
     default: Any = NO_DEFAULT
     replace: bool = False
+    create_only: bool = False
     keep_prior: bool = False
     write_only: bool = False
     validators: tuple[Validator, ...] = ()

@@ -92,6 +92,12 @@ def failback(link: v1.Link | None, renamed: list[str]) -> str:
     return f'A failback needs mode = "BIDIRECTIONAL" on the link {link.name}, which you can also set afterwards.'
 
 
+def seals(topics: Iterable[v1.MirrorTopic]) -> str:
+    """Return which partitions got a seal when their mirroring stopped."""
+    named = "; ".join(f"{topic.name} {', '.join(map(str, topic.sealed_partitions))}" for topic in topics)
+    return f"Partitions with a seal, which end one marker after the last record of their source: {named}."
+
+
 def report_warnings(diagnostics: Diagnostics, topics: Iterable[v1.MirrorTopic]) -> None:
     """Show the engine's warnings of mirror topics that an operation has just stopped or reversed."""
     names: dict[tuple[str, str], list[str]] = {}

@@ -14,7 +14,7 @@ _LOOK_SECONDS: Final = 0.5
 # The mirror topic is being created or deleted. After that, it can be failed over or no longer exists.
 _NOT_READY: Final = "MIRROR_TOPIC_NOT_READY"
 # States in which nothing was copied yet.
-_EMPTY: Final = (v1.MIRROR_TOPIC_STATE_CREATING, v1.MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE)
+EMPTY: Final = (v1.MIRROR_TOPIC_STATE_CREATING, v1.MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE)
 
 
 def wait_until_stopped(session: Session, topic: v1.MirrorTopic, deadline: float) -> v1.MirrorTopic:
@@ -77,7 +77,7 @@ def _begin(session: Session, topic: v1.MirrorTopic, deadline: float) -> None:
             if error.reason != _NOT_READY or is_over:
                 raise
             found = session.client.get_mirror_topic(topic.name, topic.link)
-            if found is not None and found.state in _EMPTY and found.state_detail:
+            if found is not None and found.state in EMPTY and found.state_detail:
                 # If it has become ACTIVE just now, KEEP_TOPIC leaves the topic as it is.
                 session.client.delete_mirror_topic(
                     topic.name, topic.link, v1.TOPIC_DISPOSAL_KEEP_TOPIC, seconds=seconds

@@ -8,13 +8,15 @@ lists become outdated during apply. Use them only to refresh a state or to check
 import threading
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
+from enum import Enum
 from typing import Generic, TypeVar
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineClient
+from clusterlink_provider.engine_client import EngineClient, try_read
 from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError
-from clusterlink_provider.framework.provider import Context
+from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.framework.provider import Context, PlanContext
 
 T = TypeVar("T")
 
@@ -46,18 +48,53 @@ class _SharedFetch(Generic[T]):
             return self._values[0]
 
 
+class Planned(Enum):
+    """What the plan does with an object in the state.
+
+    Terraform forces a replacement for `-replace`, `replace_triggered_by` and a tainted object. The provider only sees
+    that a create of the same name follows. A tainted object has no plan before that.
+    """
+
+    NO_CHANGE = 1
+    UPDATE = 2
+    REPLACEMENT = 3
+    FORCED_REPLACEMENT = 4
+
+
 class NamesInState:
-    """The names of all objects of one type that Terraform's state contains."""
+    """The objects of one type that Terraform's state contains, and what the plan does with them."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._names: set[str] = set()
+        self._names: dict[str, Object] = {}
+        self._plans: dict[str, Planned] = {}
 
-    def add(self, name: object) -> None:
-        """Add the name of an object in the state."""
-        if isinstance(name, str):
+    def add(self, state: Object) -> None:
+        """Add an object in the state."""
+        if isinstance(name := state.get("name"), str):
             with self._lock:
-                self._names.add(name)
+                self._names[name] = state
+
+    def state_of(self, name: str) -> Object | None:
+        """Return the stored state of an object, or None if the state did not contain it."""
+        with self._lock:
+            return self._names.get(name)
+
+    def record_change(self, context: "PlanContext[Session]") -> None:
+        """Record what a plan does with an object that stays in the configuration."""
+        if context.prior is not None and context.planned is not None:
+            change = Planned.NO_CHANGE if context.planned == context.prior else Planned.UPDATE
+            self.record_plan(context.prior["name"], Planned.REPLACEMENT if context.replace else change)
+
+    def record_plan(self, name: str, plan: Planned) -> None:
+        """Record what the plan does with an object."""
+        with self._lock:
+            self._plans[name] = plan
+
+    def planned(self, name: str) -> Planned | None:
+        """Return what the plan does with an object, or None if it was not planned yet."""
+        with self._lock:
+            return self._plans.get(name)
 
     def contains(self, name: str) -> bool:
         """Return whether the state contained an object of this name.
@@ -230,6 +267,7 @@ class Session:
         self._mirror_topics: _SharedFetch[dict[tuple[str, str], v1.MirrorTopic]] = _SharedFetch(
             lambda: {(topic.link, topic.name): topic for topic in client.list_mirror_topics()}
         )
+        self._routes = _SharedFetch(client.routes_if_any)
 
     def read_link(self, name: str) -> v1.Link | None:
         """Return a link from the list that this session has read, or None if it does not exist.
@@ -254,6 +292,17 @@ class Session:
         return sorted(
             (topic for topic in self._mirror_topics.get().values() if topic.link == link), key=lambda topic: topic.name
         )
+
+    def routes_of(self, link: str) -> list[v1.Route]:
+        """Return the routes of a link from the list that this session has read, sorted by name."""
+        return [route for route in self._routes.get() if route.link == link]
+
+    def cluster(self, link: str, *, is_remote: bool) -> str:
+        """Return one cluster of a link for a message, with its id if that is known."""
+        found = try_read(lambda: self.links.get(link)) if is_remote else None
+        remote_id = "" if found is None else found.remote_cluster.cluster_id
+        side, cluster_id = ("remote", remote_id) if is_remote else ("local", self.engine.local_cluster_id)
+        return f"the {side} cluster (id {cluster_id})" if cluster_id else f"the {side} cluster"
 
 
 def require(context: Context[Session]) -> Session:

@@ -33,11 +33,13 @@ class Core(Generic[S]):
     """The provider and its session. Calls use it from many threads, so a lock guards the session.
 
     Attributes:
+        is_destroying: Returns whether Terraform's command is known to be a destroy.
         is_stopping: Whether the user has interrupted Terraform since the session began.
     """
 
-    def __init__(self, provider: Provider[S]) -> None:
+    def __init__(self, provider: Provider[S], is_destroying: Callable[[], bool]) -> None:
         self.provider = provider
+        self.is_destroying = is_destroying
         self.is_stopping = False
         self._session: S | None = None
         self._lock = threading.Lock()

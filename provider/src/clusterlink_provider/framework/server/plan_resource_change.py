@@ -23,12 +23,16 @@ def plan(core: Core[Any], request: pb.PlanResourceChange.Request) -> pb.PlanReso
         prior=prior,
         config=config or {},
         is_applied=bool(earlier),
+        is_destroying=core.is_destroying(),
         private=convert.private_from_pb(earlier if earlier and prior is None else request.prior_private),
     )
     if proposed is not None:
         planned = planning.plan(schema, prior, proposed, config or {})
         context.planned, context.replace = planned.state, set(planned.replace)
     run_and_report(context.diagnostics, lambda: resource.plan(context))
+    if context.is_destroying and proposed is not None:
+        # Terraform plans the configuration only to refresh the state, and makes none of these changes.
+        context.diagnostics.items.clear()
     is_kept = request.HasField("prior_identity") and not context.replace
     return pb.PlanResourceChange.Response(
         planned_state=convert.state_to_pb(schema, context.planned),

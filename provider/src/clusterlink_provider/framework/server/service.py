@@ -57,8 +57,8 @@ _STREAMS: Final[Mapping[str, tuple[Callable[..., Any], Callable[..., Any]]]] = {
 class Service:
     """The gRPC service of a provider."""
 
-    def __init__(self, provider: Provider[Any]) -> None:
-        self._core: Core[Any] = Core(provider)
+    def __init__(self, provider: Provider[Any], is_destroying: Callable[[], bool] = lambda: False) -> None:
+        self._core: Core[Any] = Core(provider, is_destroying)
 
     def handler(self) -> "grpc.GenericRpcHandler[Any, Any]":
         """Return the handler for a gRPC server."""

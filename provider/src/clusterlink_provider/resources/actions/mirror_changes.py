@@ -217,6 +217,7 @@ class _Operation:
         self._failed: dict[str, str] = {}
         self._done = 0
         self._with_warnings: list[v1.MirrorTopic] = []
+        self._sealed: list[v1.MirrorTopic] = []
         self._diagnostics = context.diagnostics
 
     def run(self) -> Iterator[str]:
@@ -247,6 +248,8 @@ class _Operation:
             if self._open:
                 yield from run.progress(self._text())
                 run.pause()
+        if self._sealed:
+            yield cutover_texts.seals(self._sealed)
         if self._failed:
             raise DiagnosticError.of(
                 f"{action.noun} failed",
@@ -301,6 +304,8 @@ class _Operation:
             self._lost[topic.name] = topic.missing_at_failover
         if topic.warnings and self._action.shows_warnings:
             self._with_warnings.append(topic)
+        if topic.sealed_partitions and self._action.shows_warnings:
+            self._sealed.append(topic)
 
     def _fail(self, name: str, why: str) -> None:
         del self._open[name]

@@ -134,9 +134,11 @@ class TruncateAndRestoreAction(MirrorTopicAction):
             texts.append(f"The number of lost records is unknown for {counted(unknown, 'partition')}.")
         return " ".join(texts) or ("No records are lost." if lost else "")
 
-    def caution(self, session: Session, names: Sequence[str], config: Object) -> str:  # noqa: ARG002
-        """Return where the records are saved."""
-        return f"Such records are first saved in {config['save_to']}." if config["save_to"] else ""
+    def caution(self, session: Session, names: Sequence[str], config: Object) -> str:
+        """Return where the records are saved, and which topics are deleted."""
+        saved = f"Such records are first saved in {config['save_to']}. " if config["save_to"] else ""
+        cluster = session.cluster(config["link"], is_remote=config["direction"] == convert.REVERSED)
+        return f"{saved}Deleted on {cluster}: {', '.join(names)}."
 
 
 def _for_a_while(

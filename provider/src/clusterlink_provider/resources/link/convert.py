@@ -13,7 +13,7 @@ _STATE_PREFIX = "LINK_STATE_"
 _MODE_PREFIX = "LINK_MODE_"
 SYNCS = ("topic_config_sync", "consumer_offset_sync", "acl_sync", "auto_create_mirror_topics")
 _ACL_FILTER = tuple(field.name for field in v1.AclFilter.DESCRIPTOR.fields)
-_REMOTE = ("bootstrap_servers", "security_protocol", "sasl", "tls", "proxy")
+_REMOTE = ("bootstrap_servers", "cluster_id", "security_protocol", "sasl", "tls", "proxy")
 _SECRETS = frozenset(
     attribute for name in ("password", "client_secret", "key_pem", "keytab") for attribute in secret_attributes(name)
 )

@@ -1,6 +1,7 @@
 """What the plan says if a link is destroyed or replaced.
 
 A refusal is only a warning, because the plan of a link cannot see which mirror topics and routes the same run destroys.
+A route with gateways is an error, because no run can destroy it.
 """
 
 from collections.abc import Sequence
@@ -9,8 +10,9 @@ from clusterlink_proto import v1
 from clusterlink_provider.engine_client import try_read
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources.mirror_topic.convert import is_incomplete
-from clusterlink_provider.resources.mirror_topic.destroy_plan import BLOCK_ADVICE
+from clusterlink_provider.resources import failover, recovery
+from clusterlink_provider.resources.mirror_topic import convert
+from clusterlink_provider.resources.mirror_topic.destroy_plan import BLOCK_ADVICE, mirror_of
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import counted, some_of
 
@@ -19,7 +21,10 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
     """Warn of what happens to the mirror topics of a link, and of its routes."""
     # Destroy follows the applied value, not the current configuration.
     name, disposal = prior["name"], prior.get("on_destroy") or "REFUSE"
-    if routes := try_read(lambda: session.client.route_names_of(name)):  # Apply reports an error of the engine.
+    found = try_read(lambda: session.routes_of(name)) or []  # Apply reports an error of the engine.
+    for route in found:
+        recovery.refuse_destroy_of_route(context, route)
+    if routes := [route.name for route in found if not route.gateways]:
         context.diagnostics.warning(
             "Link has routes",
             f"The link {name} has routes ({some_of(routes)}), so apply will fail to delete it, unless it destroys them first. "
@@ -40,9 +45,14 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
             'over: they become normal topics with the records that they have then (on_destroy = "FAILOVER"). Terraform cannot '
             "undo this.",
         )
+        if empty := [mirror_of(session, convert.from_message(one, {})) for one in live if one.state in failover.EMPTY]:
+            context.diagnostics.warning(
+                "Empty topics may be deleted",
+                f"Nothing was copied to {', '.join(empty)} yet. If that cannot begin, destroy deletes such a topic.",
+            )
         return
     if automatic and disposal == "DETACH":
-        _warn_of_detach(context, name, automatic)
+        _warn_of_detach(context, session, name, automatic)
     elif automatic:
         context.diagnostics.warning(
             "Link with automatic mirror topics cannot be deleted",
@@ -54,10 +64,14 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
         _warn_of_others(context, name, len(live) - len(automatic), disposal)
 
 
-def _warn_of_detach(context: PlanContext[Session], link: str, topics: Sequence[v1.MirrorTopic]) -> None:
-    unfinished = [topic.name for topic in topics if is_incomplete(topic)]
+def _warn_of_detach(
+    context: PlanContext[Session], session: Session, link: str, topics: Sequence[v1.MirrorTopic]
+) -> None:
+    unfinished = [
+        mirror_of(session, convert.from_message(topic, {})) for topic in topics if convert.is_incomplete(topic)
+    ]
     deleted = (
-        f" Topics whose first copy is incomplete are deleted instead: {some_of(unfinished)}." if unfinished else ""
+        f" Topics whose first copy is incomplete are deleted instead: {', '.join(unfinished)}." if unfinished else ""
     )
     context.diagnostics.warning(
         "Automatic mirror topics will be detached",
@@ -79,8 +93,8 @@ def _warn_of_others(context: PlanContext[Session], link: str, count: int, dispos
         context.diagnostics.warning(
             "Replaced link has live mirror topics",
             f"{live}, and the engine refuses to delete a link while it has any. Mirror topics of this configuration that refer "
-            "to the link are replaced with it if its name changes, or its prefix if they have no `name`. For all others, set "
-            "`replace_triggered_by` in their lifecycle block, or remove them first.",
+            "to the link are replaced with it if its name changes, or its prefix if they have no `name`. For all others, put "
+            "the `link_id` of the link into `replace_triggered_by` in their lifecycle block, or remove them first.",
             min(context.replace, key=str, default=()),
         )
 

@@ -11,7 +11,7 @@ from clusterlink_provider.framework.cty import Unknown, Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources.link import convert, destroy_plan, preflight, security_rules
+from clusterlink_provider.resources.link import convert, destroy_plan, preflight, recovery_plan, security_rules
 from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
 from clusterlink_provider.resources.session import Session
 
@@ -22,14 +22,16 @@ REPLACES = "replaces"
 
 def plan(context: PlanContext[Session]) -> None:
     """Check a planned create, update or destroy."""
-    planned, session = context.planned, context.session
+    session = context.session
+    if session and context.prior and not recovery_plan.check_drift(context, session, context.prior["name"]):
+        return
+    planned = context.planned
     if session is not None:
         warn_if_recreated(context, session.planned_links, "link")
     if planned is None:
         if session is not None and context.prior is not None:
             destroy_plan.check(context, session, context.prior)
         return
-    _plan_cluster_id(context, planned)
     _plan_mode(context, planned)
     security_rules.warn_of_unencrypted_secret(context, planned)
     is_replaced = context.prior is not None and bool(context.replace)
@@ -38,6 +40,7 @@ def plan(context: PlanContext[Session]) -> None:
         security_rules.require_secrets(context.config, fields, context.diagnostics)
     if session is None or isinstance(planned["name"], Unknown):
         return
+    session.link_names.record_change(context)
     if context.prior is not None and is_replaced:
         # Terraform plans the replacement again as a create. The other rules apply then.
         session.links.record_deletion(context.prior["name"])
@@ -50,17 +53,10 @@ def plan(context: PlanContext[Session]) -> None:
         return
     _check_intervals(context, session, planned)
     if context.prior is None:
+        recovery_plan.check_forced_replacement(context, session, planned["name"])
         _check_create(context, session, planned)
     if not context.diagnostics.has_errors:
         _validate_with_engine(context, session, planned)
-
-
-def _plan_cluster_id(context: PlanContext[Session], planned: Object) -> None:
-    """Replace the link if the cluster changes, or may change because its id is unknown until apply."""
-    path = ("remote_cluster", "cluster_id")
-    before, after = (_attribute(state, *path) for state in (context.prior, planned))
-    if isinstance(before, str) and after != before and after is not None:
-        context.replace.add(path)
 
 
 def _attribute(state: Object | None, group: str, name: str) -> Value:
@@ -160,6 +156,9 @@ def _validate_with_engine(context: PlanContext[Session], session: Session, plann
             if changes_connection:
                 preflight.check_update(context, session, message, mask)
     except EngineError as error:
+        if error.reason == preflight.FOLLOWS_CLUSTER:
+            preflight.warn_of_followed_cluster(context.diagnostics, message.name, error)
+            return
         # The replaced link still exists, so its name, prefix and place are still in use.
         replaced = prior is None and session.link_names.contains(message.name)
         if replaced and error.code is not grpc.StatusCode.INVALID_ARGUMENT and not error.is_unreachable:

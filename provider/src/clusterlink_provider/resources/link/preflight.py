@@ -27,6 +27,8 @@ _IDENTITY = "cluster id"
 # Purpose of the checks of what the local cluster allows for topics.
 _TOPIC_SETTINGS = "settings of mirror topics"
 _NOT_CHECKED = "Link not checked"
+# The engine's error code if a link cannot get another remote cluster yet.
+FOLLOWS_CLUSTER = "LINK_FOLLOWS_CLUSTER"
 
 
 def check_new_link(context: PlanContext[Session], session: Session, link: v1.Link) -> None:
@@ -64,6 +66,8 @@ def check_update(context: PlanContext[Session], session: Session, link: v1.Link,
     except EngineError as error:
         if error.reason == "WRONG_CLUSTER":
             _report_wrong_cluster(diagnostics, link.name, error.message)
+        elif error.reason == FOLLOWS_CLUSTER:
+            warn_of_followed_cluster(diagnostics, link.name, error)
         elif error.code is grpc.StatusCode.FAILED_PRECONDITION:
             diagnostics.warning(
                 "Link cannot be changed yet",
@@ -76,6 +80,16 @@ def check_update(context: PlanContext[Session], session: Session, link: v1.Link,
         return
     if not tried.validation_note:
         report_unchecked(diagnostics, link.name, "This version of the engine cannot do that during a plan.")
+
+
+def warn_of_followed_cluster(diagnostics: Diagnostics, name: str, error: EngineError) -> None:
+    """Warn that a link cannot get another cluster id. An error would also block `-replace` of the link."""
+    diagnostics.warning(
+        "Link cannot get another cluster yet",
+        f"Apply will refuse to change `cluster_id` of the link {name}: {sentence(error.message)} If the cluster was built "
+        "again, apply the failover of its mirror topics first. To mirror another cluster, replace the link with -replace.",
+        ("remote_cluster", "cluster_id"),
+    )
 
 
 def report_unchecked(diagnostics: Diagnostics, name: str, reason: str) -> None:

@@ -207,14 +207,16 @@ _TLS = {
 REMOTE_CLUSTER = {
     "bootstrap_servers": Attribute(
         description="Addresses of brokers of the remote cluster, in any order: `host:port`, or `SASL_SSL://host:port` if that "
-        "is the security protocol. A change is made in place, and the new addresses must belong to the same cluster.",
+        "is the security protocol. A change is made in place, and the new addresses must belong to the same cluster, "
+        "unless `cluster_id` changes too.",
         type=cty.set_of(cty.STRING),
         required=True,
         validators=(validators.not_empty, validators.broker_addresses),
     ),
     "cluster_id": Attribute(
         description="Id of the remote cluster. Default: the id that the cluster reports; if you set it, the engine refuses to "
-        "connect to any other cluster. A change to another id replaces the link.",
+        "connect to any other cluster. A change is made in place, and confirms that the cluster was built again; "
+        "the engine refuses it while a live mirror topic has its source there.",
         type=cty.STRING,
         optional=True,
         computed=True,

@@ -2,13 +2,14 @@
 
 import time
 import uuid
+from dataclasses import replace
 
 from clusterlink_provider.engine_client import EngineError, try_read
 from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import identities
+from clusterlink_provider.resources import drift, identities
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.failover import fail_over_link
 from clusterlink_provider.resources.link import convert, plan, security_rules, sync_rules
@@ -35,7 +36,7 @@ class LinkResource(identities.Importable):
 
     def record_existing(self, session: Session, state: Object) -> None:
         """Record that Terraform's state contains the link."""
-        session.link_names.add(state.get("name"))
+        session.link_names.add(state)
 
     def read(self, context: StateContext[Session]) -> None:
         """Update the state from the engine."""
@@ -47,6 +48,7 @@ class LinkResource(identities.Importable):
             context.state = None
         else:
             context.state = convert.from_message(link, planning.fill_defaults(SCHEMA, state))
+            drift.record(context, SCHEMA, state)
 
     def plan(self, context: PlanContext[Session]) -> None:
         """Check the plan."""
@@ -58,6 +60,7 @@ class LinkResource(identities.Importable):
         seconds = timeout(planned, "create")
         message = convert.to_message(planned, context.config)
         replaced = context.private.pop(plan.REPLACES, "")
+        drift.clear(context.private)  # Terraform passes on the private data of a replaced link.
         try:
             link = session.client.create_link(message, token=str(uuid.uuid4()), seconds=seconds, replaces=replaced)
         except EngineError as error:
@@ -96,6 +99,7 @@ class LinkResource(identities.Importable):
                 f"Another client deleted the link {message.name} during apply. Plan again to re-create it.",
             )
         context.state = convert.from_message(link, planned)
+        drift.clear(context.private)
         session.links.record_apply(link.name)
 
     def delete(self, context: ApplyContext[Session]) -> None:
@@ -104,7 +108,9 @@ class LinkResource(identities.Importable):
         name, seconds = prior["name"], timeout(prior, "delete")
         deadline, detach = time.monotonic() + seconds, prior.get("on_destroy") == "DETACH"
         # The engine would refuse only after the failover, which cannot be undone.
-        if prior.get("on_destroy") == "FAILOVER" and (routes := session.client.route_names_of(name)):
+        if prior.get("on_destroy") == "FAILOVER" and (
+            routes := [route.name for route in session.client.routes_if_any() if route.link == name]
+        ):
             raise DiagnosticError.of(
                 "Link with routes cannot be deleted",
                 f"The link {name} has routes ({some_of(routes)}), so no mirror topic was failed over. Destroy the routes "
@@ -119,7 +125,18 @@ class LinkResource(identities.Importable):
             except EngineError as error:
                 # The link may have created another mirror topic automatically.
                 may_fail_over = prior.get("on_destroy") == "FAILOVER" and error.reason == _HAS_MIRROR_TOPICS
+                if error.reason == _HAS_MIRROR_TOPICS and not may_fail_over:
+                    raise DiagnosticError(_with_advice(error.diagnostics)) from error
                 if not may_fail_over or time.monotonic() > deadline or session.client.wait(0):
                     raise
         session.links.record_deletion(name)
         context.state = None
+
+
+def _with_advice(refusal: Diagnostics) -> Diagnostics:
+    """Add what helps in Terraform, because the engine's advice is for mirror topics that Terraform does not manage."""
+    advice = (
+        "Do not delete mirror topics that Terraform manages with a command. Remove their resources, or put the `link_id` of "
+        "the link into their `replace_triggered_by` if the link is replaced."
+    )
+    return Diagnostics([replace(item, detail=f"{item.detail}\n\n{advice}") for item in refusal])

@@ -3,11 +3,11 @@
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.resources.enums import name_of
 from clusterlink_provider.resources.texts import error_text
 
-# Directions of mirroring. A new mirror topic is on the local cluster; a reversed one is on the
+# Directions of mirroring. By default, a new mirror topic is on the local cluster; a reversed one is on the
 # remote cluster.
 FORWARD: Final = "REMOTE_TO_LOCAL"
 REVERSED: Final = "LOCAL_TO_REMOTE"
@@ -49,6 +49,7 @@ def state_of(topic: v1.MirrorTopic) -> str:
 def to_message(state: Object) -> v1.MirrorTopic:
     """Return the message for the engine. The engine decides about values that are null or unknown."""
     name, factor = state.get("name"), state.get("replication_factor")
+    is_reversed = state.get("initial_direction") == REVERSED
     return v1.MirrorTopic(
         link=state["link"],
         source_topic=state["source_topic"],
@@ -57,6 +58,7 @@ def to_message(state: Object) -> v1.MirrorTopic:
         config=state.get("config") or {},
         retention_ms=retention if isinstance(retention := state.get("retention_ms"), int) else 0,
         paused=state["status"] == "PAUSED",
+        direction=v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE if is_reversed else v1.MIRROR_DIRECTION_UNSPECIFIED,
     )
 
 
@@ -66,11 +68,13 @@ def from_message(topic: v1.MirrorTopic, base: Object) -> Object:
     # The factor belongs to the topic on the local cluster. The engine does not follow it if that
     # topic is not a mirror.
     is_followed = found == FORWARD and status(topic) not in FINAL
-    own_factor = None if is_followed else base.get("replication_factor")
+    own_factor = None if is_followed or not is_known(base.get("replication_factor")) else base["replication_factor"]
     config = dict(topic.config) or ({} if base.get("config") == {} else None)
     if status(topic) in FINAL:
         # The engine no longer follows the settings of a normal topic.
         config = base.get("config", config)
+    is_deleted = base.get("on_destroy", "KEEP_TOPIC") != "KEEP_TOPIC" or (is_incomplete(topic) and not topic.stop)
+    mirror = f"the topic {topic.name} on the {'local' if found == FORWARD else 'remote'} cluster"
     return {
         **base,
         "id": f"{topic.link}/{topic.name}",
@@ -87,6 +91,7 @@ def from_message(topic: v1.MirrorTopic, base: Object) -> Object:
         "direction": found,
         "producers_blocked": topic.producers_blocked,
         "error": error_text(topic.error, topic.error_message),
+        "deleted_on_destroy": mirror if is_deleted else None,
     }
 
 
@@ -109,6 +114,11 @@ def status(topic: v1.MirrorTopic) -> str:
     if topic.state == v1.MIRROR_TOPIC_STATE_FAILED:
         return FAILED
     return "PAUSED" if topic.paused or topic.state == v1.MIRROR_TOPIC_STATE_PAUSED else "ACTIVE"
+
+
+def has_moved(topic: v1.MirrorTopic) -> bool:
+    """Return whether a mirror topic was stopped, restored or reversed, or is about to be. A failback needs its record."""
+    return bool(topic.stop) or topic.state in _REVERSING or direction(topic) == REVERSED
 
 
 def is_incomplete(topic: v1.MirrorTopic) -> bool:

@@ -6,6 +6,7 @@ from clusterlink_proto import v1
 from clusterlink_provider.engine_client import try_read
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
+from clusterlink_provider.resources import recovery
 from clusterlink_provider.resources.mirror_topic import convert
 from clusterlink_provider.resources.mirror_topic.convert import FINAL, REVERSED
 from clusterlink_provider.resources.session import Session
@@ -16,6 +17,34 @@ BLOCK_ADVICE: Final = (
 )
 
 
+def mirror_of(session: Session | None, state: Object) -> str:
+    """Return the topic that is or was the mirror, with its cluster, for a message."""
+    is_remote = state.get("direction") == REVERSED
+    if session is None:
+        return f"the topic {state['name']} on the {'remote' if is_remote else 'local'} cluster"
+    return f"the topic {state['name']} on {session.cluster(state['link'], is_remote=is_remote)}"
+
+
+def plan_deleted_topic(prior: Object | None, planned: Object) -> None:
+    """Plan `deleted_on_destroy` as known, unless the plan gives the mirror topic an `on_destroy` that deletes."""
+    if prior is not None and prior["on_destroy"] == planned["on_destroy"]:
+        planned["deleted_on_destroy"] = prior["deleted_on_destroy"]
+    elif planned["on_destroy"] == "KEEP_TOPIC":
+        planned["deleted_on_destroy"] = None
+
+
+def refuse_if_in_use(context: PlanContext[Session], prior: Object) -> None:
+    """Report an error if the engine would refuse the destroy because of a route."""
+    if context.session is not None:
+        request = v1.ChangeMirrorTopicsRequest(
+            action=v1.MIRROR_TOPIC_ACTION_DELETE,
+            link=prior["link"],
+            names=[prior["name"]],
+            topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC,
+        )
+        recovery.refuse_end_of_mirroring(context, context.session, request)
+
+
 def check(context: PlanContext[Session], prior: Object) -> None:
     """Report a destroy that deletes data, that leaves something behind, or that the engine would refuse."""
     if prior.get("producers_blocked") and prior.get("status") in FINAL:
@@ -24,7 +53,8 @@ def check(context: PlanContext[Session], prior: Object) -> None:
         )
     disposal = prior.get("on_destroy")
     is_reversed, is_final = prior.get("direction") == REVERSED, prior.get("status") in FINAL
-    topic = f"the topic {prior['source_topic']} on the remote cluster" if is_reversed else f"the topic {prior['name']}"
+    topic = mirror_of(context.session, prior)
+    refuse_if_in_use(context, prior)
     if disposal == "KEEP_TOPIC":
         _check_kept_topic(context, prior, topic)
     elif is_final and disposal == "DELETE_TOPIC":
@@ -43,8 +73,15 @@ def check(context: PlanContext[Session], prior: Object) -> None:
     elif is_reversed:
         context.diagnostics.warning(
             "Topic on the remote cluster will be deleted",
-            f"{prior['id']} was reversed, so its mirror is {topic} of the link {prior['link']}. Destroy deletes that topic "
+            f"{prior['id']} has the direction {REVERSED}, so its mirror is {topic}. Destroy deletes that topic "
             f'with its data (on_destroy = "{disposal}"). The topic {prior["name"]} on the local cluster is kept.',
+        )
+    else:
+        # Terraform prints only the first warning with the same title, so the title has the subject.
+        context.diagnostics.warning(
+            f"Topic {prior['name']} will be deleted",
+            f'The plan destroys or replaces {prior["id"]}, which deletes {topic} with its data (on_destroy = "{disposal}"). '
+            'To keep the topic, first apply on_destroy = "KEEP_TOPIC" in a run of its own.',
         )
 
 
@@ -58,8 +95,8 @@ def _check_kept_topic(context: PlanContext[Session], prior: Object, topic: str) 
     if convert.is_incomplete(found):
         context.diagnostics.warning(
             "Unfinished topic will be deleted",
-            f"{prior['id']} is {convert.state_of(found)}, and its topic is not yet a copy of its source. Destroy deletes such "
-            'a topic, although on_destroy = "KEEP_TOPIC". To keep it, wait until it is ACTIVE.',
+            f"{prior['id']} is {convert.state_of(found)}, and not yet a copy of its source. Destroy deletes {topic}, "
+            'although on_destroy = "KEEP_TOPIC". To keep it, wait until it is ACTIVE.',
         )
     elif not found.retention_ms:
         context.diagnostics.warning(

@@ -26,7 +26,7 @@ def plan(context: PlanContext[Session], session: Session, planned: Object) -> No
         _warn_of_failback(context, session, planned)
     elif prior["name"] != name:
         context.replace.add(("name",))
-        session.replaced_mirrors.add(prior["name"])
+        session.replaced_mirrors.add(prior)
         if given is None and prior["source_topic"] == planned["source_topic"] and is_renamed(session, prior):
             context.diagnostics.warning(
                 "Mirror topic loses its name",

@@ -20,6 +20,7 @@ from clusterlink_provider.resources.mirror_topic import (
     failure,
     last_applied,
     naming,
+    recovery_plan,
     retention,
     source_wait,
     stop_history,
@@ -40,26 +41,40 @@ _REPLICA_REASONS: Final = frozenset({"REASSIGNMENT_NEEDED", "TOO_FEW_BROKERS"})
 
 def plan(context: PlanContext[Session]) -> None:
     """Check a planned create, update or destroy."""
-    planned, session = context.planned, context.session
-    if context.prior is not None and (planned is None or context.replace):
-        destroy_plan.check(context, context.prior)
+    prior, planned, session = context.prior, context.planned, context.session
+    if session and prior and planned and not recovery_plan.check_drift(context, session, prior, planned):
+        return
+    _plan_change(context)
+    if context.planned is not None:
+        destroy_plan.plan_deleted_topic(prior, context.planned)
+
+
+def _plan_change(context: PlanContext[Session]) -> None:
+    prior, planned, session = context.prior, context.planned, context.session
     if planned is not None and session is not None:
         naming.plan(context, session, planned)
+    if prior is not None and (planned is None or context.replace):
+        destroy_plan.check(context, prior)
     if session is not None:
         warn_if_recreated(context, session.planned_mirrors, "mirror topic")
+        session.mirror_names.record_change(context)
     if planned is None:
         return
-    prior = context.prior
     _plan_status(context, planned)
     if planned["status"] not in FINAL:
         retention.check(context.diagnostics, prior or {}, planned)
-    if session is None or context.replace or context.diagnostics.has_errors:
+    if session is None or context.replace:
         return
-    if prior is None:
-        if not context.is_applied:
-            _validate_create(context, session, planned)
-    else:
+    if prior is not None:
+        recovery_plan.warn_of_replaced_link(context, session, prior)
+    elif not context.is_applied:
+        recovery_plan.check_forced_replacement(context, session, planned)
+    if context.diagnostics.has_errors:
+        return
+    if prior is not None:
         _validate_update(context, session, planned, prior)
+    elif not context.is_applied:
+        _validate_create(context, session, planned)
 
 
 def _plan_status(context: PlanContext[Session], planned: Object) -> None:
@@ -207,10 +222,10 @@ def _plan_failed(context: PlanContext[Session], prior: Object, planned: Object) 
             ("status",),
         )
         return
-    where = f"{prior['source_topic']} on the remote cluster" if prior.get("direction") == REVERSED else prior["name"]
+    # Terraform prints only the first warning with the same title, so the title has the subject.
     context.diagnostics.warning(
-        "Mirror topic will be rebuilt",
-        f"{prior['id']} has failed: {reason} Apply deletes the topic {where} with its data and "
+        f"Mirror topic {prior['id']} will be rebuilt",
+        f"{prior['id']} has failed: {reason} Apply deletes {destroy_plan.mirror_of(context.session, prior)} with its data and "
         f'mirrors it again from the start (on_failed = "{planned["on_failed"]}").',
         ("status",),
     )
@@ -219,7 +234,7 @@ def _plan_failed(context: PlanContext[Session], prior: Object, planned: Object) 
 def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) -> None:
     wanted = planned["status"]
     if stop_history.repeats_old_stop(context.private, prior["status"], wanted):
-        context.diagnostics.warning(stop_history.TITLE, stop_history.refusal(context.private, prior), ("status",))
+        context.diagnostics.error(stop_history.TITLE, stop_history.refusal(context.private, prior), ("status",))
         return
     if prior["status"] == FAILED and wanted == "PROMOTED":
         _report_impossible(
@@ -240,10 +255,11 @@ def _validate_create(context: PlanContext[Session], session: Session, planned: O
     if not session.links.is_unchanged(link):
         # The engine's current response would not help.
         if not session.links.is_applied(link):
+            side = "local" if planned["initial_direction"] == REVERSED else "remote"
             context.diagnostics.warning(
                 "Mirror topic not checked yet",
                 f"The link {link} does not exist yet, or this run changes it. So the plan cannot check whether the topic "
-                f"{planned['source_topic']} exists on the remote cluster, and whether the mirror topic's name is free. Apply "
+                f"{planned['source_topic']} exists on the {side} cluster, and whether the mirror topic's name is free. Apply "
                 "checks both.",
                 ("link",),
             )

@@ -8,7 +8,7 @@ from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import cutover_texts, identities
+from clusterlink_provider.resources import cutover_texts, drift, identities
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.mirror_topic import (
     convert,
@@ -46,7 +46,7 @@ class MirrorTopicResource(identities.Importable):
 
     def record_existing(self, session: Session, state: Object) -> None:
         """Record that Terraform's state contains the mirror topic."""
-        session.mirror_names.add(state.get("name"))
+        session.mirror_names.add(state)
 
     def read(self, context: StateContext[Session]) -> None:
         """Update the state from the engine."""
@@ -57,12 +57,14 @@ class MirrorTopicResource(identities.Importable):
         if topic is None:
             context.state = None
         else:
+            stop_history.store_unseen_stop(context.private, state, topic)
             stop_history.store_stop(context.private, topic)
             if last_applied.is_unfinished(context.private) and topic.state == v1.MIRROR_TOPIC_STATE_STOPPED:
                 # The engine has finished after the apply, which could not show the warnings.
                 cutover_texts.report_warnings(context.diagnostics, [topic])
                 last_applied.store_unfinished(context.private, False)
             context.state = convert.from_message(topic, planning.fill_defaults(SCHEMA, state))
+            drift.record(context, SCHEMA, state)
 
     def plan(self, context: PlanContext[Session]) -> None:
         """Check the plan."""
@@ -82,6 +84,7 @@ class MirrorTopicResource(identities.Importable):
         # Terraform passes on the private data of a replaced mirror topic, which does not apply to
         # the new one.
         stop_history.clear(context.private)
+        drift.clear(context.private)
         last_applied.store_unfinished(context.private, False)
         try:
             topic = source_wait.create(session, message, seconds)
@@ -93,6 +96,7 @@ class MirrorTopicResource(identities.Importable):
                 context.state = found and cty.without_unknown(convert.from_message(found, planned))
             raise
         context.state = convert.from_message(topic, planned)
+        stop_history.store_mirror_id(context.private, topic)
         if topic.paused != message.paused:
             topic = session.client.set_mirror_topic_paused(topic.name, topic.link, message.paused, seconds=seconds)
             context.state = convert.from_message(topic, planned)
@@ -102,6 +106,7 @@ class MirrorTopicResource(identities.Importable):
     def update(self, context: ApplyContext[Session]) -> None:
         """Apply the changes. A failed mirror topic is rebuilt, or left unchanged with an error."""
         self._update(context)
+        drift.clear(context.private)
         last_applied.store_status(context.private, context.planned)
 
     def _update(self, context: ApplyContext[Session]) -> None:
@@ -122,6 +127,9 @@ class MirrorTopicResource(identities.Importable):
             raise DiagnosticError.of(
                 stop_history.TITLE, f"The direction of {prior['id']} was reversed after the plan was made. Plan again."
             )
+        stop_history.store_unseen_stop(
+            context.private, prior, topic
+        )  # A saved plan can be older than a whole failback.
         # Always store the values that only Terraform knows. For example, a failed mirror topic may
         # need another `on_destroy` before it can be replaced.
         context.state = convert.from_message(topic, planned)
@@ -132,6 +140,7 @@ class MirrorTopicResource(identities.Importable):
             if last_applied.will_rebuild(prior, planned) and not failure.is_protected(topic.problem, planned):
                 failure.require_other_copy(session, topic, planned, seconds)
                 topic = self._change(context, lambda: session.client.rebuild_mirror_topic(name, link, seconds=seconds))
+                stop_history.store_mirror_id(context.private, topic)
             else:
                 _refuse_failed(topic, planned)
         message = convert.to_message(planned)

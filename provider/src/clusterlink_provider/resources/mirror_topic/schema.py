@@ -32,7 +32,8 @@ SCHEMA = Schema(
             validators=(validators.legal_name,),
         ),
         "source_topic": Attribute(
-            description="Name of the topic on the remote cluster. A change replaces the mirror topic.",
+            description="Name of the topic on the remote cluster, or on the local one with `initial_direction`. A change "
+            "replaces the mirror topic.",
             type=cty.STRING,
             required=True,
             replace=True,
@@ -48,6 +49,18 @@ SCHEMA = Schema(
             replace=True,
             keep_prior=True,
             validators=(validators.legal_name,),
+        ),
+        "initial_direction": Attribute(
+            description="Direction of a new mirror topic: `REMOTE_TO_LOCAL`, or `LOCAL_TO_REMOTE` if the source topic is on "
+            "the local cluster and its mirror is created on the remote one. That needs a bidirectional link, and allows no "
+            "other `name`. Default `REMOTE_TO_LOCAL`. A change is ignored until the mirror topic is created again, and "
+            "`direction` shows the current one.",
+            type=cty.STRING,
+            optional=True,
+            computed=True,
+            default="REMOTE_TO_LOCAL",
+            create_only=True,
+            validators=(validators.one_of("REMOTE_TO_LOCAL", "LOCAL_TO_REMOTE"),),
         ),
         "status": Attribute(
             description="Desired status: `ACTIVE`, `PAUSED`, `PROMOTED` (become a normal topic after all records of the source "
@@ -149,11 +162,18 @@ SCHEMA = Schema(
             computed=True,
         ),
         "direction": Attribute(
-            description="Direction of mirroring: `REMOTE_TO_LOCAL`, or `LOCAL_TO_REMOTE` after the mirror topic was reversed "
-            "with the command line or the API. It never causes a planned change.",
+            description="Direction of mirroring: `REMOTE_TO_LOCAL`, or `LOCAL_TO_REMOTE` if the mirror topic was created so, "
+            "or was reversed with the command line or the API. It never causes a planned change.",
             type=cty.STRING,
             computed=True,
             keep_prior=True,
+        ),
+        "deleted_on_destroy": Attribute(
+            description="Topic that a destroy or a replacement deletes with its data, and its cluster; null if the topic is "
+            "kept. A plan with `-replace` shows it, because Terraform shows no warning there. It never causes a planned "
+            "change.",
+            type=cty.STRING,
+            computed=True,
         ),
         "producers_blocked": Attribute(
             description="Whether the engine has blocked the producers of the source topic, for `promote.block_producers` or "

@@ -6,6 +6,10 @@ On a BIDIRECTIONAL link, the API and the command line can restore a stopped mirr
 configuration still has the status FAILED_OVER or PROMOTED, it looks like a new request. So the
 provider stores how the mirror topic was stopped, until a configuration with another status is
 applied.
+
+The failover and the restore can both happen between two refreshes, while the status is written but
+not applied. Then only the topic ids show it: a restore re-creates the former source and keeps the
+former mirror. A reverse keeps both, and a rebuild re-creates the mirror.
 """
 
 from typing import Any, Final
@@ -15,6 +19,9 @@ from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.resources.mirror_topic import convert
 
 _STOPPED_AS: Final = "stopped_as"
+_MIRROR_ID: Final = "mirror_id"
+# Stored instead of a status if no refresh has seen the stop.
+_EITHER: Final = "failed over or promoted"
 
 TITLE: Final = "Mirror topic was reversed"
 
@@ -26,6 +33,21 @@ def store_stop(private: dict[str, Any], topic: v1.MirrorTopic) -> None:
     """
     if topic.state == v1.MIRROR_TOPIC_STATE_STOPPED and topic.stop in convert.STOPS:
         private[_STOPPED_AS] = convert.STOPS[topic.stop]
+
+
+def store_mirror_id(private: dict[str, Any], topic: v1.MirrorTopic) -> None:
+    """Store the id of the mirror. The state has only the id of the source."""
+    private[_MIRROR_ID] = topic.topic_id
+
+
+def store_unseen_stop(private: dict[str, Any], before: Object, topic: v1.MirrorTopic) -> None:
+    """Store a stop if a mirror topic was restored since it had the state `before`."""
+    ids = (topic.source_topic_id, topic.topic_id)
+    at_source, at_mirror = ids if convert.direction(topic) == before.get("direction") else ids[::-1]
+    keeps_mirror = at_mirror and private.get(_MIRROR_ID) in (None, "", at_mirror)
+    if keeps_mirror and before.get("source_topic_id") not in (None, at_source):
+        private.setdefault(_STOPPED_AS, _EITHER)
+    store_mirror_id(private, topic)
 
 
 def clear(private: dict[str, Any]) -> None:
@@ -40,7 +62,7 @@ def is_mirror_again(private: dict[str, Any], found: str) -> bool:
 
 def repeats_old_stop(private: dict[str, Any], found: str, wanted: str) -> bool:
     """Return whether the configuration only repeats the earlier stop of a restored mirror topic."""
-    return is_mirror_again(private, found) and wanted == private[_STOPPED_AS]
+    return is_mirror_again(private, found) and private[_STOPPED_AS] in (wanted, _EITHER)
 
 
 def explanation(private: dict[str, Any], state: Object) -> str:
@@ -54,7 +76,7 @@ def explanation(private: dict[str, Any], state: Object) -> str:
 def refusal(private: dict[str, Any], state: Object) -> str:
     """Return an explanation of what happened, and of why apply does nothing about it."""
     return (
-        f"{explanation(private, state)} The status {private[_STOPPED_AS]} in the configuration is older than that, so apply "
-        'refuses to stop the mirror topic again. Set status = "ACTIVE" and apply. After that, it can be promoted or failed '
-        "over again."
+        f"{explanation(private, state)} The status in the configuration is older than that, so apply refuses to stop the "
+        'mirror topic again. Set this value in the resource, and apply:\n\n    status = "ACTIVE"\n\nAfter that, it can be '
+        "promoted or failed over again."
     )

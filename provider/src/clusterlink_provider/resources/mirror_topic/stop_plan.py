@@ -9,7 +9,7 @@ from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.diagnostics import sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources import cutover_texts, stop_options
+from clusterlink_provider.resources import cutover_texts, recovery, stop_options
 from clusterlink_provider.resources.mirror_topic import last_applied, stopping
 from clusterlink_provider.resources.mirror_topic.convert import REVERSED
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
@@ -44,6 +44,11 @@ def check_new_stop(context: PlanContext[Session], prior: Object, planned: Object
     )
     if wanted == "PROMOTED":
         _check_time_limit(context, planned)
+    if wanted == "PROMOTED" and session is not None:
+        request = v1.ChangeMirrorTopicsRequest(
+            action=v1.MIRROR_TOPIC_ACTION_PROMOTE, link=prior["link"], names=[prior["name"]]
+        )
+        recovery.refuse_end_of_mirroring(context, session, request)
     if session is not None and not context.is_applied:
         _warn_of_applications(context, session, prior, planned)
 

@@ -19,7 +19,7 @@ class SwitchoverAction(WithoutRules):
     schema = Schema(
         description="Pauses the producers of a route briefly. Moves its running clients to the other cluster, and reverses "
         "its mirror topics. A route that is there already is not changed. Omit `active` in the `clusterlink_route`, or the "
-        "next apply moves the clients back.",
+        "next plan fails until it has the new side.",
         attributes={
             "route": Attribute(
                 description="Name of the route.", type=cty.STRING, required=True, validators=(validators.legal_name,)

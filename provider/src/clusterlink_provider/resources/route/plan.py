@@ -13,19 +13,19 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
+from clusterlink_provider.resources import drift, recovery
 from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
 from clusterlink_provider.resources.route import convert, switchover
+from clusterlink_provider.resources.route.schema import SCHEMA
 from clusterlink_provider.resources.session import Session
-from clusterlink_provider.resources.texts import some_of
-
-# Key in the private data: `active` after the last successful apply.
-APPLIED_SIDE: Final = "applied_side"
 
 CANNOT_SWITCH: Final = "New route cannot switch over"
 
 
 def plan(context: PlanContext[Session]) -> None:
     """Check a planned create, update or destroy."""
+    if not drift.check(context, SCHEMA, "route", lambda path: _is_protected(context, path)):
+        return
     session, prior, planned = context.session, context.prior, context.planned
     if prior is not None and planned is not None and planned["active"] != prior["active"]:
         planned["generation"] = cty.UNKNOWN
@@ -38,6 +38,14 @@ def plan(context: PlanContext[Session]) -> None:
         _check_update(context, session, prior, planned)
     elif planned is not None:
         _check_create(context, session, planned)
+
+
+def _is_protected(context: PlanContext[Session], path: str) -> bool:
+    """Return whether the clients of a route depend on the current value of an attribute."""
+    session, prior = context.session, context.prior
+    if path in ("active", "max_pause") or session is None or prior is None:
+        return path == "active"
+    return any(route.gateways for route in session.routes_of(prior["link"]) if route.name == prior["name"])
 
 
 def target(prior: Object, planned: Object) -> str:
@@ -59,13 +67,8 @@ def why_not_at(wanted: Object, start: str) -> str:
 def _check_destroy(context: PlanContext[Session], session: Session, prior: Object) -> None:
     """Check a destroy, or the first half of a replacement. Terraform then plans the second half as a create."""
     route = try_read(lambda: session.client.get_route(prior["name"]))  # Apply reports an error of the engine.
-    if route is not None and route.gateways:
-        context.diagnostics.warning(
-            "Route has gateways",
-            f"The gateways of the route {route.name} ({some_of([one.name for one in route.gateways])}) are its clients' only "
-            "way to Kafka, so apply will fail to destroy it until they are stopped. If they are dead, run "
-            f"`clusterlink route delete {route.name} --force`.",
-        )
+    if route is not None:
+        recovery.refuse_destroy_of_route(context, route)
     planned = context.planned
     has_same_topics = planned is not None and all(planned[name] == prior[name] for name in ("link", "topics"))
     if has_same_topics and (why := why_not_at(context.config, prior["active"])):
@@ -74,7 +77,7 @@ def _check_destroy(context: PlanContext[Session], session: Session, prior: Objec
 
 def _check_create(context: PlanContext[Session], session: Session, planned: Object) -> None:
     # An engine that is too old fails the plan here, before the apply has created the link.
-    existing = {route.name for route in session.client.list_routes()}
+    existing = {route.name: route for route in session.client.list_routes()}
     name = planned["name"]
     if is_known(name) and name in existing:
         if not session.route_names.contains(name):
@@ -83,6 +86,10 @@ def _check_create(context: PlanContext[Session], session: Session, planned: Obje
                 f"The engine already has a route {name}. To manage it here, import it (`terraform import ADDRESS {name}`, or "
                 f"an import block with this id). Otherwise choose another name. {SET_ASIDE_ADVICE}",
                 ("name",),
+            )
+        else:
+            recovery.refuse_destroy_of_route(
+                context, existing[name], f"{recovery.UNTAINT_ADVICE} {recovery.TRIGGER_ADVICE}"
             )
         return
     if not convert.is_complete(planned) or not session.links.is_unchanged(planned["link"]):
@@ -107,13 +114,6 @@ def _check_update(context: PlanContext[Session], session: Session, prior: Object
             _report(context, session, message, error)
     if not (to := target(prior, planned)):
         return
-    if context.private.get(APPLIED_SIDE) == to:
-        context.diagnostics.warning(
-            "Apply undoes a switchover",
-            f"A command or an action has moved the clients of the route {prior['name']} to the {prior['active']} cluster. "
-            f'To leave them there, set active = "{prior["active"]}", or omit `active`.',
-            ("active",),
-        )
     switchover.preview(session.client, switchover.request(prior["name"], to, planned), context.diagnostics)
 
 

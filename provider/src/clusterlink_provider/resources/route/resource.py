@@ -8,7 +8,7 @@ from clusterlink_provider.framework import planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import identities
+from clusterlink_provider.resources import drift, identities
 from clusterlink_provider.resources.actions.running import Run
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.route import convert, plan, switchover
@@ -31,14 +31,16 @@ class RouteResource(identities.Importable):
 
     def record_existing(self, session: Session, state: Object) -> None:
         """Record that Terraform's state contains the route."""
-        session.route_names.add(state.get("name"))
+        session.route_names.add(state)
 
     def read(self, context: StateContext[Session]) -> None:
         """Update the state from the engine, and warn if it is about to change."""
         if context.state is None:
             return
-        route = require(context).client.get_route(context.state["name"])
-        context.state = route and convert.from_message(route, planning.fill_defaults(SCHEMA, context.state))
+        before = context.state
+        route = require(context).client.get_route(before["name"])
+        context.state = route and convert.from_message(route, planning.fill_defaults(SCHEMA, before))
+        drift.record(context, SCHEMA, before)
         if route is not None and convert.is_switching(route):
             context.diagnostics.warning(
                 "Switchover is running",
@@ -80,7 +82,8 @@ class RouteResource(identities.Importable):
                 seen(client.update_route(convert.to_message(planned), mask, seconds=timeout(planned, "update")))
             if to := plan.target(prior, planned):
                 # If this switchover ends after the apply, the next plan must not take it for that of a command.
-                context.private.pop(plan.APPLIED_SIDE, None)
+                drift.clear(context.private)
+                drift.expect(context.private, "active", to)
                 limit = {"timeout": (planned["timeouts"] or {}).get("update")}
                 run = Run(ActionContext(context.session), limit, switchover.DEFAULT_TIMEOUT)
                 for progress in switchover.perform(
@@ -109,4 +112,4 @@ class RouteResource(identities.Importable):
 
 def _store_result(context: ApplyContext[Session], route: v1.Route) -> None:
     context.state = convert.from_message(route, context.planned)
-    context.private[plan.APPLIED_SIDE] = context.state["active"]
+    drift.clear(context.private)

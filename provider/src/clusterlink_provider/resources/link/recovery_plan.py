@@ -1,0 +1,40 @@
+"""What a routine apply must not do to a link, because a failback or a route needs it."""
+
+from typing import Final
+
+from clusterlink_provider.framework.provider import PlanContext
+from clusterlink_provider.resources import drift, recovery
+from clusterlink_provider.resources.link.schema import SCHEMA
+from clusterlink_provider.resources.mirror_topic.convert import has_moved
+from clusterlink_provider.resources.session import Planned, Session
+
+_CLUSTER_ID: Final = "remote_cluster.cluster_id"
+# These decide where the link connects, and what it copies besides records.
+_STEERING: Final = ("paused", "remote_cluster", "consumer_offset_sync", "acl_sync", "auto_create_mirror_topics")
+
+
+def check_drift(context: PlanContext[Session], session: Session, name: str) -> bool:
+    """Report an error if the plan undoes a step of a disaster recovery, and return whether it does not."""
+
+    def is_protected(path: str) -> bool:
+        topics, group = session.mirror_topics_of(name), path.partition(".")[0]
+        if group == "mode" or SCHEMA.attributes[group].replace:
+            return bool(topics or session.routes_of(name))
+        if group == "remote_cluster" and _CLUSTER_ID in drift.paths(context.private):
+            return True  # The cluster was built again, and the old connection leads to a cluster that is gone.
+        return group in _STEERING and not path.endswith(".interval_ms") and any(map(has_moved, topics))
+
+    return drift.check(context, SCHEMA, "link", is_protected)
+
+
+def check_forced_replacement(context: PlanContext[Session], session: Session, name: str) -> None:
+    """Check the create of a link that the state has. Terraform shows only errors of this call, unless it is tainted."""
+    first = session.link_names.planned(name)
+    # During apply, the old link is gone by now.
+    if first is Planned.REPLACEMENT or not session.link_names.contains(name) or session.client.get_link(name) is None:
+        return
+    session.link_names.record_plan(name, Planned.FORCED_REPLACEMENT)
+    for route in session.routes_of(name):
+        recovery.refuse_destroy_of_route(context, route, recovery.UNTAINT_ADVICE)
+    if first is None and any(map(has_moved, session.mirror_topics_of(name))):
+        recovery.refuse_unasked_replacement(context, f"the link {name}", recovery.UNTAINT_ADVICE)
