@@ -178,6 +178,8 @@ def test_the_example_with_its_link_and_mirror_topics(unlinked, tmp_path, residen
     drill.command("remote")
     assert terraform.plan().error("Apply would undo a change from outside", 'active = "REMOTE"')["address"] == APPS
     set_values(accept_risks=True)
+    adopted = terraform.apply()
+    assert (adopted.actions, _titles(adopted)) == ({APPS: "update"}, {"Apply records a change from outside"})
     expect_at("REMOTE", "REMOTE_TO_LOCAL")
     _expect_found(terraform, tmp_path)
 
