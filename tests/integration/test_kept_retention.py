@@ -102,3 +102,14 @@ def test_a_retention_that_was_raised_after_a_reverse_stays(
     engine.run("mirror", "update", topic_name, "--retention", "20d", code=2)
     engine.run("mirror", "update", topic_name, "--retention", "20d", "--yes")
     _wait_for_retention(destination_cluster, topic_name, {"retention.ms": str(20 * _DAY), "retention.bytes": "-1"})
+
+
+@pytest.mark.slow
+def test_a_fault_of_the_engine_is_stopped_by_the_gate_and_shown_by_status(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    engine = _mirrored(source_cluster, start_engine(), topic_name, "--retention", "forever")
+    engine.crash_at("wrong_retention")
+    wait_until(lambda: "engine refuses" in str(engine.status().problems), 60, "the refusal")
+    assert "refuses to set retention.ms" in " ".join(engine.run("status", code=1).stdout.split())
+    assert topics.settings(destination_cluster.bootstrap_servers, topic_name)["retention.ms"] == "-1"

@@ -1,6 +1,7 @@
 """The engine, with a place at which it kills itself: `python crashing_engine.py POINT serve ...`.
 
-A point is `step:number:when`: before or after the step is taken for that time, counted from the first request on.
+A point is `step:number:when`: before or after the step is taken for that time, counted from the first request on. With the
+point `wrong_retention` it does not die, but wants to give each mirror topic a retention that no owner chose.
 """
 
 import os
@@ -15,7 +16,7 @@ from clusterlink_engine.cli.main import main
 from clusterlink_engine.lifecycle import write_guard
 from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.state.topic import StateTopic
-from clusterlink_engine.sync import acls
+from clusterlink_engine.sync import acls, topic_configs
 
 STEPS: dict[str, tuple[Any, str]] = {
     "write": (StateTopic, "write"),
@@ -34,6 +35,10 @@ STEPS: dict[str, tuple[Any, str]] = {
 
 def arm(point: str) -> None:
     """Make the step of a crash point fatal."""
+    if point == "wrong_retention":
+        right = topic_configs.mirror_settings
+        topic_configs.mirror_settings = lambda *args, **options: {**right(*args, **options), "retention.ms": "1"}
+        return
     step, number, when = point.split(":")
     owner, name = STEPS[step]
     function: Callable[..., Any] = getattr(owner, name)
