@@ -130,6 +130,7 @@ def test_without_markers(limited_destination, tried_profile):
     scenario.create_link()
     ((_, row),) = _warnings(scenario).items()
     assert ("does not offer WriteTxnMarkers" in row.detail, row.command) == (True, "")
+    assert "a restart of a broker or a leader change can make partitions" in row.detail
     scenario.mirror()
     scenario.finish()
 

@@ -15,7 +15,7 @@ from clusterlink_engine.model.resources import Link
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.preflight.cluster_check import STEP, ClusterCheck
 from clusterlink_engine.preflight.cluster_identity import HOW_TO_TELL, is_local_cluster
-from clusterlink_engine.preflight.permissions import Feature, Permission, Scope, needed
+from clusterlink_engine.preflight.permissions import WITHOUT_MARKERS, Feature, Permission, Scope, needed
 from clusterlink_engine.preflight.report import Check, Status
 from clusterlink_engine.preflight.resources import ResourceNames, Routed, Subjects, subjects_of
 from clusterlink_engine.preflight.topic_limits_check import check_topic_limits
@@ -113,6 +113,9 @@ class LinkCheck:
             remote.close()
             local.close()
         guard = [_write_guard(engine.write_guard(), uses_iam=engine.security.uses_iam)]
+        if engine.gap_filling == "transactions":
+            row = Check("replication.gap_filling", Side.LOCAL, Feature.MARKERS)
+            found[1].append(row.found(Status.WARNING, f"with this setting, {WITHOUT_MARKERS}"))
         return [*remote.connection, identity, *found[0], *local.connection, *found[1], *guard]
 
     async def _subjects(

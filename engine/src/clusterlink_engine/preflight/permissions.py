@@ -12,6 +12,12 @@ from clusterlink_engine.errors import Side
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.resources import Link, LinkMode
 
+WITHOUT_MARKERS = (
+    "gaps are filled by empty transactions, so a restart of a broker or a leader change can make partitions of "
+    "transactional and compacted topics FAILED until they are rebuilt"
+)
+"""Consequence for an engine that does not write markers itself."""
+
 
 class Feature(StrEnum):
     """Feature that needs a permission, as users see it."""
@@ -164,7 +170,7 @@ RIGHTS: tuple[Permission, ...] = (
         Side.LOCAL,
         Scope.CLUSTER,
         Feature.MARKERS,
-        (AclOperation.ALTER, "without it, gaps are filled by empty transactions"),
+        (AclOperation.ALTER, f"without it, {WITHOUT_MARKERS}"),
         has_substitute=True,
     ),
     *_on(Side.LOCAL, Scope.SYNCED_GROUPS, Feature.OFFSETS, (AclOperation.READ, "")),
