@@ -24,7 +24,7 @@ from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.prober import Prober
 from clusterlink_engine.replication.sink import Sink
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from tests.fake_broker.broker import (
     API_VERSIONS,
@@ -348,6 +348,47 @@ async def test_a_blocked_transactional_id_holds_no_partition(
         await until(lambda: gap.core.log_state is LogState.PROBING, "the transaction to be given up")
         assert broker.count(ADD_PARTITIONS)
         assert not writer.pending
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+@pytest.mark.parametrize("outcome", ["complete", "repeated", "coordinator moved", "blocked"])
+async def test_a_partition_continues_only_when_its_transaction_is_complete(
+    broker: FakeBroker, cluster: Cluster, log: Log, running: Running, monkeypatch: pytest.MonkeyPatch, outcome: str
+) -> None:
+    """Until then the marker can be repeated, although it is replicated. A blocked id delays it for a limited time."""
+    codes = [Code.CONCURRENT_TRANSACTIONS]
+
+    async def end(*_: object) -> None:
+        if ending.await_count > 1 and codes:
+            raise broker_error(codes[0], "EndTxn", cluster.side)
+
+    async def list_ends(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
+        is_consumer = ListOffsetsRequest.decode(request.body, version=request.version).replica_id == -1
+        writer.write(frame(request.correlation, offsets_response(request, {0: 1} if is_consumer else log.ends)))
+
+    ending, log.ends[0] = AsyncMock(side_effect=end), 1
+    broker.handlers[LIST_OFFSETS] = list_ends
+    monkeypatch.setattr(gap_writers, "_COMPLETION_SECONDS", 0.2 if outcome == "blocked" else 3600)
+    monkeypatch.setattr(gap_writers, "add_partitions", AsyncMock(return_value={}))
+    monkeypatch.setattr(gap_writers, "end_transaction", ending)
+    monkeypatch.setattr(gap_writers, "init_producer", lambda *_: asyncio.Event().wait())
+    writer = TransactionWriter(cluster, [TransactionalProducer("gaps", 1, 0, NODE)], AsyncMock())
+    gap = cursor(0)
+    gap.gap_writer, gap.sink = writer, Sink(cluster, NODE, 3.0, lambda: None, 1)
+    await running.feed(gap, 1)
+    task = asyncio.create_task(writer.run())
+    try:
+        if outcome != "blocked":
+            await until(lambda: ending.await_count > 3, "the coordinator to be asked again")
+            assert gap.is_filling
+            log.ends[0] += outcome == "repeated"
+            codes[:] = [Code.NOT_COORDINATOR] if outcome == "coordinator moved" else []
+        await until(lambda: gap.activity > 0 and not gap.is_filling, "the fill to end")
+        writer.replicated(gap.key, 1)
+        assert gap.core.log_state is (LogState.COPYING if outcome in ("complete", "blocked") else LogState.PROBING)
+        assert bool(writer.pending) is (outcome == "coordinator moved")
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)

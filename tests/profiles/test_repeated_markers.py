@@ -3,7 +3,6 @@
 import asyncio
 import itertools
 import threading
-from contextlib import contextmanager
 from dataclasses import replace
 
 import pytest
@@ -13,7 +12,7 @@ from kio.schema.write_txn_markers.v1.request import WritableTxnMarker, WritableT
 from tests.profiles.proxy import ProfileProxy
 from tests.profiles.scenario import KINDS
 from tests.profiles.test_limited_destinations import NO_MARKERS
-from tests.support import calls, cutover, sources, topics
+from tests.support import calls, cutover, produce, sources, topics
 from tests.support.compare import assert_mirrors, compare_topics
 from tests.support.waiting import PATIENCE, wait_until
 
@@ -21,6 +20,8 @@ pytestmark = pytest.mark.slow
 
 # The marker is repeated during this fill of the engine. It lies well inside the gap, also after the gaps of the past.
 _GAP, _HELD_FILL = 100, 20
+
+_WITHOUT_DESCRIBE = replace(NO_MARKERS, versions={**NO_MARKERS.versions, "DescribeTransactions": None})
 
 
 def _holding_a_fill(is_held, may_pass):
@@ -53,47 +54,49 @@ def _repeat_marker(cluster, topic):
     calls.call(broker, WriteTxnMarkersRequest(markers=(marker,)))
 
 
-@contextmanager
-def _must_pass():
-    """Keep a failed assertion from counting as the expected failure."""
-    try:
-        yield
-    except AssertionError as error:
-        pytest.fail(f"not the expected failure: {error}")
-
-
 def _one_partition(cluster, topic):
     topics.create(cluster.bootstrap_servers, topic)
     cutover.add_records(cluster, topic, 10)
     return 10
 
 
-@pytest.mark.xfail(
-    raises=AssertionError, reason="A repeated marker fails the partition, even if the gap has room for it."
-)
-def test_a_marker_that_is_repeated_inside_a_gap_is_harmless(limited_destination):
+def _disturb_a_gap(limited_destination, disturb):
+    """Call `disturb` with the destination and the topic while a gap is filled. Return the scenario after the gap."""
     is_held, may_pass = threading.Event(), threading.Event()
-    with _must_pass():
-        scenario = limited_destination(replace(NO_MARKERS, nodes=1), _holding_a_fill(is_held, may_pass))
-        source, engine, topic = scenario.source, scenario.engine, scenario.topic("gap")
-        scenario.create_sources({"gap": _one_partition})
-        scenario.create_link()
-        scenario.mirror()
-        try:
-            sources.abort(source.bootstrap_servers, topic, partitions=1, records=_GAP)
-            assert is_held.wait(PATIENCE), "the engine does not fill the gap"
-            _repeat_marker(scenario.destination, topic)
-        finally:
-            may_pass.set()
-        cutover.add_records(source, topic, 10)
-        wait_until(
-            lambda: engine.state(topic) == "FAILED" or engine.is_caught_up(topic, source), 60, "the end of the gap"
-        )
-        mirror = engine.mirror(topic)
-        assert mirror.error in ("", "FOREIGN_WRITE"), mirror.error_message
+    scenario = limited_destination(replace(_WITHOUT_DESCRIBE, nodes=1), _holding_a_fill(is_held, may_pass))
+    source, engine, topic = scenario.source, scenario.engine, scenario.topic("gap")
+    scenario.create_sources({"gap": _one_partition})
+    scenario.create_link()
+    scenario.mirror()
+    try:
+        sources.abort(source.bootstrap_servers, topic, partitions=1, records=_GAP)
+        assert is_held.wait(PATIENCE), "the engine does not fill the gap"
+        disturb(scenario.destination, topic)
+    finally:
+        may_pass.set()
+    cutover.add_records(source, topic, 10)
+    wait_until(lambda: engine.state(topic) == "FAILED" or engine.is_caught_up(topic, source), 60, "the end of the gap")
+    return scenario, topic
+
+
+def test_a_marker_that_is_repeated_inside_a_gap_is_harmless(limited_destination):
+    scenario, topic = _disturb_a_gap(limited_destination, _repeat_marker)
+    mirror = scenario.engine.mirror(topic)
     assert not mirror.error, mirror.error_message
-    assert_mirrors(source.bootstrap_servers, scenario.destination.bootstrap_servers, topic, raw=False, records=20)
-    assert engine.state(topic) == "ACTIVE"
+    there, here = scenario.source.bootstrap_servers, scenario.destination.bootstrap_servers
+    assert_mirrors(there, here, topic, raw=False, records=20)
+    assert scenario.engine.state(topic) == "ACTIVE"
+
+
+def test_a_foreign_record_between_the_markers_of_a_gap_fails_the_partition(limited_destination):
+    def disturb(cluster, topic):
+        produce.write(cluster.bootstrap_servers, topic, [produce.Record(b"key", b"foreign")])
+        _repeat_marker(cluster, topic)
+
+    scenario, topic = _disturb_a_gap(limited_destination, disturb)
+    mirror = scenario.engine.mirror(topic)
+    assert mirror.error == "FOREIGN_WRITE"
+    assert "where the source has no records" in mirror.error_message
 
 
 def test_after_a_rolling_restart_each_partition_is_exact_or_has_failed(limited_destination):

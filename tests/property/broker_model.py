@@ -13,7 +13,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
-from clusterlink_engine.core.events import AppendError, Producer
+from clusterlink_engine.core.events import NO_MARKER, AppendError, Producer
 from clusterlink_engine.core.memory import Memory
 
 PRODUCER_ID = 7
@@ -179,6 +179,11 @@ class Broker:
         of_epoch = (entry for entry in ours if entry.epoch == self.epoch and entry.sequence != MARKER)
         self.remembered = deque(of_epoch, maxlen=5)
         self.watermark = min(self.watermark, self.end)
+
+    def marker_ids(self, first: int) -> frozenset[int]:
+        """Return who wrote the markers from an offset on, as a probe reads it."""
+        entries = [entry for entry in self.entries if entry.base + entry.size > first]
+        return frozenset(entry.producer_id if entry.sequence == MARKER else NO_MARKER for entry in entries)
 
     def last_batch(self) -> BatchHeader | None:
         """Return the header of the last batch, as a fetch would return it."""

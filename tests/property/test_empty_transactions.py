@@ -3,6 +3,7 @@
 Their markers leave no trace in the state of the link's producer. So they must not hide what else happened to the log.
 """
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -41,13 +42,98 @@ def test_a_marker_that_a_coordinator_writes_twice_is_found(
     for _ in range(rounds):
         if broker.end < writer.source.end - 2:
             writer.work()
-    while not (writer.partition.is_idle and broker.repeat_marker()):
+    while not (writer.partition.is_idle and broker.end in broker.visible and broker.repeat_marker()):
         writer.work()
     if forgets:
         broker.forget()
     writer.watch()
     finish(broker, [writer])
     _assert_failed(writer, MirrorError.FOREIGN_WRITE)
+
+
+def _inside_a_gap(before: list[str], rule: FirstSequence) -> tuple[Broker, Writer]:
+    """Copy a log up to the first offset of a gap that has three more."""
+    broker, (writer,) = begin_log(0, [*before, "m", "_", "4"], [1], rule, markers=False)
+    end = log(0, [*before, "m"])[-1].last_offset + 1
+    writer.source.most = len(writer.source.batches)  # Only the fetched part of a gap is known to be one.
+    writer.restart()
+    while writer.partition.log_end < end:
+        writer.work()
+    return broker, writer
+
+
+@settings(max_examples=200)
+@given(
+    before=_BEFORE,
+    rule=RULES,
+    repeats=st.integers(1, 5),
+    when=st.sampled_from(["idle", "filling", "lost"]),
+    forgets=st.booleans(),
+    dies_after=st.none() | st.integers(0, 6),
+)
+def test_repeated_markers_are_harmless_as_long_as_the_gap_has_room(
+    before: list[str], rule: FirstSequence, repeats: int, when: str, forgets: bool, dies_after: int | None
+) -> None:
+    broker, writer = _inside_a_gap(before, rule)
+    if when != "idle":
+        writer.send()
+        writer.arrive()
+    for _ in range(repeats):
+        broker.repeat_marker()
+    if when == "lost":
+        writer.cut(0)
+    if forgets:
+        broker.forget()
+    writer.watch()
+    has_room = not broker.misplaced
+    if dies_after is not None:
+        for _ in range(dies_after):
+            writer.work()
+        writer.restart()
+    finish(broker, [writer])
+    if has_room:
+        assert_exact_with_gaps(broker, writer.source.batches, writer)
+    else:
+        _assert_failed(writer, MirrorError.FOREIGN_WRITE)
+
+
+@settings(max_examples=200)
+@given(before=_BEFORE, rule=RULES, writes=st.permutations(["marker", "record"]), is_mistaken=st.booleans())
+def test_a_foreign_record_inside_a_gap_is_found(
+    before: list[str], rule: FirstSequence, writes: list[str], is_mistaken: bool
+) -> None:
+    """Also if it was taken for the marker of a fill, so that only this marker looks like a surplus."""
+    broker, writer = _inside_a_gap(before, rule)
+    if is_mistaken:
+        writer.send()
+        writer.requests.clear()
+        broker.foreign(1)
+        writer.apply(writer.partition.filled(broker.end))
+    for write in ["marker"] if is_mistaken else writes:
+        if write == "record":
+            broker.foreign(1)
+        else:
+            broker.produce(Request(broker.end, 1, 0, MARKER, producer_id=TRANSACTION_PRODUCER_ID))
+    writer.watch()
+    finish(broker, [writer])
+    _assert_failed(writer, MirrorError.FOREIGN_WRITE)
+
+
+@given(before=_BEFORE, rule=RULES)
+def test_the_marker_of_another_client_inside_a_gap_is_found(before: list[str], rule: FirstSequence) -> None:
+    broker, writer = _inside_a_gap(before, rule)
+    broker.produce(Request(broker.end, 1, 0, MARKER, producer_id=99))
+    finish(broker, [writer])
+    _assert_failed(writer, MirrorError.FOREIGN_WRITE)
+
+
+@pytest.mark.parametrize("markers", [True, False])
+def test_only_a_link_without_markers_blames_a_repeated_marker(markers: bool) -> None:
+    broker, (writer,) = begin_log(0, ["1", "m", "1"], [1], FirstSequence.ANY, markers=markers)
+    finish(broker, [writer])
+    broker.foreign(1)
+    finish(broker, [writer])
+    assert ("empty transactions" in writer.partition.failure.message) is not markers
 
 
 @settings(max_examples=200)
@@ -81,6 +167,16 @@ def test_the_next_owner_finds_a_marker_at_the_offset_of_a_record(
         writer.cut(0)
         for _ in range(8):
             writer.probe()
+    finish(broker, [writer])
+    _assert_failed(writer, MirrorError.FOREIGN_WRITE)
+
+
+@pytest.mark.xfail(raises=AssertionError, reason="The next owner compares only the last offset with the source.")
+def test_the_next_owner_finds_two_markers_that_cover_a_record_and_its_marker() -> None:
+    broker, writer = _copied(["1", "m"], ["1", "m", "1"], FirstSequence.ANY)
+    broker.repeat_marker()
+    broker.repeat_marker()
+    writer.restart()
     finish(broker, [writer])
     _assert_failed(writer, MirrorError.FOREIGN_WRITE)
 

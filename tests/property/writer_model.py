@@ -188,7 +188,7 @@ class Writer:
         end = gap.end if self.uses_markers else gap.first + 1
         if end < gap.end:
             self.queue.appendleft(gap._replace(first=end))
-        epoch = self.partition.begin_fill(gap._replace(end=end))
+        epoch = self.partition.begin_fill(gap._replace(end=end), gap.end)
         producer_id = PRODUCER_ID if self.uses_markers else TRANSACTION_PRODUCER_ID
         self.requests.extend(
             Request(offset, 1, epoch, MARKER, self.generation, producer_id=producer_id)
@@ -308,9 +308,10 @@ class Writer:
             return
         last = self.broker.last_batch() if self.partition.needs_last_batch(producer, end) else None
         self._forget_reading()
-        step = self.partition.probed(
-            ProbeResult(end, self.broker.watermark, self.broker.log_start, producer, last, self.settled)
-        )
+        result = ProbeResult(end, self.broker.watermark, self.broker.log_start, producer, last, self.settled)
+        if (markers_from := self.partition.markers_from(result)) is not None:
+            result = result._replace(marker_ids=self.broker.marker_ids(markers_from))
+        step = self.partition.probed(result)
         if self.partition.log_state is LogState.COPYING:
             self.wanted, self.settled, self.unsteady_readings = None, False, 0
         self.apply(step)

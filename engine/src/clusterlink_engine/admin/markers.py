@@ -1,10 +1,51 @@
-"""Write single transaction markers, independently of the data path: WriteTxnMarkers (API key 27, KIP-98)."""
+"""Read and write transaction markers, independently of the data path: WriteTxnMarkers (API key 27, KIP-98)."""
 
 from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 
+from clusterlink_engine.admin.partitions import LogOffset, fetch_one
+from clusterlink_engine.core.batch_header import CONTROL_BIT
+from clusterlink_engine.core.events import NO_MARKER
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.write_txn_markers import HIGHEST, LOWEST, Marker
+from clusterlink_engine.wire.records import batch
+
+# Size of a fetch. It has room for about 800 markers.
+_FETCH_BYTES = 64 * 1024
+
+
+async def marker_ids(cluster: Cluster, node: int, at: LogOffset, end: int) -> frozenset[int] | int | None:
+    """Read who wrote the markers from an offset to `end` (exclusive).
+
+    Returns:
+        Their producer ids, and NO_MARKER if an offset has no marker. Kafka's error code if it refused. None if
+        the broker did not return all offsets, for example because of a quota.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    found: set[int] = set()
+    connection = await cluster.open(node)
+    try:
+        while at.offset < end:
+            response = await fetch_one(connection, at, _FETCH_BYTES)
+            entry = next(iter(response.partitions), None)
+            if entry is None or response.error or entry.error:
+                return response.error or (entry.error if entry is not None else None)
+            try:
+                headers = [one.header for one in batch.split(entry.records)][: end - at.offset]
+            except batch.TornBatchError as error:
+                raise connection.violated(f"sent a damaged batch of {at.topic}-{at.partition} ({error})") from error
+            if not headers:
+                return None
+            for offset, header in enumerate(headers, at.offset):
+                if not header.attributes & CONTROL_BIT or not header.base_offset == header.last_offset == offset:
+                    return frozenset({*found, NO_MARKER})
+                found.add(header.producer_id)
+            at = at._replace(offset=at.offset + len(headers))
+    finally:
+        connection.close()
+    return frozenset(found)
 
 
 async def write_marker(cluster: Cluster, node: int, marker: Marker) -> None:

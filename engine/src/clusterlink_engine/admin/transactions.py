@@ -1,8 +1,9 @@
 """Transactions without data (KIP-98): every partition of a transaction gets a marker when it ends.
 
 The engine needs the WRITE permission on the transactional id and on the topic. The coordinator
-responds to the end of a transaction *before* the marker is in the log. If it dies in between, the
-new coordinator writes the marker again.
+responds to the end of a transaction *before* the marker is in the log. Until the transaction is
+complete, the marker can be written again: by the next coordinator, or after a leader change of the
+partition.
 """
 
 from collections.abc import Collection

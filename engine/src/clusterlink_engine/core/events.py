@@ -14,6 +14,9 @@ from clusterlink_engine.model.states import MirrorWarning
 
 SEQUENCE_MASK: Final = 2**31 - 1
 
+NO_MARKER: Final = -1
+"""Stands for the producer id at an offset that has no marker."""
+
 
 class LogState(Enum):
     """State of the mirror's log."""
@@ -62,6 +65,8 @@ class ProbeResult(NamedTuple):
             current leader.
         refused_for_good: Whether the last refused batch was refused although the settings of the topic
             allow it.
+        marker_ids: Producer ids of the markers from `Partition.markers_from` to `log_end`. They include
+            NO_MARKER if an offset has anything else, or nothing. None if these offsets were not read.
     """
 
     log_end: int
@@ -71,6 +76,7 @@ class ProbeResult(NamedTuple):
     last_batch: BatchHeader | None
     settled: bool
     refused_for_good: bool = False
+    marker_ids: frozenset[int] | None = None
 
 
 class Fetched(NamedTuple):

@@ -38,11 +38,21 @@ def foreign_records(name: str, first: int, end: int) -> Refusal:
     )
 
 
+def foreign_records_in_gap(name: str, first: int, end: int) -> Refusal:
+    """Return the reason for a range of a gap that has something else than the markers of this link."""
+    return Refusal(
+        MirrorError.FOREIGN_WRITE,
+        f"Another client wrote to {name} within {_offsets(first, end)}, where the source has no records. {_rebuild(name)}",
+    )
+
+
 def or_marker_written_twice(foreign: Refusal) -> Refusal:
     """Add the other possible cause of a foreign write on a link that fills gaps with empty transactions."""
     return foreign._replace(
-        message=f"{foreign.message} This link has no markers of its own, so the other client can also be a transaction "
-        "coordinator that has moved to another broker. Pause the link before brokers restart."
+        message=f"{foreign.message} This link fills gaps with empty transactions, so the cause can also be a marker that "
+        "Kafka repeated when a broker restarted or a leader changed. To prevent that, let the engine use WriteTxnMarkers "
+        "(see `clusterlink link check`). If a service does not allow it, pause the link during its maintenance windows, "
+        "and alert on FAILED."
     )
 
 

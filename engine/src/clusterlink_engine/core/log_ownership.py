@@ -3,6 +3,9 @@
 A broker remembers the epoch and the last sequence of a producer id. The engine compares them with the
 writes of this link. This shows up to which offset the link can have written the log. If it does not,
 the last batch in the log does.
+
+A coordinator may repeat the marker of an empty transaction. Such a surplus marker is harmless while it
+lies inside the source's gap, because it fills an offset that has to be filled anyway.
 """
 
 from dataclasses import dataclass
@@ -11,7 +14,8 @@ from typing import NamedTuple
 from clusterlink_engine.core import failures
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, Refusal
 from clusterlink_engine.core.events import SEQUENCE_MASK, Probe, ProbeResult, Producer
-from clusterlink_engine.core.gap_filling import MarkerFilling
+from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
+from clusterlink_engine.model.states import MirrorError
 
 LAST_EPOCH = 2**15 - 1
 """Largest epoch of a producer, because the protocol uses a signed 16-bit number."""
@@ -66,6 +70,20 @@ class LogOwnership:
         self._name = name
         self._producer_id = producer_id
         self._start_offset = start_offset
+        # Last gap of the source that this owner has begun to fill with empty transactions.
+        self._gap_first = self._gap_end = -1
+
+    def begin_fill(self, first: int, gap_end: int) -> None:
+        """Register a fill at the offset `first`. The source is known to have no record from there to `gap_end`."""
+        if isinstance(self.filling, TransactionFilling):
+            if not self._gap_first <= first <= self._gap_end:
+                self._gap_first = first
+            self._gap_end = gap_end
+
+    def with_other_causes(self, refusal: Refusal) -> Refusal:
+        """Return a refusal that also names a repeated marker, if that can be its cause."""
+        may_repeat = refusal.error is MirrorError.FOREIGN_WRITE and isinstance(self.filling, TransactionFilling)
+        return failures.or_marker_written_twice(refusal) if may_repeat else refusal
 
     def judge(self, result: ProbeResult, *, in_doubt: bool) -> Certainty | Probe | Refusal:
         """Decide how to continue after a probe.
@@ -95,9 +113,20 @@ class LogOwnership:
             end < fill.first or self._lacks_batches(producer) or self._is_early(fill, producer, end)
         ):
             return failures.mirror_lost_records_at_gap(self._name, end, fill.first)
+        return self._judge_writers(result, in_doubt=in_doubt)
+
+    def _judge_writers(self, result: ProbeResult, *, in_doubt: bool) -> Certainty | Probe | Refusal:
+        """Decide who wrote the end of a log that is replicated, and has lost nothing. See `judge`."""
+        end, producer = result.log_end, result.producer
         explained = self.explained(producer, end)
         if explained == end or end == self._start_offset:
             return self.position(producer, end)
+        if (first := self.markers_from(producer, result.log_start, end)) is not None:
+            if result.marker_ids is None:
+                return Probe(settle=in_doubt, later=True)
+            if not result.marker_ids <= self.filling.other_ids:
+                return failures.foreign_records_in_gap(self._name, first, end)
+            return _after_gap(producer, end)
         if explained is not None and not self.needs_last_batch(explained, end):
             return failures.foreign_records(self._name, explained, end)
         if result.last_batch is None and end > result.log_start:
@@ -190,7 +219,22 @@ class LogOwnership:
         """
         if last is None or last.producer_id not in self.filling.other_ids:
             return False
-        return last.base_offset >= (certain.offset if self.doubtful_fill is None else self.doubtful_fill.end)
+        return last.base_offset >= self._written_end(certain)
+
+    def _written_end(self, certain: Certainty) -> int:
+        """Return the log end that the fills of this owner can have reached if no marker was repeated."""
+        return certain.offset if self.doubtful_fill is None else self.doubtful_fill.end
+
+    def markers_from(self, producer: Producer | None, log_start: int, log_end: int) -> int | None:
+        """Return the offset from which a probe has to read the log, if it is too long but ends inside the source's gap.
+
+        All of the gap is read, not only the surplus. A foreign record may have been taken for a marker that
+        came later, and then the surplus is this marker.
+        """
+        certain = self.certain
+        if certain is None or certain.offset < self._gap_first or self._lacks_batches(producer):
+            return None
+        return max(self._gap_first, log_start) if self._written_end(certain) < log_end <= self._gap_end else None
 
     def is_ours(self, last: BatchHeader | None) -> bool:
         """Return whether this link wrote the last batch, according to the batch header."""
@@ -213,13 +257,10 @@ class LogOwnership:
 
     def position_after(self, last: BatchHeader | None, producer: Producer | None, end: int) -> Certainty:
         """Return how to continue after a last batch that this link wrote."""
-        if producer is not None:
-            after_first_gap = producer.epoch == 0  # Another producer id filled this gap.
-            return Certainty(end, 1, 0) if after_first_gap else Certainty(end, producer.epoch, producer.next_sequence)
-        if last is None or (last.producer_id == self._producer_id and last.producer_epoch == 0):
+        if producer is not None or (last is not None and last.producer_id != self._producer_id):
+            return _after_gap(producer, end)
+        if last is None or last.producer_epoch == 0:
             return self._in_epoch_0(end, is_remembered=False)
-        if last.producer_id != self._producer_id:
-            return Certainty(end, 1, 0)
         return Certainty(end, min(last.producer_epoch + 1, LAST_EPOCH), 0)
 
     def _in_epoch_0(self, end: int, *, is_remembered: bool) -> Certainty:
@@ -231,6 +272,13 @@ class LogOwnership:
         sequence = end & SEQUENCE_MASK
         needs_epoch = self.begins_at_zero and not is_remembered and sequence > 0
         return Certainty(end, 1, 0) if needs_epoch else Certainty(end, 0, sequence)
+
+
+def _after_gap(producer: Producer | None, end: int) -> Certainty:
+    """Return how to continue in a log with gaps. Epoch 0 has ended, also if other producer ids filled them."""
+    if producer is None or producer.epoch == 0:
+        return Certainty(end, 1, 0)
+    return Certainty(end, producer.epoch, producer.next_sequence)
 
 
 def _difference(sequence: int, earlier: int) -> int:

@@ -47,7 +47,6 @@ from clusterlink_engine.core.lost_tombstones import LostTombstones
 from clusterlink_engine.core.memory import Epochs, Memory, StoreRequest
 from clusterlink_engine.core.send_window import Flight, SendWindow
 from clusterlink_engine.core.source_position import SourcePosition
-from clusterlink_engine.model.states import MirrorError
 
 
 class Partition:
@@ -441,10 +440,11 @@ class Partition:
         self.next_offset = batch.last_offset + 1
         return self._window.add(batch)
 
-    def begin_fill(self, gap: Gap) -> int:
-        """Register that the next gap is being filled. Return the epoch for its markers."""
+    def begin_fill(self, gap: Gap, gap_end: int = 0) -> int:
+        """Register that the next gap, or a part of one that ends at `gap_end`, is being filled. Return its epoch."""
         assert self.may_fill(gap.end), self  # noqa: S101 - the invariant itself
         assert gap.first == self.next_offset, (self, gap)  # noqa: S101 - the invariant itself
+        self._ownership.begin_fill(gap.first, max(gap.end, gap_end))
         self._fill = Fill(gap.first, gap.end, self._window.marker_epoch)
         self.next_offset = gap.end
         return self._fill.epoch
@@ -563,6 +563,10 @@ class Partition:
         explained = self._ownership.explained(producer, log_end)
         return log_end > self._start_offset and self._ownership.needs_last_batch(explained, log_end)
 
+    def markers_from(self, result: ProbeResult) -> int | None:
+        """Return the offset from which a probe has to read `marker_ids`, or None. See `LogOwnership`."""
+        return self._ownership.markers_from(result.producer, result.log_start, result.log_end)
+
     def probed(self, result: ProbeResult) -> Step | None:
         """Process the result of a probe. Continue at the log end if this link wrote everything before it."""
         if not self.may_probe:
@@ -631,8 +635,7 @@ class Partition:
         return Step(probe=Probe(settle=self.in_doubt, later=later))
 
     def _fail(self, refusal: Refusal) -> Step:
-        if refusal.error is MirrorError.FOREIGN_WRITE and self._ownership.filling.other_ids:
-            refusal = failures.or_marker_written_twice(refusal)
+        refusal = self._ownership.with_other_causes(refusal)
         self.log_state = LogState.FAILED
         self.failure = refusal
         return Step(failure=refusal)

@@ -449,11 +449,11 @@ class Cursor:
 
     def next_gap(self, most: int) -> tuple[Gap, int]:
         """Return at most `most` offsets of the next gap, and the epoch for its markers. Requires `may_fill`."""
-        hold_at = self.core.hold_at
-        gap = self._queue.pop_gap(most if hold_at is None else min(most, hold_at - self.core.next_offset))
+        end = self._queue.next_end if self.core.hold_at is None else min(self._queue.next_end, self.core.hold_at)
+        gap = self._queue.pop_gap(min(most, end - self.core.next_offset))
         self.activity += 1
         self._filling = gap
-        return gap, self.core.begin_fill(gap)
+        return gap, self.core.begin_fill(gap, end)
 
     def fill_by(self, filling: MarkerFilling) -> None:
         """Set how gaps are filled from now on."""

@@ -50,6 +50,12 @@ _OF_A_TOPIC = frozenset({Code.UNKNOWN_TOPIC_OR_PARTITION, Code.TOPIC_AUTHORIZATI
 
 _MARKER_SECONDS = 10.0
 _MARKER_POLL_SECONDS = 0.002
+_MAX_POLL_SECONDS = 0.1
+
+# Time for which partitions that have their marker wait for the completion of its transaction. It covers the
+# failover of a broker that was killed (broker.session.timeout.ms is 9 s). It is limited, because a transaction
+# cannot complete while one of its partitions is offline.
+_COMPLETION_SECONDS = 15.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,12 +222,33 @@ class _Transaction:
     def __init__(self, cluster: Cluster, fillings: Sequence[_Filling]) -> None:
         self.pending = {filling.cursor.key: filling for filling in fillings}
         self._cluster = cluster
+        self._holds_until = monotonic() + _COMPLETION_SECONDS
+
+    async def wait_until_complete(self, producer: TransactionalProducer) -> None:
+        """Wait for a limited time until the coordinator repeats no marker of the ended transaction any more.
+
+        The coordinator refuses a repeated EndTxn until then, and afterwards accepts it without any effect. Unlike
+        DescribeTransactions, this works with each cluster and each user that can write the transaction.
+
+        Raises:
+            KafkaError: The request failed, for example because the coordinator has moved.
+        """
+        pause = _MARKER_POLL_SECONDS
+        while monotonic() < self._holds_until:
+            await asyncio.sleep(pause)
+            try:
+                await end_transaction(self._cluster, producer)
+                self._holds_until = 0.0
+            except BrokerRefusedError as error:
+                if error.code != Code.CONCURRENT_TRANSACTIONS:
+                    raise
+                pause = min(1.5 * pause, _MAX_POLL_SECONDS)
 
     async def wait_for_markers(self) -> None:
-        """Read the high watermarks until they have moved or cannot be read, and pass them to the cursors.
+        """Read the high watermarks until they have moved or cannot be read. Then pass the log ends to the cursors.
 
-        The log end would not be enough. A new leader can lack a marker that was only in the log of the old one,
-        and the coordinator then writes it again.
+        The log end alone would not be enough. A new leader can lack a marker that was only in the log of the old
+        one. The high watermark alone would not show a repeated marker that is not replicated yet.
 
         Each leader is asked separately, so a broker that is down does not delay the partitions of the others.
         """
@@ -235,42 +262,46 @@ class _Transaction:
                 filling.cursor.lost()
 
     def replicated(self, key: TopicPartition, high_watermark: int) -> None:
-        """Release a partition if its high watermark shows that it has the marker."""
+        """Release a partition if its high watermark shows the marker, and it need not wait for the completion."""
         filling = self.pending.get(key)
-        if filling is not None and high_watermark == filling.gap.end:
+        if filling is not None and high_watermark == filling.gap.end and monotonic() >= self._holds_until:
             del self.pending[key]
 
     async def _wait_at(self, node: int, waiting: Sequence[_Filling]) -> None:
         while waiting:
             try:
-                ends = await logs.high_watermarks(self._cluster, node, [filling.cursor.key for filling in waiting])
+                marks = await logs.high_watermarks(self._cluster, node, [filling.cursor.key for filling in waiting])
+                moved = [one.cursor.key for one in waiting if marks[one.cursor.key] != logs.LogEnd(one.gap.first, 0)]
+                ends = await logs.log_ends(self._cluster, node, moved) if moved else {}
             except KafkaError as error:
                 log.warning("cannot check whether broker %d has filled gaps: %s", node, error)
                 return
             for filling in waiting:
-                self._report(filling, ends[filling.cursor.key])
+                if filling.is_current and (key := filling.cursor.key) in ends:
+                    self._report(filling, marks[key], ends[key])
             waiting = [filling for filling in waiting if filling.is_current and filling.cursor.is_filling]
             if waiting:
                 await asyncio.sleep(_MARKER_POLL_SECONDS)
 
-    def _report(self, filling: _Filling, end: logs.LogEnd) -> None:
-        if not filling.is_current:
-            return
-        if end.error:
-            filling.cursor.fill_failed(end.error, "ListOffsets")
-        elif end.offset != filling.gap.first:
-            self.replicated(filling.cursor.key, end.offset)
+    def _report(self, filling: _Filling, high_watermark: logs.LogEnd, end: logs.LogEnd) -> None:
+        if code := high_watermark.error or end.error:
+            filling.cursor.fill_failed(code, "ListOffsets")
+        elif high_watermark.offset < filling.gap.first:
+            filling.cursor.filled(high_watermark.offset)  # The log has lost records.
+        else:
+            self.replicated(filling.cursor.key, high_watermark.offset)
             filling.cursor.filled(end.offset)
 
 
 class TransactionWriter(ReadyQueue):
     """Writer that fills gaps with empty transactions.
 
-    A transaction writes one marker to each of its partitions. Several transactional ids are used in turn,
-    because an id cannot start the next transaction until the markers of the last one are written.
+    A transaction writes a marker to each of its partitions, at least once. So they continue only when it is
+    complete. Otherwise a repeated marker could land among later records. Several transactional ids work side by
+    side, because an id has only one transaction at a time.
 
     A transaction that was interrupted still writes its markers, also if it is aborted. So its partitions are
-    pending until their markers are replicated, or until the transactional id has been claimed again.
+    pending until the transactional id has been claimed again. If that takes too long, a replicated marker is enough.
     """
 
     def __init__(
@@ -372,7 +403,7 @@ class TransactionWriter(ReadyQueue):
             transaction.pending = {filling.cursor.key: filling for filling in added}
             if added:
                 await end_transaction(self._cluster, producer)
-                # EndTxn returns before the markers are written.
+                await transaction.wait_until_complete(producer)
                 async with asyncio.timeout(_MARKER_SECONDS):
                     await transaction.wait_for_markers()
         except BrokerRefusedError as error:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterable
 
 from clusterlink_engine.admin import destruction, partitions
 from clusterlink_engine.admin.brokers import topic_settings
+from clusterlink_engine.admin.markers import marker_ids
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError
@@ -209,25 +210,34 @@ class Prober:
         return free
 
     async def _read(self, readings: Collection[tuple[Cursor, ProbeResult]]) -> None:
-        """Pass the results to the core. Read the last batch first if only this batch shows who wrote the log end."""
+        """Pass the results to the core. Read batches first if only they show who wrote the log end."""
         wanted = [
             partitions.LogOffset(cursor.topic, cursor.topic_id, cursor.index, result.log_end - 1)
             for cursor, result in readings
             if result.log_end > result.log_start and cursor.core.needs_last_batch(result.producer, result.log_end)
         ]
         batches = await partitions.batches_at(self._cluster, self.node, wanted)
+        markers = {cursor: await self._marker_ids(cursor, result) for cursor, result in readings}
         for_good = await self._refused_for_good(
             [cursor for cursor, _ in readings if cursor.core.batch_refusal is not None]
         )
         for cursor, result in readings:
             if cursor.probe.wanted is None or not cursor.core.may_probe:
                 continue  # The cursor was stopped in the meantime.
-            last_batch = batches.get(cursor.key)
-            if isinstance(last_batch, int):
-                self._retry_later(cursor, last_batch, "Fetch")
-                continue
-            refused_for_good = cursor in for_good
-            cursor.probed(result._replace(last_batch=last_batch, refused_for_good=refused_for_good))
+            last, ids = batches.get(cursor.key), markers[cursor]
+            if isinstance(last, int):
+                self._retry_later(cursor, last, "Fetch")
+            elif isinstance(ids, int):
+                self._retry_later(cursor, ids, "Fetch")
+            else:
+                cursor.probed(result._replace(last_batch=last, refused_for_good=cursor in for_good, marker_ids=ids))
+
+    async def _marker_ids(self, cursor: Cursor, result: ProbeResult) -> frozenset[int] | int | None:
+        first = cursor.core.markers_from(result)
+        if first is None:
+            return None
+        at = partitions.LogOffset(cursor.topic, cursor.topic_id, cursor.index, first)
+        return await marker_ids(self._cluster, self.node, at, result.log_end)
 
     async def _refused_for_good(self, cursors: Collection[Cursor]) -> set[Cursor]:
         """Return the cursors whose last batch was refused although the leader's settings have allowed it for some time."""
