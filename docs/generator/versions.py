@@ -73,8 +73,9 @@ def page() -> tuple[str, list[str]]:
     lines += paragraph(
         """
         None of these has been tried. `clusterlink link check` shows what a cluster does not allow before anything is
-        copied. As a local cluster, a service may not allow the markers with which gaps are filled
-        quickly. The engine then fills them with [empty transactions](../explanation/exactness.md).
+        copied. As a local cluster, a service may not allow WriteTxnMarkers. The engine then fills gaps with empty transactions.
+        That is slower, and the provider's maintenance can
+        [make partitions FAILED](../explanation/exactness.md#clusters-that-do-not-allow-markers).
         """
     )
     lines += [*table_head("service", "what is known"), *(table_row(*service) for service in _SERVICES.items())]

@@ -1,13 +1,16 @@
 """A profile: the documented limits of a service or a setup, as data. `proxy` gives them to real brokers."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from clusterlink_engine.devkit.settings import Value
 
 LOCAL, REMOTE = "local", "remote"
 
 _POLICY = "cleanup.policy"
+
+RESTART_RISK = "Maintenance of the brokers can make partitions of transactional and compacted topics FAILED."
+"""Result of each profile without markers."""
 
 
 @dataclass(frozen=True)
@@ -43,6 +46,11 @@ class Profile:
     fixed: Collection[str] = ()
     forbidden_policy_changes: Collection[tuple[str, str]] = ()
     replication_factor: int = 0
+
+    def without_markers(self, reason: str) -> "Profile":
+        """Return the profile with three brokers that do not offer WriteTxnMarkers. `reason` is added to the limits."""
+        versions = {**self.versions, "WriteTxnMarkers": None}
+        return replace(self, limits=f"{self.limits.removesuffix('.')}. {reason}", nodes=3, versions=versions)
 
     def ignores(self, name: str) -> bool:
         """Return whether a change of a topic setting succeeds without effect."""

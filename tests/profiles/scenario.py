@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
@@ -25,7 +26,7 @@ def _plain(cluster: KafkaCluster, topic: str) -> int:
     return produce.write(cluster.bootstrap_servers, topic, produce.varied(300, partitions=3), "lz4")
 
 
-def _compacted(cluster: KafkaCluster, topic: str) -> int:
+def _compacted(cluster: KafkaCluster, topic: str, hole: int = _HOLE) -> int:
     """Create a compacted log with a large hole, which is long enough for seeding with fillers.
 
     It starts at offset 0, because a cluster that never changes a policy would leave its mirror with `compact,delete`.
@@ -33,12 +34,12 @@ def _compacted(cluster: KafkaCluster, topic: str) -> int:
     bootstrap = cluster.bootstrap_servers
     config = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "segment.ms": "100"}
     topics.create(bootstrap, topic, config=config, is_empty=True)
-    raw.write(bootstrap, topic, raw.repeated(_HOLE, b"again", b"v", int(time.time() * 1000) - 1000), 1)
+    raw.write(bootstrap, topic, raw.repeated(hole, b"again", b"v", int(time.time() * 1000) - 1000), 1)
     produce.write(bootstrap, topic, (produce.Record(b"%d" % key, b"value") for key in range(_KEYS)), "lz4")
 
     def is_cleaned() -> bool:
         with reading.consumer(bootstrap, "read_committed") as consumer:
-            return next(iter(reading.records(consumer, topic, 0, 0, _HOLE)))[0] == _HOLE - 1
+            return next(iter(reading.records(consumer, topic, 0, 0, hole)))[0] == hole - 1
 
     wait_until(is_cleaned, 60, "the cleaner", pause=0.5)
     return _KEYS
@@ -64,6 +65,9 @@ KINDS: Mapping[str, Maker] = {
     "head": _head,
     "large": _large,
 }
+
+# For clusters that allow neither fillers nor markers, where each offset of a hole takes a transaction.
+KINDS_WITH_SMALL_HOLES: Mapping[str, Maker] = {**KINDS, "compacted": partial(_compacted, hole=300)}
 
 
 class Scenario:

@@ -9,7 +9,7 @@ import pytest
 
 from clusterlink_engine.wire.protocol.api_names import API_NAMES
 from clusterlink_proto import v1
-from tests.profiles.profile import Profile
+from tests.profiles.profile import RESTART_RISK, Profile
 from tests.profiles.proxy import ProfileProxy, limited
 from tests.profiles.scenario import LINK, Scenario
 from tests.support import rights, ways
@@ -26,6 +26,7 @@ _OPEN = Profile(
     broker_settings={"allow.everyone.if.no.acl.found": "true"},
 )
 _IAM = Profile("Amazon MSK with IAM", "ACLs are stored, and have no effect on clients that log in with IAM")
+_OLD_IAM = _IAM.without_markers("No WriteTxnMarkers before Kafka 3.8.")
 _STRIMZI = Profile("Strimzi's User Operator", "ACLs of unknown principals are deleted again and again")
 
 _SETTINGS = {"log.flush.start.offset.checkpoint.interval.ms": 1000}
@@ -71,7 +72,7 @@ def test_acl_sync_never_locks_the_engine_out(secured_clusters, start_cluster, st
     rights.create(there, own)
     rights.wait_for(there, topic, own, acl)
     scenario.finish()
-    tried_profile(_OPEN, "works; the first ACL of a resource waits until the engine's user has one")
+    tried_profile(_OPEN, "The profile passes. The first ACL of a resource waits until the engine's user has one.")
 
 
 class _Iam(ProfileProxy):
@@ -106,17 +107,18 @@ class _Iam(ProfileProxy):
         return request[4:8] + b"\0" * codec.is_flexible + codec.encode(response)
 
 
+@pytest.mark.parametrize("profile", [_IAM, _OLD_IAM], ids=["markers", "no-markers"])
 def test_with_iam_the_reports_are_true(
-    secured_clusters, start_cluster, start_engine, topic_name, tried_profile, tmp_path, monkeypatch
+    secured_clusters, start_cluster, start_engine, topic_name, tried_profile, tmp_path, monkeypatch, profile
 ):
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     issued, file = ways.AUTHORITY.issue("broker", "127.0.0.1"), tmp_path / "broker.pem"
     file.write_text(issued.certificate + issued.key)
     monkeypatch.setattr(_Iam, "context", ssl.create_default_context(ssl.Purpose.CLIENT_AUTH))
     _Iam.context.load_cert_chain(file)
-    cluster = start_cluster(users={"alice": "s"}, settings=_SETTINGS, past=DESTINATION)
+    cluster = start_cluster(nodes=profile.nodes, users={"alice": "s"}, settings=_SETTINGS, past=DESTINATION)
     sasl = {"mechanism": "AWS_MSK_IAM", "aws_region": "eu-central-1", "username": "AKIAEXAMPLE", "password": "secret"}
-    with limited(cluster, _IAM, _Iam) as servers:
+    with limited(cluster, profile, _Iam) as servers:
         engine = start_engine(servers, settings=ways.Way("", "SASL_SSL", ways.TRUSTED, sasl).settings())
         scenario = Scenario(secured_clusters[0], cluster, engine, topic_name)
         topic, acl = _mirror_with_acls(scenario)
@@ -129,7 +131,9 @@ def test_with_iam_the_reports_are_true(
         assert "no effect" in rows["effect of ACLs"].detail
         scenario.finish()
         engine.kill()
-    tried_profile(_IAM, "works; foreign writes are detected, not prevented")
+    if profile is _OLD_IAM:
+        result = "The profile passes, also with markers. Foreign writes are detected, not prevented."
+        tried_profile(profile, f"{result} Without markers: {RESTART_RISK}")
 
 
 def test_acls_that_keep_vanishing_are_reported(
@@ -146,4 +150,4 @@ def test_acls_that_keep_vanishing_are_reported(
             rights.delete(there, acl)
     wait_until(lambda: _reasons(engine).count("STRIMZI_IGNORED_USERS_PATTERN") == 2, 60, "both reports")
     scenario.finish()
-    tried_profile(_STRIMZI, "works; `status` names the setting of the operator")
+    tried_profile(_STRIMZI, "The profile passes. `status` names the setting of the operator.")

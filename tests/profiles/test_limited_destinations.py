@@ -9,8 +9,8 @@ import pytest
 from clusterlink_engine.devkit import jars, kafka
 from clusterlink_proto import v1
 from tests.applications.programs import compiled
-from tests.profiles.profile import Profile
-from tests.profiles.scenario import KINDS, LINK
+from tests.profiles.profile import RESTART_RISK, Profile
+from tests.profiles.scenario import KINDS, KINDS_WITH_SMALL_HOLES, LINK
 from tests.support import produce, sources, topics
 from tests.support.compare import assert_mirrors
 from tests.support.waiting import wait_until
@@ -65,8 +65,7 @@ def _warnings(scenario):
 
 
 @pytest.mark.parametrize("profile", [CONFLUENT_CLOUD, MSK], ids=["confluent-cloud", "msk"])
-def test_restricted_settings(limited_destination, tried_profile, profile):
-    tried_profile(profile, "Works. The first copy of a compacted topic fills its gaps offset by offset.")
+def test_restricted_settings(limited_destination, profile):
     scenario = limited_destination(profile)
     scenario.create_sources()
     scenario.create_link()
@@ -77,6 +76,25 @@ def test_restricted_settings(limited_destination, tried_profile, profile):
     scenario.mirror()
     here = scenario.destination.bootstrap_servers
     assert topics.settings(here, scenario.topic("large"))["max.message.bytes"] == str(8 * _MIB)
+    scenario.finish()
+
+
+@pytest.mark.parametrize(
+    "profile",
+    [
+        CONFLUENT_CLOUD.without_markers("Probably no WriteTxnMarkers."),
+        MSK.without_markers("Probably no WriteTxnMarkers on Serverless."),
+    ],
+    ids=["confluent-cloud", "msk"],
+)
+def test_restricted_settings_without_markers(limited_destination, tried_profile, profile):
+    first_copy = "The first copy of a compacted topic takes a transaction for each offset of its gaps."
+    tried_profile(profile, f"The profile passes. {RESTART_RISK} {first_copy}")
+    scenario = limited_destination(profile)
+    scenario.create_sources(KINDS_WITH_SMALL_HOLES)
+    scenario.create_link()
+    assert any("a restart of a broker" in row.detail for row in _warnings(scenario).values())
+    scenario.mirror()
     scenario.finish()
 
 
@@ -124,7 +142,7 @@ def test_heads_stay_deleted_where_the_policy_is_fixed(limited_destination):
 
 
 def test_without_markers(limited_destination, tried_profile):
-    tried_profile(NO_MARKERS, "Works with empty transactions. A restart of a broker can make a partition FAILED.")
+    tried_profile(NO_MARKERS, f"Works with empty transactions. {RESTART_RISK}")
     scenario = limited_destination(NO_MARKERS)
     scenario.create_sources()
     scenario.create_link()

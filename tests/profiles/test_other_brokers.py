@@ -56,7 +56,7 @@ def test_zookeeper_as_destination(source_cluster, start_engine, log_directory, t
 
 
 def test_redpanda_as_source(source_cluster, destination_cluster, start_engine, topic_name, tried_profile):
-    tried_profile(_REDPANDA, "Works. A reverse or restore is refused.")
+    tried_profile(_REDPANDA, "The profile passes. A reverse or restore is refused.")
     scenario = Scenario(source_cluster, destination_cluster, start_engine(), topic_name)
     with limited(source_cluster, _REDPANDA) as remote:
         scenario.run(remote)
