@@ -1,11 +1,14 @@
-"""Run Java programs, and compile the one that Kafka does not ship."""
+"""Run Java programs, and build or install the programs that Kafka does not ship."""
 
+import shutil
 import subprocess
+import sys
 import tempfile
 from hashlib import sha256
 from pathlib import Path
 
 from clusterlink_engine.devkit import cache, jars, java, kafka
+from tests.support.programs import require
 from tests.support.waiting import PATIENCE
 
 # A machine may have only a Java runtime. Eclipse's compiler needs nothing else.
@@ -29,6 +32,13 @@ class Program:
         with (directory / "out").open("ab") as out, (directory / "log").open("ab") as log:
             self._process = subprocess.Popen(list(map(str, command)), stdin=subprocess.DEVNULL, stdout=out, stderr=log)
 
+    def wait(self):
+        """Return the exit code of a program that ends by itself."""
+        try:
+            return self._process.wait(PATIENCE)
+        finally:
+            self.kill()
+
     def stop(self):
         """End the program as an operator would."""
         self._process.terminate()
@@ -51,3 +61,30 @@ def compiled(source, class_path):
             subprocess.run([java.find().command, "-jar", compiler, *options, source], check=True)
             part.rename(classes)
     return classes
+
+
+def built(sources, package, tags=""):
+    """Return the program of a folder with Go files. It is built once on each machine."""
+    go = require("go")
+    name = sources.name
+    code = b"".join(file.read_bytes() for file in sorted(sources.glob("*.go")))
+    directory = cache.directory() / f"{name}-{sha256(code + package.encode()).hexdigest()[:12]}"
+    with cache.locked(name):
+        if not (directory / name).exists():
+            shutil.rmtree(directory, ignore_errors=True)
+            shutil.copytree(sources, directory)
+            for step in (["mod", "init", name], ["get", package], ["build", f"-tags={tags}", "-o", name, "."]):
+                subprocess.run([go, *step], cwd=directory, check=True, timeout=600)
+    return directory / name
+
+
+def installed(*requirements):
+    """Return a folder for `PYTHONPATH` with packages that the project has in other versions."""
+    directory = cache.directory() / "-".join(requirements).replace("==", "-")
+    with cache.locked("libraries"):
+        if not directory.exists():
+            part = Path(tempfile.mkdtemp(dir=directory.parent))
+            pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", part]
+            subprocess.run([*pip, *requirements], check=True, timeout=600)
+            part.rename(directory)
+    return directory

@@ -1,14 +1,11 @@
 """Start the programs that play the roles, and collect their events."""
 
-import shutil
 import subprocess
 import sys
-from hashlib import sha256
 from pathlib import Path
 
-from clusterlink_engine.devkit import cache, jars, settings
+from clusterlink_engine.devkit import jars, settings
 from tests.applications import programs
-from tests.support.programs import require
 from tests.switchover.history import Event, History
 
 PARTITIONS = 2
@@ -124,25 +121,10 @@ class FranzGo(Applications):
     def __init__(self, roles, directory, version=FRANZ_GO):
         super().__init__("franz-go" if version == FRANZ_GO else f"franz-go-{version}", roles, directory)
         tags = "classic" if version == OLD_FRANZ_GO else ""
-        self._program = _built(_HERE / "franz", f"github.com/twmb/franz-go/pkg/kgo@v{version}", tags)
+        self._program = programs.built(_HERE / "franz", f"github.com/twmb/franz-go/pkg/kgo@v{version}", tags)
 
     def _settings(self, role):
         return role.franz_go
 
     def _launch(self, files):
         return self._run(self._program, *files)
-
-
-def _built(sources, package, tags):
-    """Return the program of a folder with Go files. It is built once on each machine."""
-    go = require("go")
-    name = sources.name
-    code = b"".join(file.read_bytes() for file in sorted(sources.glob("*.go")))
-    directory = cache.directory() / f"{name}-{sha256(code + package.encode()).hexdigest()[:12]}"
-    with cache.locked(name):
-        if not (directory / name).exists():
-            shutil.rmtree(directory, ignore_errors=True)
-            shutil.copytree(sources, directory)
-            for step in (["mod", "init", name], ["get", package], ["build", f"-tags={tags}", "-o", name, "."]):
-                subprocess.run([go, *step], cwd=directory, check=True, timeout=600)
-    return directory / name

@@ -24,11 +24,12 @@ TOOLS = "kafka-tools"
 
 
 @remembered
-def class_path(version: str, artifact: str = BROKER) -> str:
+def class_path(version: str, artifact: str = BROKER, group: str = "org.apache.kafka") -> str:
     """Return the class path of a program of a Kafka version. The first call on a machine takes about a minute.
 
-    version: Kafka version.
-    artifact: Maven artifact of the program in the group org.apache.kafka.
+    version: Version of Kafka, or of the artifact if it is in another group.
+    artifact: Maven artifact of the program.
+    group: Maven group of the artifact.
 
     Raises:
         RuntimeError: The extra `demo` is not installed, the download failed, or a checksum is
@@ -40,7 +41,7 @@ def class_path(version: str, artifact: str = BROKER) -> str:
         # that starts meanwhile would miss them.
         jars = kept.read_text().splitlines() if kept.exists() else []
         if not jars or not all(map(_is_whole, map(Path, jars))):
-            found = [*_resolve(f"org.apache.kafka:{artifact}:{version}"), *_resolve(_LOGGER)]
+            found = [*_resolve(f"{group}:{artifact}:{version}"), *_resolve(_LOGGER)]
             # Put all jars on the class path. jgo would put some on the module path, which Kafka
             # does not use.
             jars = [str(jar) for jar in {jar.name: jar for jar in found}.values()]

@@ -1,0 +1,37 @@
+"""Begin and end the mirroring of a topic with one partition, as an operator does."""
+
+from clusterlink_proto import v1
+from tests.support import topics
+from tests.support.waiting import PATIENCE, wait_until
+
+
+def mirror(engine, source, topic):
+    """Mirror a topic by a link that can be reversed, and wait until it has caught up."""
+    engine.create_link("link", source.bootstrap_servers, mode=v1.LINK_MODE_BIDIRECTIONAL)
+    engine.create_mirror("link", topic)
+    engine.wait_until_caught_up(topic, source)
+
+
+def promote(engine, topic):
+    engine.run("mirror", "promote", topic)
+
+
+def reverse(engine, topic, new_source):
+    engine.run("mirror", "reverse-and-start", topic)
+    engine.wait_until_caught_up(topic, new_source)
+
+
+def fail_over_with_seal(engine, source, destination, topic):
+    """Fail over by a process that cannot know what its predecessor has sent. Return the offset of the seal."""
+    end = topics.log_ends(destination.bootstrap_servers, topic)[0]
+    engine.kill()
+    source.nodes[0].suspend()
+    try:
+        engine.start()
+        engine.failover(topic)
+        wait_until(lambda: engine.state(topic) == "STOPPED", PATIENCE, "the failover")
+    finally:
+        source.nodes[0].resume()
+    assert engine.mirror(topic).sealed_partitions == [0]
+    assert topics.log_ends(destination.bootstrap_servers, topic) == {0: end + 1}
+    return end
