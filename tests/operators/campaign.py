@@ -1,0 +1,63 @@
+"""Draw plays until enough pairs are played. Shrink the first one that fails, and print it so that it can be repeated."""
+
+import random
+import time
+
+import pytest
+
+from tests.operators.author import Author
+from tests.operators.pairs import Pairs
+from tests.operators.play import Play
+from tests.operators.scene import Violation
+from tests.operators.shrinking import shrink
+
+_STEPS = 30  # Of one play.
+_SHRINKING_SECONDS = 600
+
+# While shrinking, a wait that ends too early only makes a play look as if it still failed.
+_SHORT_PATIENCE = 15
+
+
+def draw(stage, seed, *, max_plays):
+    """Play until all pairs are played, or this many plays, and return the pairs."""
+    pairs = Pairs()
+    for number in range(max_plays):
+        play = Play(stage)
+        try:
+            play.perform(Author(play, random.Random(f"{seed}-{number}"), pairs).steps(_STEPS))
+        except Violation as violation:
+            pytest.fail(explain(stage, play, violation), pytrace=False)
+        if not pairs.missing:
+            break
+    return pairs
+
+
+def explain(stage, play, violation):
+    """Return the shortest form of a failed play that fails in the same way, with what its commands have printed."""
+    end = time.monotonic() + _SHRINKING_SECONDS
+    shortest = [play, violation, stage.engine.log_file]
+
+    def fails(lines):
+        if time.monotonic() > end:
+            return False
+        again = Play(stage, _SHORT_PATIENCE)
+        try:
+            again.perform(lines)
+        except Violation as other:
+            if other.kind == violation.kind:
+                shortest[:] = again, other, stage.engine.log_file
+                return True
+        return False
+
+    shrink(play.steps, fails)
+    short, last, log_file = shortest
+    return "\n".join(
+        [
+            str(last),
+            f"To repeat it, save these {len(short.steps)} of {len(play.steps)} steps in tests/operators/plays:",
+            "",
+            *short.transcript,
+            "",
+            f"The engine's log is {log_file}.",
+        ]
+    )

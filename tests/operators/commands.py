@@ -1,0 +1,177 @@
+"""Run a command as a careful operator does: read its preview, accept it, and compare the outcome with it."""
+
+import json
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from clusterlink_engine.cli.main import make_parser
+from tests.operators import rest
+from tests.operators.scene import LOCAL, Scene, Violation
+from tests.operators.stage import Printed
+
+_EXIT_WAITING = 3
+_GLANCE_SECONDS = 0.5  # For a command that cannot end.
+
+
+@dataclass
+class Command:
+    """Command that was run.
+
+    Attributes:
+        name: Its words, such as "mirror pause".
+        options: Its parsed arguments.
+        before: Scene in which it was run.
+        directory: Its working directory.
+        printed: Its outcome.
+        preview: JSON of its dry run, if there is one.
+        text: What the dry run and the command have told the operator.
+        accepted: Mirror topics for which it was accepted, as they were before.
+    """
+
+    name: str
+    options: object
+    before: Scene
+    directory: Path
+    printed: Printed = None
+    preview: dict = field(default_factory=dict)
+    text: str = ""
+    accepted: list = field(default_factory=list)
+
+    @property
+    def is_accepted(self):
+        """Whether it has succeeded or still continues, at least for some mirror topics."""
+        return bool(self.accepted) or _goes_on(self.printed)
+
+    @property
+    def has_effect(self):
+        """Whether it was accepted, and did not say that there was nothing to do."""
+        is_idle = "nothing is changed" in self.text or "Nothing to do" in self.text or "to which this applies" in self.text
+        results = self.preview.get("results")
+        return self.is_accepted and not is_idle and not (results and all(one.get("message") for one in results))
+
+    @property
+    def named(self):
+        """Mirror topics that it is meant for."""
+        if not self.name.startswith("mirror"):
+            return []
+        names = getattr(self.options, "names", None) or [getattr(self.options, "name", "")]
+        return [one for one in self.before.mirrors.values() if one.name in names or getattr(self.options, "all", False)]
+
+
+def _goes_on(printed):
+    return printed.code in (0, _EXIT_WAITING) or printed.was_interrupted
+
+
+def run(play, words):
+    """Run a command after its dry run, and tell the ledger what the operator has agreed to lose.
+
+    Raises:
+        Violation: The dry run has changed something, or was wrong about the command.
+    """
+    options = make_parser().parse_args(words)
+    command = Command(options.parser.prog.removeprefix("clusterlink "), options, play.scene, play.stage.directory)
+    dry = _dry_run(play, words, command) if options.parser.option("--dry-run") else None
+    command.printed = printed = play.stage.run([*words, "-o", "json"], _seconds(play, command))
+    command.text += printed.stderr
+    play.say(printed.stderr)
+    if "failed unexpectedly" in command.text:
+        raise Violation(3, "the engine crashes", command.text)
+    if "results" in (outcome := _json(printed)):
+        names = [one["name"] for one in outcome["results"] if one.get("reason", "") in ("", "UNFINISHED")]
+    elif "results" in command.preview:
+        names = [one["name"] for one in command.preview["results"] if _goes_on(printed) and not one.get("reason")]
+    else:
+        names = [mirror.name for mirror in command.named if _goes_on(printed)]
+    command.accepted = [mirror for mirror in command.named if mirror.name in names]
+    if dry is not None and play.was_at_rest:
+        _compare(dry, command)
+    for mirror in command.accepted:
+        _LOSSES.get(command.name, lambda *_: None)(command, mirror, play.ledger.copies)
+    return command
+
+
+def _json(printed):
+    return json.loads(printed.stdout) if printed.stdout.startswith("{") else {}
+
+
+def _dry_run(play, words, command):
+    if command.name == "switchover" and command.options.cancel:
+        return None
+    elsewhere = ["--save-to", "dry-run"] * bool(getattr(command.options, "save_to", None))
+    dry = play.stage.run([*words, *elsewhere, "--dry-run", "-o", "json"], play.patience)
+    command.preview, command.text = _json(dry), dry.stderr
+    if play.was_at_rest:
+        after = play.stage.look()
+        changed = [
+            mirror
+            for mirror in command.named
+            if not mirror.is_pending and (now := after.mirrors.get(mirror.name)) and now.orders != mirror.orders
+        ]
+        if changed or after.properties != command.before.properties:
+            raise Violation(3, "a dry run has an effect", command.name)
+    return dry
+
+
+def _seconds(play, command):
+    """Return for how long the operator waits for a command."""
+    scene = command.before
+    is_patient = (getattr(command.options, "quiet_for", 0) or 0) >= rest.LONG_WAIT_MS
+    if command.name == "mirror failover":
+        is_blocked = not scene.is_connected and any(mirror.place.side != LOCAL for mirror in command.named)
+    elif command.name == "mirror truncate-and-restore":
+        is_blocked = not scene.is_connected
+    else:
+        is_blocked = not scene.is_connected or any(rest.may_wait(scene, mirror) for mirror in command.named)
+    return _GLANCE_SECONDS if is_patient or is_blocked else play.patience
+
+
+def _compare(dry, command):
+    """Check that a command is accepted if its preview says so, and otherwise not."""
+    scene = command.before
+    is_calm = scene.is_connected and not any(
+        mirror.is_pending or not scene.has_source(mirror) for mirror in scene.mirrors.values()
+    )
+    if dry.code == 0 and not _goes_on(command.printed) and is_calm and command.name != "mirror resume":
+        raise Violation(3, "the preview allows what fails", f"{command.printed.stdout}{command.printed.stderr}")
+    if dry.code != 0 and command.printed.code == 0 and is_calm:
+        raise Violation(3, "the preview refuses what succeeds", dry.stderr)
+
+
+def _of_delete(command, mirror, copies):
+    announced = any(one["code"] == "TOPIC_DELETED" for one in command.preview.get("consequences", ()))
+    (result,) = [one for one in command.preview["results"] if one["name"] == mirror.name]
+    if announced and (command.options.delete_topic or result["mirror_topic"].get("incomplete")):
+        copies[mirror.place].is_doomed = True
+
+
+def _of_rebuild(command, mirror, copies):
+    """Excuse what is copied again, or was never the source's. Anything else needs the warning about the only copy."""
+    if "will be deleted with its data" in command.text:
+        copy, source = copies[mirror.place], copies[mirror.source]
+        copy.excused |= copy.had if "only copy" in command.text else copy.foreign | source.had
+
+
+def _of_restore(command, mirror, copies):
+    """Excuse the records that the preview counts, and those that the other topic has."""
+    results = command.preview.get("results") or [{"name": mirror.name, "truncations": command.preview.get("partitions")}]
+    if not mirror.is_stopped:
+        return
+    copy = copies[mirror.source]
+    copy.excused |= command.before.records(mirror.place)
+    for part in next((one.get("truncations") for one in results if one["name"] == mirror.name), None) or ():
+        first = int(part.get("offset_truncated_to", 0))
+        counted = range(first, first + int(part.get("messages_truncated", 0)))
+        copy.excused |= {one for one in copy.had if one.partition == part.get("partition", 0) and one.offset in counted}
+
+
+def _of_update(command, mirror, copies):
+    if "may delete old records" in command.text and not command.options.retention and mirror.place.side == LOCAL:
+        copies[mirror.place].excused |= copies[mirror.place].had - command.before.records(mirror.source)
+
+
+_LOSSES = {
+    "mirror delete": _of_delete,
+    "mirror rebuild": _of_rebuild,
+    "mirror truncate-and-restore": _of_restore,
+    "mirror update": _of_update,
+}

@@ -1,0 +1,103 @@
+"""A play: lines with real commands and outside events. The invariants are checked after each of them."""
+
+import shlex
+import textwrap
+import time
+
+from tests.operators import commands, effects, events, pipeline, recovery, rest
+from tests.operators.ledger import Ledger
+from tests.support.waiting import PATIENCE
+
+# After these steps, the effect of an earlier command is still due.
+_HARMLESS = ("wait", "kill engine", "cut network", "mend network", "kill remote", "start remote")
+_LOOK_SECONDS = 0.1
+
+
+def lines_of(text):
+    """Return the steps of a play, without comments."""
+    return [step for line in text.splitlines() if (step := line.partition("#")[0].strip())]
+
+
+class Play:
+    """One play on a stage, with a new engine.
+
+    Attributes:
+        stage: Real parts.
+        patience: Seconds after which something that has not happened is a violation.
+        ledger: Oracle for records and settings.
+        scene: Latest state.
+        was_at_rest: Whether the engine had come to rest in that scene.
+        before: State before the last step.
+        command: Last step, if it was a command of the command line.
+        steps: Lines that were played, without those of the recovery.
+        transcript: All lines with the messages of the commands as comments. It is a play, too.
+    """
+
+    def __init__(self, stage, patience=PATIENCE):
+        stage.begin()
+        self.stage, self.patience = stage, patience
+        self.ledger = Ledger()
+        self.scene = self.before = stage.look()
+        self.command = None
+        self.was_at_rest = True
+        self.steps, self.transcript = [], []
+        self._due = None
+
+    def perform(self, lines):
+        """Play lines, and then find the way out.
+
+        Raises:
+            Violation: An invariant is broken.
+        """
+        for line in lines:
+            self.do(line)
+        recovery.recover(self)
+
+    def do(self, line, note=""):
+        """Play one line, and return whether the product has accepted it."""
+        self.steps += [] if note else [line]
+        self.transcript.append(f"# {note}: {line}" if note else line)
+        words, was_at_rest = shlex.split(line), self.was_at_rest
+        self.before, self.command, is_accepted = self.scene, None, True
+        if line not in _HARMLESS:
+            self._due = None
+        if words[0] == "clusterlink":
+            self._due = self.command = commands.run(self, words[1:])
+            is_accepted = self.command.is_accepted
+        elif words[0] == "terraform":
+            is_accepted = pipeline.apply(self)
+        else:
+            events.happen(self, words)
+        if "--no-wait" in words:  # The next step meets the operation while it runs.
+            self._look()
+            self.was_at_rest = False
+            return is_accepted
+        self.come_to_rest()
+        if was_at_rest and words[0] != "terraform":
+            for violation in effects.side_effects(self.command, self.before, self.scene):
+                raise violation
+        return is_accepted
+
+    def say(self, text):
+        """Add the output of a step to the transcript."""
+        for line in text.splitlines():
+            self.transcript += textwrap.wrap(line, 120, initial_indent="#   ", subsequent_indent="#     ")
+
+    def come_to_rest(self):
+        """Wait until the engine has done everything that is due."""
+        end = time.monotonic() + self.patience
+        while True:
+            self._look()
+            found = [*rest.unrest(self.scene, self.ledger), *(effects.missing(self._due, self.scene) if self._due else ())]
+            if not found:
+                break
+            if time.monotonic() > end:
+                raise found[0]
+            time.sleep(_LOOK_SECONDS)
+        for place, log in self.scene.logs.items():
+            self.ledger.copies[place].choices.confirm(log.settings)
+        self.was_at_rest = True
+
+    def _look(self):
+        self.scene = self.stage.look()
+        self.ledger.update(self.scene)

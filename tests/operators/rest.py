@@ -1,0 +1,86 @@
+"""State that the engine has to reach by itself after each step. What is missing at the deadline is a violation."""
+
+from clusterlink_proto import v1
+from tests.operators.scene import LOCAL, REMOTE, Violation
+
+LONG_WAIT_MS = 3_600_000
+"""Value of `--quiet-for` with which a promote or reverse waits until it is cancelled."""
+
+
+def may_wait(scene, mirror):
+    """Return whether an operation of a mirror topic has a reason not to end."""
+    if mirror.stop == "FAILOVER" and mirror.place.side == LOCAL:
+        return False
+    if not scene.is_connected:
+        return True
+    if mirror.state in ("CREATING", "PENDING_SETUP_FOR_RESTORE"):
+        return mirror.source not in scene.logs or mirror.message.paused
+    is_patient = mirror.message.stop_options.quiet_for_ms >= LONG_WAIT_MS and mirror.stop != "FAILOVER"
+    return is_patient or (mirror.stop != "FAILOVER" and not scene.has_source(mirror))
+
+
+def unrest(scene, ledger):
+    """Yield everything that the engine still has to do."""
+    if scene.is_connected and scene.link.state != v1.LINK_STATE_ACTIVE:
+        yield Violation(4, "the link does not recover", scene.link.error_message)
+    if scene.is_built_again and not (scene.is_cut or scene.link.paused) and REMOTE in scene.running:
+        if scene.link.state != v1.LINK_STATE_FAILED:
+            yield Violation(4, "another cluster is not noticed", v1.LinkState.Name(scene.link.state))
+    changing = set()
+    for mirror in scene.mirrors.values():
+        yield from _of_mirror(scene, mirror, ledger)
+        if mirror.is_pending or (mirror.is_stopped and not scene.is_connected and mirror.stop != "FAILOVER"):
+            changing |= {mirror.source, mirror.place}
+        elif not (scene.is_connected or mirror.place.side == LOCAL) or _may_be_blocked(scene, mirror):
+            changing.add(mirror.place if mirror.is_reversed else mirror.source)
+    for place, log in scene.logs.items():
+        choices = ledger.copies[place].choices
+        if choices.role == "normal" and place not in changing:
+            yield from choices.compare(place, log.settings)
+            yield from _invented(scene, place, ledger)
+    yield from _of_filters(scene, ledger)
+
+
+def _may_be_blocked(scene, mirror):
+    """Return whether the engine cannot yet take back the producer block of an operation that was given up."""
+    return not scene.is_connected and mirror.message.producers_blocked
+
+
+def _of_mirror(scene, mirror, ledger):
+    if mirror.is_stopped or may_wait(scene, mirror):
+        if scene.is_connected and mirror.is_copying:
+            yield Violation(4, "a lost source is not noticed", mirror)
+    elif mirror.is_copying and not mirror.is_pending and mirror.place in scene.logs:
+        yield from _differences(scene, mirror, ledger)
+    elif mirror.is_pending or mirror.state not in ("PAUSED", "FAILED"):
+        yield Violation(4, f"{mirror.state} does not end", mirror)
+
+
+def _differences(scene, mirror, ledger):
+    """Yield how a mirror that says that it copies differs from its source."""
+    source, log, choices = scene.logs[mirror.source], scene.logs[mirror.place], ledger.copies[mirror.place].choices
+    if source.ends != log.ends:
+        yield Violation(4, "the mirror does not catch up", f"{mirror} ends at {log.ends}, not {source.ends}")
+    elif missing := {one for one in source.records - log.records if one.offset >= log.starts[one.partition]}:
+        # Each cluster compacts when it likes.
+        newest = {(record.partition, record.key): record for record in sorted(source.records)}
+        if not choices.is_compacted or missing & set(newest.values()):
+            yield Violation(1, "records are not copied", f"{mirror} lacks {sorted(missing)}")
+    elif choices.follows and any(log.starts[index] < start for index, start in source.starts.items()):
+        yield Violation(2, "deletions are not followed", f"{mirror} starts at {log.starts}, not {source.starts}")
+    yield from choices.compare(mirror.place, log.settings)
+    yield from _invented(scene, mirror.place, ledger)
+
+
+def _invented(scene, place, ledger):
+    if invented := scene.records(place) - ledger.acknowledged:
+        yield Violation(1, "records are invented", f"{place} shows {sorted(invented)[:3]}")
+
+
+def _of_filters(scene, ledger):
+    """Yield the new topics of the active side that the link should mirror automatically."""
+    if not scene.is_connected or any(mirror.is_stopped for mirror in scene.mirrors.values()):
+        return
+    for place in scene.unmirrored(scene.active_side):
+        if scene.selects(place.name) and ledger.copies[place].is_new:
+            yield Violation(3, "a new topic stays behind", f"{place} matches the filters, and is not mirrored")

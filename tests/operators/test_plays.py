@@ -1,0 +1,69 @@
+"""Operators and accidents on real clusters. No sequence of them may break one of four invariants."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.operators import campaign
+from tests.operators.play import Play, lines_of
+from tests.operators.scene import LOCAL, REMOTE, Violation
+from tests.operators.stage import Stage
+from tests.support import seed, topics
+
+pytestmark = [pytest.mark.kafka, pytest.mark.terraform]
+
+_PLAYS = sorted(Path(__file__).with_name("plays").glob("*.txt"))
+_MIRRORED = """
+create shop-1 on remote empty
+write shop-1 on remote
+clusterlink link create dr --remote-bootstrap-server $REMOTE
+clusterlink mirror create shop-1 --link dr
+"""
+
+
+@pytest.fixture(scope="module")
+def stage(log_directory):
+    with Stage(log_directory) as found:
+        yield found
+
+
+@pytest.mark.slow_except("failback")
+@pytest.mark.parametrize("file", _PLAYS, ids=lambda file: file.stem)
+def test_a_written_play(stage, file):
+    """Each command is accepted, unless its line ends with `# refused`."""
+    play = Play(stage)
+    for line in file.read_text().splitlines():
+        for step in lines_of(line):
+            assert play.do(step) != line.endswith("# refused"), "\n".join(play.transcript)
+    play.perform([])
+
+
+def test_the_ledger_notices_what_happens_behind_its_back(stage):
+    play = Play(stage)
+    play.perform(lines_of(_MIRRORED))
+
+    play.patience = 0
+    topics.alter(stage.clusters[REMOTE].bootstrap_servers, "shop-1", {"retention.bytes": "5000000"})
+    with pytest.raises(Violation, match=r"shop-1 on remote \(normal\) has retention.bytes=5000000, not -1"):
+        for _ in range(100):  # The broker learns of the setting with a delay.
+            play.do("wait")
+
+    play.stage.engine.pause("shop-1")
+    topics.delete_records(stage.clusters[LOCAL].bootstrap_servers, "shop-1", {0: 2})
+    with pytest.raises(Violation, match=r"shop-1 on local has lost 0@0, 0@1 .* 0 of them are on no cluster"):
+        play.do("wait")
+
+
+@pytest.mark.slow
+def test_a_few_drawn_plays(stage):
+    pairs = campaign.draw(stage, seed=1, max_plays=2)
+    assert len(pairs.missing) < 0.8 * len(pairs.possible), pairs.report()
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(5400)
+def test_all_pairs_of_options_and_commands(stage, capsys):
+    pairs = campaign.draw(stage, seed=f"all-{seed.SEED}", max_plays=100)
+    with capsys.disabled():
+        print(f"\n{pairs.report()}")  # noqa: T201 - the result of the test
+    assert not pairs.missing
