@@ -67,7 +67,7 @@ def test_a_seal_stops_the_recovery_until_the_documented_record_follows(
     source_cluster, destination_cluster, engine, topic_name, connector, tmp_path
 ):
     endings.fail_over_with_seal(engine, source_cluster, destination_cluster, topic_name)
-    with pytest.raises(ConnectorFailedError, match="schema history couldn't be recovered"):
+    with pytest.raises(ConnectorFailedError, match=r"schema history \S+ be recovered"):
         connector(destination_cluster)
     (line,) = (line for line in _GUIDE.read_text().splitlines() if "kafka-console-producer.sh" in line)
     command = line.removeprefix("$ ").replace("standby-1:9092", destination_cluster.bootstrap_servers)

@@ -62,8 +62,10 @@ class Author:
         def weight(pair):
             option, move = pair
             is_obstacle = option in OPTIONS and OPTIONS[option].is_obstacle
-            return (100 if is_obstacle else 10) ** (option in true) * (0.3 if move in _LAST else 1) * (
-                0.1 if is_obstacle and option not in true else 1
+            return (
+                (100 if is_obstacle else 10) ** (option in true)
+                * (0.3 if move in _LAST else 1)
+                * (0.1 if is_obstacle and option not in true else 1)
             )
 
         return self._random.choices(fits, [weight(pair) for pair in fits])[0]
@@ -148,7 +150,7 @@ class Author:
             chosen.append(self._random.choice(starts))
         words = [OPTIONS[name].words for name in dict.fromkeys([*repertoire.ALWAYS, *chosen])]
         if any(PREFIX in one for one in words):
-            words = [one for one in words if "link.mode" not in one and "acl.sync.enable" not in one or goal in one]
+            words = [one for one in words if ("link.mode" not in one and "acl.sync.enable" not in one) or goal in one]
         # Only a topic that is older than the filters can have a past.
         yield from self._new_topic("shop", self._wanted("topic"), REMOTE)
         words = " ".join(dict.fromkeys(words))
@@ -185,7 +187,9 @@ class Author:
             words = " ".join(["--direction LOCAL_TO_REMOTE"] if is_back else filter(None, words.values()))
             is_renamed = goal in ("--source-topic", "its flag --source-topic")
             target = f"copy-of-{topic} --source-topic {topic}" if is_renamed else topic
-            yield " ".join(["clusterlink mirror create", target, *self._flags("mirror create", goal, words), words]).strip()
+            yield " ".join(
+                ["clusterlink mirror create", target, *self._flags("mirror create", goal, words), words]
+            ).strip()
         return next(iter(sorted(self._scene.mirrors.keys() - known)), None)
 
     # Moves.

@@ -45,7 +45,9 @@ class Command:
     @property
     def has_effect(self):
         """Whether it was accepted, and did not say that there was nothing to do."""
-        is_idle = "nothing is changed" in self.text or "Nothing to do" in self.text or "to which this applies" in self.text
+        is_idle = (
+            "nothing is changed" in self.text or "Nothing to do" in self.text or "to which this applies" in self.text
+        )
         results = self.preview.get("results")
         return self.is_accepted and not is_idle and not (results and all(one.get("message") for one in results))
 
@@ -153,7 +155,9 @@ def _of_rebuild(command, mirror, copies):
 
 def _of_restore(command, mirror, copies):
     """Excuse the records that the preview counts, and those that the other topic has."""
-    results = command.preview.get("results") or [{"name": mirror.name, "truncations": command.preview.get("partitions")}]
+    results = command.preview.get("results") or [
+        {"name": mirror.name, "truncations": command.preview.get("partitions")}
+    ]
     if not mirror.is_stopped:
         return
     copy = copies[mirror.source]

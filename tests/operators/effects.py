@@ -160,7 +160,7 @@ def _stop(command, before, now, scene):
     if command.options.cancel:
         yield from ["it still waits"] * (now.is_pending and before.state != "PENDING_MIRROR")
         return
-    if now.state == "FAILED" and command.printed.code != 0 or before.is_stopped:
+    if (now.state == "FAILED" and command.printed.code != 0) or before.is_stopped:
         return
     if command.name == "mirror promote":
         yield from ["it is not STOPPED"] * (not now.is_stopped)

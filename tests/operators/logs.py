@@ -76,7 +76,9 @@ def _read_starts(broker, logs, counts):
     asked = tuple(
         ListOffsetsTopic(
             name=name,
-            partitions=tuple(ListOffsetsPartition(partition_index=index, timestamp=_EARLIEST) for index in range(count)),
+            partitions=tuple(
+                ListOffsetsPartition(partition_index=index, timestamp=_EARLIEST) for index in range(count)
+            ),
         )
         for name, count in counts.items()
     )

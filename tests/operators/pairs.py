@@ -13,7 +13,9 @@ def is_possible(option, move):
         return OPTIONS[option].level == "link"
     if move == "mirror create":
         has_direction = "--direction" in repertoire.commands()[move]
-        return option not in ("automatic mirror topic", "source is re-created") and (option != "reversed" or has_direction)
+        return option not in ("automatic mirror topic", "source is re-created") and (
+            option != "reversed" or has_direction
+        )
     return True
 
 
@@ -33,7 +35,9 @@ class Pairs:
     """Pairs of several plays. A pair is played if the move was accepted while the option was true."""
 
     def __init__(self):
-        self.possible = {(option, move) for move in repertoire.moves() for option in OPTIONS if is_possible(option, move)}
+        self.possible = {
+            (option, move) for move in repertoire.moves() for option in OPTIONS if is_possible(option, move)
+        }
         self.possible |= {
             (f"its flag {flag}", command)
             for command, flags in repertoire.commands().items()

@@ -88,7 +88,10 @@ class Play:
         end = time.monotonic() + self.patience
         while True:
             self._look()
-            found = [*rest.unrest(self.scene, self.ledger), *(effects.missing(self._due, self.scene) if self._due else ())]
+            found = [
+                *rest.unrest(self.scene, self.ledger),
+                *(effects.missing(self._due, self.scene) if self._due else ()),
+            ]
             if not found:
                 break
             if time.monotonic() > end:

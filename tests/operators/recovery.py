@@ -23,7 +23,9 @@ def recover(play):
     end = time.monotonic() + play.patience
     while problems := [one for one in play.stage.engine.status().problems if one.code not in _REMINDERS]:
         problem, now = problems[0], time.monotonic()
-        advised = [(one, line) for one in problems for line in _advice(one, play.scene) if (one.code, line) not in tried]
+        advised = [
+            (one, line) for one in problems for line in _advice(one, play.scene) if (one.code, line) not in tried
+        ]
         if advised and now - first_seen.setdefault((advised[0][0].code, advised[0][1]), now) > _THINKING_SECONDS:
             tried.add((advised[0][0].code, advised[0][1]))
             play.do(advised[0][1], note=f"advice for {advised[0][0].code}")

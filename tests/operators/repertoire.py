@@ -140,8 +140,12 @@ class Option(NamedTuple):
 
 
 def _property(name, value, *more, **traits):
-    words = " ".join([f"--config '{name}={value}'" if " " in value or "{" in value else f"--config {name}={value}", *more])
-    return Option("link", words, lambda scene, _: set(scene.properties[name].split(",")) == set(value.split(",")), **traits)
+    words = " ".join(
+        [f"--config '{name}={value}'" if " " in value or "{" in value else f"--config {name}={value}", *more]
+    )
+    return Option(
+        "link", words, lambda scene, _: set(scene.properties[name].split(",")) == set(value.split(",")), **traits
+    )
 
 
 def _enabled(name, words):
@@ -205,7 +209,9 @@ OPTIONS = {
     "--source-topic": Option("mirror", "", lambda _, mirror: mirror.name.startswith("copy-"), is_obstacle=True),
     "automatic mirror topic": Option("mirror", "", lambda _, mirror: mirror.message.automatic),
     "reversed": Option("steps", "reverse", lambda _, mirror: mirror.is_reversed),
-    "route": Option("steps", "serve_route", lambda scene, _: bool(scene.route and scene.route.gateways), is_obstacle=True),
+    "route": Option(
+        "steps", "serve_route", lambda scene, _: bool(scene.route and scene.route.gateways), is_obstacle=True
+    ),
     "cluster.link.paused": Option("steps", "pause_link", lambda scene, _: scene.link.paused, is_obstacle=True),
     "network is cut": Option("steps", "cut_network", lambda scene, _: scene.is_cut, is_obstacle=True),
     "remote is built again": Option("steps", "build_remote", lambda scene, _: scene.is_built_again, is_obstacle=True),

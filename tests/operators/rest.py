@@ -23,9 +23,9 @@ def unrest(scene, ledger):
     """Yield everything that the engine still has to do."""
     if scene.is_connected and scene.link.state != v1.LINK_STATE_ACTIVE:
         yield Violation(4, "the link does not recover", scene.link.error_message)
-    if scene.is_built_again and not (scene.is_cut or scene.link.paused) and REMOTE in scene.running:
-        if scene.link.state != v1.LINK_STATE_FAILED:
-            yield Violation(4, "another cluster is not noticed", v1.LinkState.Name(scene.link.state))
+    meets_another = scene.is_built_again and not (scene.is_cut or scene.link.paused) and REMOTE in scene.running
+    if meets_another and scene.link.state != v1.LINK_STATE_FAILED:
+        yield Violation(4, "another cluster is not noticed", v1.LinkState.Name(scene.link.state))
     changing = set()
     for mirror in scene.mirrors.values():
         yield from _of_mirror(scene, mirror, ledger)

@@ -93,7 +93,9 @@ class Choices:
         self.role, self._wish, self._is_blocked = "mirror", wish, False
         self._latest = {name: set(source.values[name]) for name in synced if name in source.values}
         for name, default in _DEFAULTS[self._side].items():
-            own = {mirror.message.config[name]} if name in mirror.message.config else self._unsynced.get(name, {default})
+            own = (
+                {mirror.message.config[name]} if name in mirror.message.config else self._unsynced.get(name, {default})
+            )
             self.values[name] = self.values.get(name, set()) | self._latest.get(name, set() if name in synced else own)
         self.values |= self.retention
         self._latest |= self.retention

@@ -9,6 +9,7 @@ from tests.operators.play import Play, lines_of
 from tests.operators.scene import LOCAL, REMOTE, Violation
 from tests.operators.stage import Stage
 from tests.support import seed, topics
+from tests.support.waiting import PATIENCE, wait_until
 
 pytestmark = [pytest.mark.kafka, pytest.mark.terraform]
 
@@ -44,9 +45,13 @@ def test_the_ledger_notices_what_happens_behind_its_back(stage):
 
     play.patience = 0
     topics.alter(stage.clusters[REMOTE].bootstrap_servers, "shop-1", {"retention.bytes": "5000000"})
+    wait_until(
+        lambda: topics.settings(stage.clusters[REMOTE].bootstrap_servers, "shop-1")["retention.bytes"] == "5000000",
+        PATIENCE,
+        "the broker to learn of the setting",
+    )
     with pytest.raises(Violation, match=r"shop-1 on remote \(normal\) has retention.bytes=5000000, not -1"):
-        for _ in range(100):  # The broker learns of the setting with a delay.
-            play.do("wait")
+        play.do("wait")
 
     play.stage.engine.pause("shop-1")
     topics.delete_records(stage.clusters[LOCAL].bootstrap_servers, "shop-1", {0: 2})

@@ -228,15 +228,15 @@ def test_the_next_owner_finds_a_marker_that_came_twice(kinds: list[tuple[str, bo
 @given(kinds=_BATCHES, events=_events([*_WORK, "cut", "stale", "succeed", "doubt", "refuse", "write", "overtake"]))
 def test_no_batch_is_appended_after_a_failover_however_late_it_arrives(kinds, events):
     """With a seal or without. The batches arrive in their order, as they do on one connection."""
-    world, unanswered = World(kinds), []
+    world, in_doubt = World(kinds), []
     for event in events:
         if event[0] in ("cut", "succeed", "overtake"):
-            unanswered += [request for request in world.writer.requests if request.sequence != MARKER]
+            in_doubt += [request for request in world.writer.requests if request.sequence != MARKER]
         world.happen(event)
     world.broker.visible, world.source.batches = frozenset(), []
     world.finish(is_sealed=True)
     end = world.broker.end
-    for request in unanswered:
+    for request in in_doubt:
         world.broker.produce(request)
     assert world.broker.end == end
 
