@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import grpc
 
+from clusterlink_engine.preflight.permissions import WITHOUT_MARKERS, Feature
 from clusterlink_proto import v1
 from tests.acceptance.printed import Scene
 from tests.support.certificates import Authority
@@ -276,7 +277,14 @@ def _(s: Scene) -> None:
         status=v1.CHECK_STATUS_WARNING,
         detail="the cluster does not allow remote.storage.enable=true",
     )
-    s.engine.checks = [limit]
+    markers = v1.LinkCheck(
+        check="ALTER on the cluster",
+        side=v1.LINK_SIDE_LOCAL,
+        needed_by=Feature.MARKERS,
+        status=v1.CHECK_STATUS_WARNING,
+        detail=f"without it, {WITHOUT_MARKERS}",
+    )
+    s.engine.checks = [limit, markers]
     s.show("plan")
     s.engine.checks = [missing("cluster id", "it has the id a, not b", required=True)]
     s.show("plan")

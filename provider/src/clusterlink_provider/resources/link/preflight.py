@@ -24,8 +24,11 @@ _RESPONSE_SECONDS = 2.0
 _BROKERS = ("remote_cluster", "bootstrap_servers")
 # The only check whose failure no other resource can solve.
 _IDENTITY = "cluster id"
-# Purpose of the checks of what the local cluster allows for topics.
-_TOPIC_SETTINGS = "settings of mirror topics"
+# Summaries of the warnings that a plan shows, by the purpose of their checks.
+_LIMITS = {
+    "settings of mirror topics": "The local cluster restricts topic settings",
+    "gaps filled by markers": "Restarts of local brokers can fail partitions",
+}
 _NOT_CHECKED = "Link not checked"
 # The engine's error code if a link cannot get another remote cluster yet.
 FOLLOWS_CLUSTER = "LINK_FOLLOWS_CLUSTER"
@@ -45,14 +48,11 @@ def check_new_link(context: PlanContext[Session], session: Session, link: v1.Lin
         return
     missing = [check for check in checks if check.status == v1.CHECK_STATUS_MISSING]
     report_missing(context.diagnostics, link.name, missing)
-    limits = [
-        check for check in checks if (check.needed_by, check.status) == (_TOPIC_SETTINGS, v1.CHECK_STATUS_WARNING)
-    ]
-    if limits:
-        context.diagnostics.warning(
-            "The local cluster restricts topic settings",
-            f"The mirror topics of the link {link.name} will have these limits:\n\n{rows(limits)}",
-        )
+    for purpose, summary in _LIMITS.items():
+        if limits := [one for one in checks if (one.needed_by, one.status) == (purpose, v1.CHECK_STATUS_WARNING)]:
+            context.diagnostics.warning(
+                summary, f"The mirror topics of the link {link.name} will have these limits:\n\n{rows(limits)}"
+            )
     unknown = [check for check in checks if check.required and check.status == v1.CHECK_STATUS_UNKNOWN]
     if unknown and not any(check.required for check in missing):
         report_unchecked(context.diagnostics, link.name, f"These checks had no result:\n\n{rows(unknown)}")
