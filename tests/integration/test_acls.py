@@ -69,6 +69,23 @@ def test_acls_follow_the_source_and_foreign_ones_are_never_touched(
 
 
 @pytest.mark.slow
+def test_a_cluster_that_was_built_again_takes_no_rights_away(secured_clusters, start_cluster, start_engine, topic_name):
+    lost, destination = secured_clusters
+    old, new = rights.acl(topic_name, "User:old"), rights.acl(topic_name, "User:new")
+    rights.create(lost.bootstrap_servers, old)
+    engine = start_engine(destination.bootstrap_servers)
+    engine.create_link("link", lost.bootstrap_servers, acl_sync=_sync(v1.AclFilter(resource_name=topic_name)))
+    rights.wait_for(destination.bootstrap_servers, topic_name, old)
+    rebuilt = start_cluster(users={"alice": "s"})
+    address = ("--remote-bootstrap-server", rebuilt.bootstrap_servers, "--remote-cluster", rebuilt.cluster_id)
+    engine.run("link", "update", "link", *address)
+    rights.create(rebuilt.bootstrap_servers, new)
+    rights.wait_for(destination.bootstrap_servers, topic_name, old, new)
+    rights.delete(rebuilt.bootstrap_servers, new)
+    rights.wait_for(destination.bootstrap_servers, topic_name, old)
+
+
+@pytest.mark.slow
 def test_rights_that_are_taken_away_at_the_old_primary_after_a_failover_stay(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -89,6 +89,31 @@ def test_local_topics_are_copied_only_while_the_local_cluster_is_active(
 
 
 @pytest.mark.slow
+def test_topics_of_other_links_and_of_an_earlier_failover_are_not_copied(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    first, second, of_other, between, new = (f"{topic_name}-{suffix}" for suffix in ("a", "b", "1", "2", "3"))
+    for name in (first, f"other-{topic_name}"):
+        _new_topic(source_cluster, name)
+    engine = _link(start_engine(), source_cluster, "--include-topics", f"{topic_name}-*")
+    _wait_for_mirror(engine, first)
+    engine.run("mirror", "failover", *_ALL)
+    engine.run("mirror", "delete", first, "--yes")
+    _new_topic(source_cluster, second)
+    _wait_for_mirror(engine, second)
+    _new_topic(destination_cluster, between)
+    engine.create_link("other", source_cluster.bootstrap_servers)
+    engine.run("mirror", "create", of_other, "--link", "other", "--source-topic", f"other-{topic_name}")
+
+    engine.run("mirror", "reverse-and-start", *_ALL)
+    engine.run("mirror", "failover", of_other, "--yes")
+    engine.run("link", "delete", "other", "--yes")
+    _new_topic(destination_cluster, new)
+    _wait_for_mirror(engine, new)
+    assert not any(topics.exists(source_cluster.bootstrap_servers, name) for name in (of_other, between))
+
+
+@pytest.mark.slow
 def test_filters_that_are_newer_than_the_reverse_copy_only_newer_topics(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -139,7 +164,7 @@ def test_a_primary_that_was_built_again_is_failed_back_to(start_cluster, destina
     add_records(rebuilt, failed_over, 5)
     engine.wait_until_caught_up(failed_over, rebuilt)
     engine.verify("dr", "--at-rest")
-    engine.run("status")
+    wait_until(lambda: not engine.status().problems, 60, "the next run of each task")
 
 
 def test_a_rebuild_follows_a_source_that_was_created_again_before_the_mirror_has_failed(

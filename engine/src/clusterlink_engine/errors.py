@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Self
 
-from clusterlink_engine.printable import printable
+from clusterlink_engine.printable import command_line, printable
 
 
 class Side(StrEnum):
@@ -197,6 +197,18 @@ class WrongClusterError(KafkaError):
     """The bootstrap servers belong to a different cluster than expected."""
 
     reason = "WRONG_CLUSTER"
+
+    def __init__(self, message: str, *, side: Side, found: str = "") -> None:
+        super().__init__(message, side=side)
+        self._found = found
+
+    def with_advice(self, link: str) -> str:
+        """Return the message, and how a link continues with a remote cluster that was built again."""
+        if not self._found:
+            return str(self)
+        failover = command_line("mirror failover", link=link, all=True)
+        update = command_line("link update", [link], remote_cluster=printable(self._found))
+        return f"{self} If that cluster was lost and built again, run `{failover}`, and confirm its new id with `{update}`."
 
 
 class ProtocolViolationError(KafkaError):

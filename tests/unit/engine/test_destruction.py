@@ -22,6 +22,8 @@ from tests.support.stored import mirror_topic
 _ID, _OTHER_ID = "1" * 32, "2" * 32
 _FOLLOWS = mirror_topic(phase=Phase.ACTIVE)
 _KEEPS = mirror_topic(phase=Phase.ACTIVE, kept_retention={"retention.ms": "30", "retention.bytes": "-1"})
+_HIDDEN = _KEEPS.changed(config={"retention.ms": "99"})
+_SEEDED = mirror_topic(phase=Phase.SEALING, seeded_settings={"retention.ms": "-1"})
 
 
 class _SentError(Exception):
@@ -91,6 +93,8 @@ async def test_topics(reason, passes):
         ({"retention.ms": "1"}, OwnerChose(_KEEPS, {"retention.ms": "1"}), False),
         ({"retention.ms": None}, OwnerChose(_KEEPS), False),
         ({"retention.ms": "30"}, OwnerChose(_KEEPS), True),
+        ({"retention.ms": "30"}, OwnerChose(_HIDDEN), True),
+        ({"retention.ms": None}, OwnerChose(_SEEDED), True),
     ],
 )
 async def test_settings(changes, reason, passes):

@@ -20,7 +20,7 @@ from clusterlink_engine.admin.brokers import TOPIC, by_name
 from clusterlink_engine.admin.partitions import TOPIC_TIMEOUT_MS, LogEnd
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.resources import MirrorTopic, Phase
-from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, RETENTION, has_policy, same_value
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, RETENTION, has_policy, same_value
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.types import TopicPartition, by_topic
@@ -103,9 +103,11 @@ class OwnerChose(Reason):
     def covers_setting(self, name: str, value: str | None) -> bool:
         """See `Reason`. The default of the cluster is covered if no value was chosen."""
         mirror = self.mirror
-        origins: list[Mapping[str, str]] = [mirror.overrides]
+        origins: list[Mapping[str, str]] = [mirror.overrides, mirror.own_retention]
         if name not in mirror.own_retention:
-            origins += [self.source, mirror.desired, mirror.seed.seeded_settings]
+            origins += [self.source, mirror.desired]
+        if name not in FORCED:  # Otherwise the value after seeding is that of mirroring, not of the owner.
+            origins.append(mirror.seed.seeded_settings)
         chosen = [settings[name] for settings in origins if name in settings]
         return not chosen if value is None else any(same_value(value, one) for one in chosen)
 

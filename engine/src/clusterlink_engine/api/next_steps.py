@@ -42,7 +42,10 @@ def _steps(link: Link, last: MirrorTopic, local_servers: Sequence[str], *, is_co
     ]
     if is_complete and not link.paused:
         steps.append(
-            ("Pause the link, so that it stops trying to reach the source.", command_line("link pause", [link.name]))
+            (
+                "Pause the link, so that it stops trying to reach the source. In Terraform, set `paused = true`.",
+                command_line("link pause", [link.name]),
+            )
         )
     return [v1.NextStep(text=text, code=code) for text, code in steps]
 
@@ -54,4 +57,4 @@ def _failback(link: Link) -> list[v1.NextStep]:
         restore = command_line("mirror truncate-and-restore", link=link.name, all=True, dry_run=True)
         return [v1.NextStep(text="To fail back, make the former source a mirror when it is back.", code=restore)]
     update = command_line("link update", [link.name], mode="BIDIRECTIONAL")
-    return [v1.NextStep(text="A failback needs another mode.", code=update)]
+    return [v1.NextStep(text='A failback needs another mode. In Terraform, set `mode = "BIDIRECTIONAL"`.', code=update)]

@@ -12,7 +12,7 @@ from clusterlink_engine.api.advice import add_advice
 from clusterlink_engine.api.route_problems import RouteNow, of_route
 from clusterlink_engine.api.topic_problems import Diagnosis, diagnose, problem_of, stall_text
 from clusterlink_engine.coordination.lost_processes import LostProcess
-from clusterlink_engine.errors import AuthenticationFailedError
+from clusterlink_engine.errors import AuthenticationFailedError, WrongClusterError
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model.lag import Heard, all_heard
 from clusterlink_engine.model.lag_text import missing_records
@@ -176,6 +176,8 @@ def of_link(link: LinkNow, now: int) -> v1.Problem | None:
     """Return the problem of the connection to the remote cluster, without the name of the link and without advice."""
     state, since, heard = link.entered.state, link.entered.since, _silence(link, now)
     error = f"{link.error.reason}: {link.error}" if link.error is not None else ""
+    if isinstance(link.error, WrongClusterError):
+        error = f"{link.error.reason}: {link.error.with_advice(link.link.name)}"
     if state is LinkState.FAILED:
         return _problem("LINK_FAILED", v1.SEVERITY_STOPPED, state, error, since)
     if state is LinkState.UNAVAILABLE:

@@ -38,6 +38,12 @@ def _checksum(topic: str) -> int:
     return crc32(topic.encode())
 
 
+def has_moved(mirrors: Iterable[MirrorTopic], link: str) -> bool:
+    """Return whether applications may use a topic of a link on the local cluster. Otherwise it is not active any more."""
+    own = [mirror for mirror in mirrors if mirror.link == link]
+    return len(following(own, link, Direction.REMOTE_TO_LOCAL)) < len(own)
+
+
 def following(mirrors: Iterable[MirrorTopic], link: str, direction: Direction) -> list[MirrorTopic]:
     """Return the mirror topics of a link that follow their sources in a direction, or will do so."""
     return [

@@ -216,7 +216,7 @@ class AutoCreateOutbound(AutoCreateMirror):
             return older.newer(new)
         # An earlier engine has reversed the topics, or the filters are newer than that.
         if self.is_enabled and not self._has_mirrors(Direction.REMOTE_TO_LOCAL):
-            await self._store([OlderTopics.of(self._link(), set(names) - self._view().mirrors.keys())])
+            await self._store([OlderTopics.of(self._link(), names)])
             log.info("link %s mirrors new local topics from now on, and leaves the older topics", self._link().name)
         return []
 

@@ -25,7 +25,6 @@ from clusterlink_engine.errors import (
     Side,
     WrongClusterError,
 )
-from clusterlink_engine.printable import command_line, printable
 from clusterlink_engine.retries import Backoff
 from clusterlink_engine.security.connection import Security, Tls
 from clusterlink_engine.wire import rpc
@@ -453,10 +452,7 @@ class Cluster:
                 f"The {self.side} cluster has the id {found or '(none)'}, but {self.cluster_id} was expected; "
                 "check the bootstrap servers."
             )
-            if self.side is Side.REMOTE and found:
-                update = command_line("link update", ["LINK"], remote_cluster=printable(found))
-                text += f" If that cluster was lost and built again, fail over, and confirm its new id with `{update}`."
-            raise WrongClusterError(text, side=self.side)
+            raise WrongClusterError(text, side=self.side, found=found)
 
     async def _any(self) -> Connection:
         """Return the shared connection for metadata. Several callers may connect at once, so none waits for another."""

@@ -211,7 +211,8 @@ class Links:
             changed, _ = await self.try_out(changed, link, fields)
             if changed == link:
                 return link
-            if changed.remote.cluster_id != link.remote.cluster_id and link.remote_producer_id >= 0:
+            is_another = changed.remote.cluster_id != link.remote.cluster_id
+            if is_another and link.remote_producer_id >= 0:
                 # The new cluster may give the earlier id to another client.
                 changed = changed.model_copy(update={"remote_producer_id": await new_producer_id(changed)})
 
@@ -219,7 +220,9 @@ class Links:
                 self._check_cluster(link, changed)
                 check_acl_sync(changed, self._state.mirrors_of(link.name))
 
-            await self._state.write(changed, guard=check_again)
+            # A new cluster has none of the synchronized ACLs, which would look as if its owner had revoked them all.
+            gone = [key_of("acls", link.name)] if is_another and link.name in self._state.acls else []
+            await self._state.write(changed, gone=gone, guard=check_again)
             if changed.paused and not link.paused:
                 for mirror in self._state.mirrors_of(link.name):
                     await self._coordinator.wait_until_stopped(mirror.name)

@@ -31,6 +31,7 @@ from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, 
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model import renaming, transitions
+from clusterlink_engine.model.active_side import has_moved
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
 from clusterlink_engine.model.resources import (
     EARLIEST,
@@ -125,9 +126,15 @@ class MirrorTopics:
                     return mirror
                 self._creation.new.add(name)
                 earlier = [key_of("detached", name), key_of("former", name)]
+                if link.name in self._state.older and self._begins_again(spec):
+                    earlier.append(key_of("older", link.name))
                 gone = [key for key in earlier if self._state.get(key) is not None]
                 await self._state.write(mirror, gone=gone, guard=lambda: self._check_link(link, spec))
         return await self._until_created(name, settled=not spec.automatic)
+
+    def _begins_again(self, spec: MirrorTopicSpec) -> bool:
+        """Return whether a new mirror topic makes the remote cluster the active one, because all others were deleted."""
+        return spec.direction is Direction.REMOTE_TO_LOCAL and not has_moved(self._state.mirrors.values(), spec.link)
 
     async def _until_created(self, name: str, *, settled: bool = True) -> MirrorTopic:
         """Wait until the topic of a mirror exists. With `settled`, wait a few seconds until its log ends have been read.

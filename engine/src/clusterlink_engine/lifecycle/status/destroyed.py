@@ -9,7 +9,7 @@ from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model.events import Event, EventKind
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.resources import MirrorTopic, Phase
 from clusterlink_engine.printable import duration
 
 # Neither a partition without a leader nor the events topic may keep a command from its work.
@@ -33,7 +33,11 @@ class DestructionHistory:
             KafkaError: The cluster does not respond.
         """
         if self._told.get(mirror.name) != topic_id:
-            shared = mirror.end_offsets if mirror.is_restoring else None
+            # A restore that begins its copy again deletes only that copy.
+            is_former_source = (
+                mirror.is_restoring and mirror.before is not None and mirror.before.phase is Phase.STOPPED
+            )
+            shared = mirror.end_offsets if is_former_source else None
             await self._tell(topics, mirror, topic_id, "DELETING_TOPIC", "is being deleted", shared)
             self._told[mirror.name] = topic_id
 

@@ -65,7 +65,7 @@ class Creation:
         self._local_worker = local_worker
         self._coordinator = coordinator
         self._tasks = tasks
-        self._seedings: dict[str, tuple[Seeding, asyncio.Future[bool]]] = {}  # By topic id.
+        self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
         self._history = history
         self._uncleaned: set[str] = set()  # Ids of source topics whose fillers stayed. A new engine leader tries again.
 
@@ -204,9 +204,10 @@ class Creation:
             self._seedings[mirror.topic_id] = seeding, asyncio.ensure_future(seeding.run())
             self._tasks.start(f"seed {name}", self._watch(mirror))
         seeding, running = self._seedings[mirror.topic_id]
-        if running.done() and not running.result():
+        if seeding.is_overdue:
             return await self._copy_again(mirror, flow)
         if running.done() and mirror.seed.seeded_settings:
+            running.result()  # An error in the engine itself must not look as if the fillers were gone.
             source = await flow.source.admin.settings([mirror.source_topic])
             await seeding.end(await self._settings(mirror, flow, source[mirror.source_topic]))
             await store_step(self._state, mirror, transitions.seeded)

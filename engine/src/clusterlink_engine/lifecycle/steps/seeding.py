@@ -20,8 +20,8 @@ the last filler is removed last:
 3. The cleaner removes it, for which another segment must have been closed.
 
 Only an append closes a segment. So copying pauses some way before the end of the source, and continues
-in small portions until the last filler is removed. See `tail_release`. If they stay although all is
-copied, the seeding gives up, and `creation` copies the topic again with markers in all gaps.
+in small portions until the last filler is removed. See `tail_release`. If they stay,
+`creation` copies the topic again with markers in all gaps.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ from clusterlink_engine.errors import (
     KafkaError,
     is_retriable,
 )
-from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, TailRelease
+from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, RESERVE, TailRelease
 from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.model.seeding_settings import (
     COMPACTED_SETTINGS,
@@ -71,7 +71,7 @@ _POLL_SECONDS = 0.1
 # Interval at which the fillers in the gaps of a compacted topic are looked for.
 _LOOK_SECONDS = 1.0
 
-# Shortest time for which the cleaner may make no progress after all records are copied. It runs every 15 s by default. A
+# Shortest time for which the cleaner may make no progress after the copy has reached the tail. It runs every 15 s by default. A
 # large topic waits for as long as giving up would cost: its copy again, and markers at this rate.
 _CLEANER_SECONDS = 90.0
 _MARKERS_PER_SECOND = 10_000
@@ -106,6 +106,7 @@ class Seeding:
     Attributes:
         waits_for: Sentence for operators about the reason why fillers are not removed yet. Empty
             while seeding makes progress.
+        is_overdue: Whether the fillers have stayed for so long that another copy would be faster.
     """
 
     def __init__(
@@ -121,6 +122,7 @@ class Seeding:
             coordinator: Coordinator of the processes that mirror the partitions.
         """
         self.waits_for = ""
+        self.is_overdue = False
         self._name = name
         self._trouble = Trouble(5.0, topic=name, activity="seeding")
         self._last = state.mirrors[name]
@@ -133,8 +135,8 @@ class Seeding:
         self._leaders: Mapping[int, PartitionInfo] = {}  # Of the partitions with a head, when they were last seen.
         self._on_disk_at = 0.0  # Time at which their log starts are on disk, on the clock of the event loop.
 
-    async def run(self) -> bool:
-        """Return True when all fillers are removed permanently, or False if they stay. Errors are retried."""
+    async def run(self) -> None:
+        """Return when all fillers are removed permanently. Errors are retried."""
         clock = asyncio.get_running_loop().time
         began_at = clock()
         if self._mirror.seed.has_head:
@@ -152,13 +154,11 @@ class Seeding:
                 await self._allow_keyless(self._is_keyless_rejected())
                 self._release_portions(remaining)
                 # `before` itself means that a replica could not be checked, which says nothing about its cleaner.
-                if remaining is before or remaining != before or not self._has_all(remaining):
+                if remaining is before or remaining != before or not self._is_in_reserve(remaining):
                     before, progress_at = remaining, clock()
-                elif clock() - progress_at > patience:
-                    return False
+                self.is_overdue = clock() - progress_at > patience
                 await asyncio.sleep(_LOOK_SECONDS)
-        self.waits_for = ""
-        return True
+        self.waits_for, self.is_overdue = "", False
 
     async def end(self, settings: Mapping[str, str]) -> None:
         """Apply the settings of a mirror topic, and wait until all its brokers use them.
@@ -244,12 +244,11 @@ class Seeding:
         statuses = self._working()
         return statuses is not None and all(_has_head(status) and _is_held(status) for status in statuses.values())
 
-    def _has_all(self, partitions: Collection[int]) -> bool:
-        """Return whether partitions are copied up to where their sources ended when the seeding began."""
+    def _is_in_reserve(self, partitions: Collection[int]) -> bool:
+        """Return whether partitions are copied, apart from the portions that wait for the cleaner."""
         statuses, planned = self._working() or {}, self._mirror.seed.seed_until
-        return all(
-            index in statuses and statuses[index].log_end >= planned.get(index, 0) + LIVE_TAIL for index in partitions
-        )
+        due = {index: planned.get(index, 0) + LIVE_TAIL - RESERVE for index in partitions}
+        return all(index in statuses and statuses[index].log_end >= end for index, end in due.items())
 
     def _fillers(self) -> dict[int, tuple[int, int]]:
         """Return the offsets at which each partition may have fillers: the last filler if it is known, else all offsets."""

@@ -33,7 +33,7 @@ async def note_side_change(state: StateStore, name: str, flow: ReplicationFlow) 
             return
         try:
             topics = await asyncio.wait_for(flow.destination.cluster.topic_names(), _LIST_SECONDS)
-            await state.write(OlderTopics.of(link, (topic for topic in topics if topic not in state.mirrors)))
+            await state.write(OlderTopics.of(link, topics))
         except (ClusterlinkError, TimeoutError) as error:
             # A failover must not wait for this. Automatic mirroring lists them when the failback begins.
             log.warning("link %s cannot store which topics the local cluster has: %r", name, error)

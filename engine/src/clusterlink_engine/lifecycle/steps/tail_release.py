@@ -10,7 +10,7 @@ tail is all there is, so the last portions are kept until the cleaner has made p
 LIVE_TAIL = 10_000
 
 # Offsets at the end of the source that are copied only when the cleaner needs another closed segment.
-_RESERVE = LIVE_TAIL // 2
+RESERVE = LIVE_TAIL // 2
 
 # Time after which the next portion is copied although the cleaner has made no progress. Not every portion closes a
 # segment: its records may be as old as those before it.
@@ -32,7 +32,7 @@ class TailRelease:
             behind: Number of offsets that are not copied yet.
             now: Time in seconds.
         """
-        if behind <= _RESERVE and has_horizon == self._had_horizon and now < self._overdue_at:
+        if behind <= RESERVE and has_horizon == self._had_horizon and now < self._overdue_at:
             return False
         self._had_horizon, self._overdue_at = has_horizon, now + _PATIENCE_SECONDS
         return True
