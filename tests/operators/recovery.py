@@ -21,7 +21,7 @@ def recover(play):
     _repair(play)
     tried, first_seen = set(), {}
     end = time.monotonic() + play.patience
-    while problems := [one for one in play.stage.engine.status().problems if one.code not in _REMINDERS]:
+    while problems := _problems(play):
         problem, now = problems[0], time.monotonic()
         advised = [
             (one, line) for one in problems for line in _advice(one, play.scene) if (one.code, line) not in tried
@@ -36,10 +36,21 @@ def recover(play):
             play.come_to_rest()
             time.sleep(0.1)
     for mirror in play.scene.mirrors.values():
-        if not (mirror.is_stopped or mirror.is_copying):
-            raise Violation(4, "status hides a problem", mirror)
         if mirror.is_copying:
             play.do(f"write {mirror.source}", note="does it copy?")
+
+
+def _problems(play):
+    """Return the problems of `status`. It has to show one soon if a mirror topic does not copy."""
+    end = time.monotonic() + _THINKING_SECONDS
+    while True:
+        problems = [one for one in play.stage.engine.status().problems if one.code not in _REMINDERS]
+        idle = [mirror for mirror in play.scene.mirrors.values() if not (mirror.is_stopped or mirror.is_copying)]
+        if problems or not idle:
+            return problems
+        if time.monotonic() > end:
+            raise Violation(4, "status hides a problem", idle[0])
+        play.come_to_rest()
 
 
 def _repair(play):
@@ -61,10 +72,8 @@ def _repair(play):
 def _advice(problem, scene):
     """Yield the commands that change something and that a problem advises, in its order."""
     quoted = re.findall(r"`(clusterlink [^`]+)`", f"{problem.reason} {problem.help}")
-    if "fail over, and then" in problem.reason:
-        quoted.insert(0, f"clusterlink mirror failover --link {LINK} --all")
     for line in [*(action.command for action in problem.actions), *quoted]:
-        words = [LINK if word == "LINK" else word for word in shlex.split(line)[1:] if word != "--dry-run"]
+        words = [word for word in shlex.split(line)[1:] if word != "--dry-run"]
         parser = make_parser().parse_args(words).parser
         if parser.prog.removeprefix("clusterlink ") in CHECKED:
             yield shlex.join(["clusterlink", *words, *["--yes"] * bool(parser.option("--yes"))])
