@@ -94,8 +94,7 @@ def test_failover_restore_and_return(
         assert terraform.plan(*lost).code == 0
         for topic, ends in common.items():
             assert topics.settings(dr.bootstrap_servers, topic)["retention.ms"] == "8640000000000"
-            sealed = {index: end + 1 for index, end in ends.items()}
-            assert topics.log_ends(dr.bootstrap_servers, topic) == sealed
+            assert topics.log_ends(dr.bootstrap_servers, topic) == ends
         billing.read(dr.bootstrap_servers)
         _write(dr, 2)
         billing.read(dr.bootstrap_servers)

@@ -60,7 +60,7 @@ def test_migration(terraform: Terraform, engine: RealEngine, example: str, serve
     assert terraform.plan(*given, f"-var={switch}=true").code == 0
     assert _outputs(terraform)["topics"] == dict.fromkeys(TOPICS, "STOPPED")
     for name in TOPICS:
-        assert topics.log_ends(local, name) == {index: end + 1 for index, end in ends[name].items()}
+        assert topics.log_ends(local, name) == ends[name]
         produce.write(local, name, [produce.Record(b"key", b"on the new cluster")])
     if example == "migration":
         _hand_over(terraform, engine)

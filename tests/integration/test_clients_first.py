@@ -111,4 +111,4 @@ def test_a_backlog_gives_way_to_a_client_until_a_promote_waits(
         _assert_not_slowed(engine, copied)
         _configure(engine, {MAX_BYTES_PER_SECOND: "0"})
         wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the promote to end")
-    assert copied() == _RECORDS + _PARTITIONS * (aging.LOG_END + 1), "each partition has its records and its seal"
+    assert copied() == _RECORDS + _PARTITIONS * aging.LOG_END

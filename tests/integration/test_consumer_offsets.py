@@ -237,7 +237,7 @@ def test_a_consumer_goes_on_where_it_was_in_the_middle_of_a_transactional_stream
         wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
     group.read(there)
     ends = topics.log_ends(there, topic_name)
-    assert sorted(group.seen) == [place for place in reading.visible(here, topic_name) if place[1] < ends[place[0]] - 1]
+    assert sorted(group.seen) == [place for place in reading.visible(here, topic_name) if place[1] < ends[place[0]]]
     if verb == "promote":
         assert sorted(group.seen) == reading.visible(here, topic_name)
 

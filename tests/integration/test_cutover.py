@@ -54,7 +54,7 @@ def test_no_topic_is_sealed_while_a_group_works_off_records(
         wait_for_state(engine, names, "STOPPED")
     there = destination_cluster.bootstrap_servers
     assert groups.committed(there, topic_name, inbox, 1) == {0: RECORDS + 1}
-    assert topics.log_ends(there, output) == {0: RECORDS + 7 + 1}
+    assert topics.log_ends(there, output) == {0: RECORDS + 7}
     assert not any(engine.mirror(name).warnings for name in names)
     assert "unchanged" in engine.run("mirror", "promote", *names).stdout
     assert not cutover.logged_errors(engine)
@@ -95,7 +95,7 @@ def test_a_producer_that_writes_now_and_then_loses_nothing(
     wait_for_detail(engine, quiet, "has to be quiet for 60 min")
     add_records(source_cluster, quiet, 1)
     engine.run("mirror", "promote", quiet, "--quiet-for", "2s", "--timeout", "60")
-    assert topics.log_ends(there, quiet) == {0: RECORDS + 1 + 1}
+    assert topics.log_ends(there, quiet) == {0: RECORDS + 1}
 
     writer = produce.Writer(here, blocked, 1, b"a record that is too large for the block: %d")
     try:
@@ -103,7 +103,7 @@ def test_a_producer_that_writes_now_and_then_loses_nothing(
         wait_until(lambda: writer.refused, 30, "the producer to be refused")
     finally:
         writer.stop()
-    assert topics.log_ends(there, blocked) == {0: RECORDS + len(writer.acknowledged) + 1}
+    assert topics.log_ends(there, blocked) == {0: RECORDS + len(writer.acknowledged)}
     engine.kill()
     engine.start()
     assert engine.mirror(blocked).producers_blocked

@@ -83,8 +83,7 @@ def test_two_topics_swap_their_names(source_cluster, destination_cluster, start_
     wait_for_state(engine, [one, other], "STOPPED")
     assert groups.committed(destination_cluster.bootstrap_servers, topic_name, other, 1) == {0: aging.LOG_END + 25}
     add_records(destination_cluster, other, 1)
-    # The seal has an offset.
-    assert topics.log_ends(destination_cluster.bootstrap_servers, other) == {0: aging.LOG_END + 32}
+    assert topics.log_ends(destination_cluster.bootstrap_servers, other) == {0: aging.LOG_END + 31}
     assert not cutover.logged_errors(engine)
 
 

@@ -383,7 +383,7 @@ def test_a_guard_that_the_cluster_does_not_let_go_holds_up_neither_promote_nor_f
 
 
 @pytest.mark.slow
-def test_a_topic_is_sealed_although_its_cluster_has_lost_the_authorizer(
+def test_a_topic_is_promoted_although_its_cluster_has_lost_the_authorizer(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """The cluster keeps the ACL, but applies and deletes none. If the authorizer comes back, the engine deletes it."""
@@ -399,8 +399,7 @@ def test_a_topic_is_sealed_although_its_cluster_has_lost_the_authorizer(
     ends = topics.log_ends(source_cluster.bootstrap_servers, topic_name)
     engine.promote(topic_name)
     assert _wait_until_stopped(engine, topic_name).state_detail == ""
-    sealed = {index: end + 1 for index, end in ends.items()}
-    assert topics.log_ends(cluster.bootstrap_servers, topic_name) == sealed
+    assert topics.log_ends(cluster.bootstrap_servers, topic_name) == ends
     _write(cluster, topic_name)
     properties.write_text(secured)
     cluster.nodes[0].restart()
