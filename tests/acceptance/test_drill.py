@@ -120,7 +120,8 @@ def test_failover_restore_and_return(
             60,
             "the group's offsets to come back",
         )
-        assert terraform.plan(*lost).diagnostics("warning")[0]["summary"] == "Mirror topic was reversed"
+        for topic in TOPICS:
+            terraform.plan(*lost).error("Mirror topic was reversed", f"primary/{topic} ", 'status = "ACTIVE"')
         assert set(terraform.apply(*given).actions.values()) == {"update"}, "it takes note, and changes nothing"
         assert terraform.plan(*given).code == 0
 

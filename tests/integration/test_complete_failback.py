@@ -107,7 +107,7 @@ def test_topics_of_other_links_and_of_an_earlier_failover_are_not_copied(
 
     engine.run("mirror", "reverse-and-start", *_ALL)
     engine.run("mirror", "failover", of_other, "--yes")
-    engine.run("link", "delete", "other", "--yes")
+    engine.run("link", "delete", "other")
     _new_topic(destination_cluster, new)
     _wait_for_mirror(engine, new)
     assert not any(topics.exists(source_cluster.bootstrap_servers, name) for name in (of_other, between))

@@ -77,7 +77,10 @@ class Ledger:
         sources = {mirror.place: mirror.source for mirror in scene.mirrors.values()}
         for copy in self.copies.values():
             if (limit := copy.choices.shortest_ms) is not None:
-                copy.ended |= {record for record in copy.had if 0 <= record.timestamp < time.time() * 1000 - limit}
+                old = {record for record in copy.had if 0 <= record.timestamp < time.time() * 1000 - limit}
+                # Kafka deletes a record without a timestamp together with the others of its segment.
+                expiring = {record.partition for record in old}
+                copy.ended |= old | {one for one in copy.had if one.timestamp < 0 and one.partition in expiring}
         for place, copy in list(self.copies.items()):
             source = self.copies.get(sources.get(place))
             copy.is_new &= place.side == scene.active_side

@@ -33,6 +33,8 @@ _PROMPT = {
     "log.flush.start.offset.checkpoint.interval.ms": 300,
     "log.cleaner.backoff.ms": 200,
 }
+# A broker that restarts gives a topic the settings of a deleted one of the same name, unless a snapshot lies between.
+_SNAPSHOTS = {"metadata.log.max.snapshot.interval.ms": 1000}
 _GATEWAY_PORTS = 8
 
 
@@ -82,7 +84,11 @@ class Stage:
     def _launch(self, side, past):
         # With a user, a cluster has an authorizer, which ACL sync needs.
         self.clusters[side] = clusters.AgedCluster(
-            settings=_PROMPT, past=past, users={"alice": "s"}, name=f"play-{side}", log_directory=self._log_directory
+            settings=_PROMPT | _SNAPSHOTS,
+            past=past,
+            users={"alice": "s"},
+            name=f"play-{side}",
+            log_directory=self._log_directory,
         )
         self.clusters[side].launch()
 

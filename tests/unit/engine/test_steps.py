@@ -185,6 +185,7 @@ class _Seedings:
     """Makes seedings that end at once, and counts them."""
 
     waits_for = ""
+    is_overdue = False
 
     def __init__(self) -> None:
         self.count = 0
