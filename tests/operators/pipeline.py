@@ -1,6 +1,6 @@
 """Apply an unchanged Terraform configuration, as a pipeline does. A pipeline reads no warnings."""
 
-from tests.operators.scene import LOCAL, Violation
+from tests.operators.scene import Violation
 
 
 def apply(play):
@@ -25,11 +25,6 @@ def apply(play):
         raise Violation(3, "a plan has an effect", errors)
     for text in _undone(before, after):
         raise Violation(3, "terraform undoes a disaster recovery", text)
-    for mirror in after.mirrors.values():
-        # The configuration is its owner's choice, also of a retention that follows the source again.
-        had_own = mirror.name in before.mirrors and before.mirrors[mirror.name].message.retention_ms
-        if had_own and not mirror.message.retention_ms and mirror.place.side == LOCAL:
-            play.ledger.copies[mirror.place].excused |= play.ledger.copies[mirror.source].ended
     if has_begun and applied.code == 0 and (planned := terraform.plan()).actions:
         raise Violation(3, "terraform apply has no effect", f"the next plan has {planned.actions}")
     return applied.code == 0

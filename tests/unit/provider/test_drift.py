@@ -125,7 +125,9 @@ def test_a_reversed_mirror_topic_is_neither_paused_again_nor_shortened(fake_engi
     mirror = _mirror(fake_engine, status="PAUSED", retention_ms=60_000)
     topic = fake_engine.topics["orders"]
     topic.paused, topic.state, topic.retention_ms = False, v1.MIRROR_TOPIC_STATE_ACTIVE, -1
-    assert mirror.plan().action == "update"
+    refusal = mirror.refusal()
+    assert "retention_ms = -1" in refusal, "the shorter one would delete records, also without a reverse"
+    assert "status" not in refusal
     _reverse(fake_engine)
     assert '    retention_ms = -1\n    status = "ACTIVE"\n' in mirror.refusal()
 

@@ -73,7 +73,7 @@ def check(context: PlanContext[Session], schema: Schema, what: str, is_protected
         lines = hcl.assignments({tuple(path.split(".")): _text(schema, prior, path) for path in undone})
         context.diagnostics.error(
             "Apply would undo a change from outside",
-            f"A command or an action has changed the {what} {prior['id']}, and a failback or the clients of a route depend on "
+            f"A command or an action has changed the {what} {prior['id']}, and records, a failback or a route depend on "
             f"that. Set these values in the resource, keep its other values, and apply:\n\n{lines}\n\nTo undo the change on "
             "purpose, apply these values first, and then change them back.",
             tuple(undone[0].split(".")),

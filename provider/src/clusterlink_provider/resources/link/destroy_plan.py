@@ -58,7 +58,7 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
             "Link with automatic mirror topics cannot be deleted",
             f"The link {name} has created {_named(automatic)} automatically, so apply will fail to delete it (on_destroy = "
             '"REFUSE"), unless it destroys them as resources. To end their mirroring and keep their data, first apply '
-            'on_destroy = "DETACH" in a run of its own.',
+            'on_destroy = "DETACH" in a run of its own, with -target for the link.',
         )
     if len(live) > len(automatic):
         _warn_of_others(context, name, len(live) - len(automatic), disposal)

@@ -28,7 +28,7 @@ from clusterlink_provider.resources.mirror_topic import (
 )
 from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL, REVERSED
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
-from clusterlink_provider.resources.mirror_topic.stopping import RESTORE_ADVICE
+from clusterlink_provider.resources.mirror_topic.stopping import permanent_stop
 from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
 from clusterlink_provider.resources.session import Session
 
@@ -104,8 +104,7 @@ def _plan_status(context: PlanContext[Session], planned: Object) -> None:
                 context,
                 wanted,
                 "Mirror topic is permanently stopped",
-                f'{prior["id"]} is {found}. It is a normal topic now and cannot become {wanted}. Set status = "{found}", or '
-                f"remove the resource (the topic is kept). {RESTORE_ADVICE}",
+                permanent_stop(prior, found, wanted),
             )
         else:
             stop_plan.check_begun_stop(context, prior, planned)

@@ -3,7 +3,7 @@
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources import drift, recovery
-from clusterlink_provider.resources.mirror_topic import convert, destroy_plan
+from clusterlink_provider.resources.mirror_topic import convert, destroy_plan, retention
 from clusterlink_provider.resources.mirror_topic.convert import FINAL
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
 from clusterlink_provider.resources.session import Planned, Session
@@ -16,6 +16,8 @@ def check_drift(context: PlanContext[Session], session: Session, prior: Object, 
     """
 
     def is_protected(path: str) -> bool:
+        if path == "retention_ms" and retention.may_shorten(prior, planned):
+            return True
         pauses = (path, prior["status"], planned["status"]) == ("status", "ACTIVE", "PAUSED")
         if not (pauses or path in ("source_topic", "retention_ms")):
             return False

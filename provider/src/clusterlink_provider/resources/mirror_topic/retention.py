@@ -13,18 +13,23 @@ def valid(value: Value, path: Path, diagnostics: Diagnostics) -> None:
         diagnostics.error("Invalid retention", text, path)
 
 
+def may_shorten(prior: Object, planned: Object) -> bool:
+    """Return whether a change of `retention_ms` may delete records."""
+    before, after = prior.get("retention_ms"), planned.get("retention_ms")
+    return not (after in (-1, before) or (isinstance(before, int) and isinstance(after, int) and 0 < before < after))
+
+
 def check(diagnostics: Diagnostics, prior: Object, planned: Object) -> None:
     """Warn of a retention that has no effect yet, and of a change that deletes records. `prior` is empty for a new one."""
-    config, before, after = planned.get("config"), prior.get("retention_ms"), planned.get("retention_ms")
-    if isinstance(config, dict) and "retention.ms" in config and after is None:
+    config = planned.get("config")
+    if isinstance(config, dict) and "retention.ms" in config and planned.get("retention_ms") is None:
         diagnostics.warning(
             "Retention has no effect yet",
             f"{planned['source_topic']} gets retention.ms only when it is promoted or failed over. Until then, the mirror "
             "deletes records when its source does. To keep them longer or shorter now, set retention_ms.",
             ("config",),
         )
-    is_longer = after in (-1, before) or (isinstance(before, int) and isinstance(after, int) and 0 < before < after)
-    if prior and not is_longer:
+    if prior and may_shorten(prior, planned):
         diagnostics.warning(
             "Old records may be deleted",
             f"With another retention_ms, {prior['id']} may delete old records at once, also if its source no longer has them.",

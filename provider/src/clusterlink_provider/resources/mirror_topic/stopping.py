@@ -108,6 +108,15 @@ def _when_seeded(session: Session, topic: v1.MirrorTopic, seconds: float) -> v1.
     return topic
 
 
+def permanent_stop(prior: Object, found: str, wanted: str) -> str:
+    """Return why a stopped mirror topic cannot get another status, and what to write."""
+    removal = ", or remove the resource (the topic is kept)" if prior["on_destroy"] == "KEEP_TOPIC" else ""
+    return (
+        f'{prior["id"]} is {found}. It is a normal topic now and cannot become {wanted}. Set status = "{found}"{removal}. '
+        f"{RESTORE_ADVICE}"
+    )
+
+
 def _require_possible(context: ApplyContext[Session], topic: v1.MirrorTopic) -> None:
     prior = context.prior or {}
     wanted, found = context.planned["status"], convert.status(topic)
@@ -115,8 +124,7 @@ def _require_possible(context: ApplyContext[Session], topic: v1.MirrorTopic) -> 
     if found in FINAL and wanted != found and not (is_pending and wanted == "FAILED_OVER"):
         raise DiagnosticError.of(
             "Mirror topic is permanently stopped",
-            f'{prior["id"]} is {found}. It is a normal topic now and cannot become {wanted}. Set status = "{found}", or '
-            f"remove the resource (the topic is kept). {RESTORE_ADVICE}",
+            permanent_stop(prior, found, wanted),
             ("status",),
         )
     if stop_history.repeats_old_stop(context.private, found, wanted):
