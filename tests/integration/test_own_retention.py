@@ -66,6 +66,16 @@ def test_an_archive_is_saved_after_its_source_is_lost(start_cluster, destination
     assert (settings["retention.ms"], settings["retention.bytes"]) == ("-1", "-1")
 
 
+def test_only_a_retention_below_that_of_the_source_needs_a_confirmation(source_cluster, start_engine, topic_name):
+    engine = linked(source_cluster, start_engine(), topic_name, [])
+    topics.create(source_cluster.bootstrap_servers, topic_name, config={"retention.ms": str(2 * 86_400_000)})
+    engine.run("mirror", "create", topic_name, "--link", "link")
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    assert "may delete old records" in engine.run("mirror", "update", topic_name, "--retention", "1d", code=2).stderr
+    assert "90 days" in engine.run("mirror", "update", topic_name, "--retention", "90d").stdout
+    assert "RETENTION_SHORTENED" not in engine.run("events", "-o", "json").stdout
+
+
 def test_an_archive_that_follows_its_source_again(source_cluster, destination_cluster, start_engine, topic_name):
     there = destination_cluster.bootstrap_servers
     engine = _with_retention(source_cluster, start_engine(), topic_name, "forever")

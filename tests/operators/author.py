@@ -208,6 +208,8 @@ class Author:
         if variant == "cancel" and command.startswith("mirror reverse"):
             yield f"clusterlink {command} {name} --quiet-for 1h"
         words += [f"--{variant}"] * bool(variant)
+        if "--direction" in flags and (goal == "its flag --direction" or "--all" in words[0]):
+            words.append(f"--direction {'REMOTE_TO_LOCAL' if mirror.is_reversed else 'LOCAL_TO_REMOTE'}")
         words += [f"--to {mirror.place.side}"] * ("--to" in flags)
         words += [f"--topic {name}"] * ("--topic" in flags and goal != "its flag --all-topics")
         if command == "mirror update":

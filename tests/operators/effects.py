@@ -162,6 +162,9 @@ def _stop(command, before, now, scene):
         return
     if (now.state == "FAILED" and command.printed.code != 0) or before.is_stopped:
         return
+    if command.options.direction == ("LOCAL_TO_REMOTE" if before.is_reversed else "REMOTE_TO_LOCAL"):
+        yield from ["it was reversed again"] * (now.source != before.source and not before.is_pending)
+        return
     if command.name == "mirror promote":
         yield from ["it is not STOPPED"] * (not now.is_stopped)
         if command.options.block_producers and not now.message.producers_blocked:

@@ -5,7 +5,7 @@ made, and chain the cause. Only `api` turns them into gRPC statuses. Messages ar
 people: they say what happened and what to do next.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Self
 
@@ -202,13 +202,18 @@ class WrongClusterError(KafkaError):
         super().__init__(message, side=side)
         self._found = found
 
-    def with_advice(self, link: str) -> str:
-        """Return the message, and how a link continues with a remote cluster that was built again."""
+    def with_advice(self, link: str, servers: Sequence[str]) -> str:
+        """Return the message, and how a link continues with a remote cluster that was built again at `servers`."""
         if not self._found:
             return str(self)
         failover = command_line("mirror failover", link=link, all=True)
-        update = command_line("link update", [link], remote_cluster=printable(self._found))
-        return f"{self} If that cluster was lost and built again, run `{failover}`, and confirm its new id with `{update}`."
+        update = command_line(
+            "link update", [link], remote_bootstrap_server=",".join(servers), remote_cluster=printable(self._found)
+        )
+        return (
+            f"{self} If that cluster was lost and built again, fail over what is still mirrored (`{failover}`), and "
+            f"confirm its new id with `{update}`."
+        )
 
 
 class ProtocolViolationError(KafkaError):

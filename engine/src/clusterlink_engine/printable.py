@@ -75,7 +75,7 @@ def _escaped(char: str) -> str:
 
 def duration(seconds: float) -> str:
     """Return a duration in the largest unit of which it has at least two, such as "90 s" or "3 min"."""
-    for unit, size in (("h", 3600.0), ("min", 60.0)):
+    for unit, size in (("days", 86400.0), ("h", 3600.0), ("min", 60.0)):
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"
     return f"{seconds:.0f} s"

@@ -16,7 +16,7 @@ from clusterlink_engine.core.topic_rules import (
 )
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model import names, properties, topic_settings
-from clusterlink_engine.model.resources import LinkSpec, RemoteCluster, TopicConfigSync
+from clusterlink_engine.model.resources import LinkSpec, MirrorTopic, Origin, RemoteCluster, TopicConfigSync
 from clusterlink_engine.model.setting_damage import damage_of
 from clusterlink_engine.model.specs import MirrorTopicSpec, check_certificates, check_link, check_start_offset
 from clusterlink_engine.model.states import MirrorError
@@ -517,3 +517,20 @@ def test_a_normal_topic_gets_its_own_settings_and_defaults_for_the_others() -> N
 def test_what_changed_settings_may_have_done(own: dict[str, str], present: dict[str, str], harm: str | None) -> None:
     found = damage_of("orders", own, present, own)
     assert harm in found if harm else not found
+
+
+def test_a_retention_that_had_no_effect_gets_none_from_the_policy_of_the_source():
+    own = {"cleanup.policy": "compact", "retention.ms": "1000", "retention.bytes": "-1"}
+    origin = Origin(kept_retention=topic_settings.kept_retention(own, own, has_older_records=True))
+    mirror = MirrorTopic(
+        name="a",
+        link="l",
+        source_topic="a",
+        source_topic_id="s",
+        partition_count=1,
+        replication_factor=1,
+        origin=origin,
+    )
+    assert mirror.own_retention["retention.ms"] == "-1"
+    assert mirror.changed(desired=own).overrides["retention.ms"] == "1000"
+    assert mirror.changed(desired={"cleanup.policy": "delete"}).overrides["retention.ms"] == "-1"

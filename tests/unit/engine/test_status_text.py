@@ -178,7 +178,7 @@ def test_what_the_sources_retention_overtook_is_seeded_to_where_it_begins_now() 
         (325_000, 1.0, ""),
         (325_000, 9.0, ", about 27 s left"),
         (325_000, 90.0, ", about 4 min left"),
-        (100_100, 90.0, ", about 225 h left"),
+        (100_100, 90.0, ", about 9 days left"),
     ],
 )
 def test_how_long_seeding_may_take(log_end: int, seconds: float, said: str) -> None:

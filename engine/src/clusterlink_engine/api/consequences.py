@@ -6,9 +6,12 @@ This is the only home of these sentences. The command line, the console and the 
 from collections.abc import Iterator, Mapping, Sequence
 
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.model import transitions
 from clusterlink_engine.model.filters import select
-from clusterlink_engine.model.resources import Link, LinkMode, TopicDisposal
+from clusterlink_engine.model.resources import EARLIEST, Link, LinkMode, MirrorTopic, TopicDisposal
 from clusterlink_engine.model.states import ONLY_COPY
+from clusterlink_engine.model.topic_settings import shortens_retention
+from clusterlink_engine.model.transitions import Unchanged
 from clusterlink_engine.printable import command_line, some_of
 from clusterlink_proto import v1
 
@@ -37,7 +40,9 @@ def of_change(change: Change, mirrors: Mirrors, links: Links) -> list[v1.Consequ
     return sorted(found, key=lambda consequence: not consequence.severe)
 
 
-def of_rebuild(mirror: v1.MirrorTopic, *, is_source_replaced: bool = False) -> list[v1.Consequence]:
+def of_rebuild(
+    mirror: v1.MirrorTopic, *, is_source_replaced: bool = False, start: str = EARLIEST
+) -> list[v1.Consequence]:
     """Return what the rebuild of a FAILED or DEGRADED mirror topic would cause."""
     only_copy = (
         [_severe("MAY_BE_ONLY_COPY", ONLY_COPY)]
@@ -45,8 +50,19 @@ def of_rebuild(mirror: v1.MirrorTopic, *, is_source_replaced: bool = False) -> l
         else list(_only_copies([mirror]))
     )
     then = ", and get only what its source has now" if only_copy else " and copied again from the start"
+    then = then if start == EARLIEST else f', and get only the records from the start offset "{start}" on'
     text = f"{_topic_of(mirror)} will be deleted with its data{then}. Consumer groups lose their offsets on it."
     return [_severe("TOPIC_DELETED", text), *only_copy]
+
+
+def of_retention(before: MirrorTopic, retention_ms: int) -> list[v1.Consequence]:
+    """Return what another retention of a mirror topic would cause."""
+    after = transitions.update(before, before.config, retention_ms)
+    if isinstance(after, Unchanged) or not shortens_retention(
+        before.own_retention, after.own_retention, before.desired
+    ):
+        return []
+    return [_severe("RETENTION_SHORTENED", f"{before.name} may delete old records at once.")]
 
 
 def of_detach(mirrors: Mirrors) -> list[v1.Consequence]:

@@ -151,7 +151,10 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
             retention_ms=wanted.retention_ms,
             validate_only=request.validate_only,
         )
-        return done(outcome)
+        message = done(outcome)
+        if request.validate_only and "retention_ms" in request.update_mask.paths:
+            message.consequences.extend(consequences.of_retention(outcome.record(), wanted.retention_ms))
+        return message
 
     async def get(request: v1.GetMirrorTopicRequest) -> v1.MirrorTopic:
         await leader.lags.look([leader.state.mirror(request.name, request.link)])
@@ -166,15 +169,6 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
                 leader.turns, found, partial(describe, partitions=request.include_partitions)
             )
         )
-
-    async def rebuild(request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
-        message = done(await topics.rebuild(request.name, request.link, validate_only=request.validate_only))
-        if request.validate_only and not message.note:
-            # The source may have been re-created after the mirror topic had failed for another reason.
-            flow = leader.local_worker.flow(leader.state.mirror(message.name))
-            is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
-            message.consequences.extend(consequences.of_rebuild(message, is_source_replaced=not is_same))
-        return message
 
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
         outcome = await topics.clear_warnings(request.name, request.link)
@@ -201,11 +195,23 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         "ListMirrorTopics": list_all,
         "UpdateMirrorTopic": update,
         "DeleteMirrorTopic": delete,
-        "RebuildMirrorTopic": rebuild,
+        "RebuildMirrorTopic": partial(_rebuild, leader),
         "ClearMirrorTopicWarnings": clear_warnings,
         "PauseMirrorTopic": pause,
         "ResumeMirrorTopic": resume,
     }
+
+
+async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
+    outcome = await leader.mirror_topics.rebuild(request.name, request.link, validate_only=request.validate_only)
+    message = _done(leader, outcome)
+    if request.validate_only and not message.note:
+        # The source may have been re-created after the mirror topic had failed for another reason.
+        mirror = leader.state.mirror(message.name)
+        flow, start = leader.local_worker.flow(mirror), mirror.start_on(leader.state.link(mirror.link))
+        is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
+        message.consequences.extend(consequences.of_rebuild(message, is_source_replaced=not is_same, start=start))
+    return message
 
 
 def _stop_methods(leader: Leader) -> dict[str, Method]:

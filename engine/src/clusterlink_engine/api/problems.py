@@ -177,7 +177,7 @@ def of_link(link: LinkNow, now: int) -> v1.Problem | None:
     state, since, heard = link.entered.state, link.entered.since, _silence(link, now)
     error = f"{link.error.reason}: {link.error}" if link.error is not None else ""
     if isinstance(link.error, WrongClusterError):
-        error = f"{link.error.reason}: {link.error.with_advice(link.link.name)}"
+        error = f"{link.error.reason}: {link.error.with_advice(link.link.name, link.link.remote.bootstrap_servers)}"
     if state is LinkState.FAILED:
         return _problem("LINK_FAILED", v1.SEVERITY_STOPPED, state, error, since)
     if state is LinkState.UNAVAILABLE:

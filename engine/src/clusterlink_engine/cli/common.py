@@ -87,6 +87,12 @@ def milliseconds(text: str) -> int:
     return round(float(found[1]) * _UNITS[found[2] or "s"])
 
 
+def add_direction_option(parser: argparse.ArgumentParser, text: str) -> None:
+    """Add the option `--direction`."""
+    choices = ["REMOTE_TO_LOCAL", "LOCAL_TO_REMOTE"]
+    parser.add_argument("--direction", type=lambda name: name.upper().replace("-", "_"), choices=choices, help=text)
+
+
 def add_transactions_option(parser: argparse.ArgumentParser) -> None:
     """Add the option of a reverse or restore for an engine that cannot see transactions."""
     parser.add_argument(

@@ -17,6 +17,7 @@ from clusterlink_engine.cli import advice, applications, change_report, readines
 from clusterlink_engine.cli.change_report import UNFINISHED, Verb, is_ready
 from clusterlink_engine.cli.common import (
     CALL_SECONDS,
+    add_direction_option,
     add_question,
     add_transactions_option,
     is_confirmed,
@@ -77,7 +78,9 @@ def add(mirror: Any) -> None:
         ),
     ):
         parser = verb(mirror, name, text, _change)
-        parser.set_defaults(what=what, cancel=False, delete_topic=False, wait=True, timeout=None, force=False)
+        parser.set_defaults(
+            what=what, cancel=False, delete_topic=False, wait=True, timeout=None, force=False, direction=None
+        )
         parser.set_defaults(
             quiet_for=0, block_producers=False, ignore_groups=False, together=False, ignore_transactions=False
         )
@@ -125,13 +128,16 @@ def _add_conditions(parser: argparse.ArgumentParser, what: Verb) -> None:
         )
     else:
         add_transactions_option(parser)
+        add_direction_option(parser, "direction afterwards; mirror topics that have it already stay as they are")
 
 
 def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     require_names_or_all(options)
     options.yes |= options.force
     what: Verb = change_report.CANCEL if options.cancel else options.what
-    preview = _call(channel, options, what, options.names, validate_only=True)
+    to = "UNSPECIFIED" if options.cancel or options.direction is None else options.direction
+    direction = v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{to}")
+    preview = _call(channel, options, what, options.names, validate_only=True, direction=direction)
     found = preview.results
     if not found:
         print(f"The link {options.link} has no mirror topics to which this applies.", file=sys.stderr)

@@ -9,6 +9,7 @@ import grpc
 from clusterlink_engine.cli import advice
 from clusterlink_engine.cli.common import (
     CALL_SECONDS,
+    add_direction_option,
     add_properties,
     add_question,
     is_confirmed,
@@ -56,12 +57,9 @@ def add(mirror: Any) -> None:
         metavar="N",
         help="replication factor; default: that of the cluster, but at least that of the source, up to 3",
     )
-    create.add_argument(
-        "--direction",
-        type=lambda text: text.upper().replace("-", "_"),
-        choices=["REMOTE_TO_LOCAL", "LOCAL_TO_REMOTE"],
-        default="REMOTE_TO_LOCAL",
-        help="LOCAL_TO_REMOTE mirrors a local topic to the remote cluster of a BIDIRECTIONAL link; default REMOTE_TO_LOCAL",
+    add_direction_option(
+        create,
+        "LOCAL_TO_REMOTE mirrors a local topic to the remote cluster of a BIDIRECTIONAL link; default REMOTE_TO_LOCAL",
     )
     _add_retention(create, default=0)
     add_properties(create, "topic settings that the link does not synchronize")
@@ -230,15 +228,14 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    mirror, after = get(channel, options), options.retention
-    before = int(mirror.kept_retention.get("retention.ms", mirror.retention_ms))
-    is_longer = after in (-1, before, mirror.retention_ms) or 0 < before < after
-    if not is_longer and not is_confirmed(options, f"{options.name} may delete old records at once."):
-        return EXIT_FAILURE
-    request = v1.UpdateMirrorTopicRequest(
-        mirror_topic=v1.MirrorTopic(name=options.name, link=options.link, retention_ms=after)
-    )
+    mirror = v1.MirrorTopic(name=options.name, link=options.link, retention_ms=options.retention)
+    request = v1.UpdateMirrorTopicRequest(mirror_topic=mirror, validate_only=True)
     request.update_mask.paths.append("retention_ms")
+    preview = mirrors(channel).UpdateMirrorTopic(request, timeout=CALL_SECONDS)
+    effects = [consequence.text for consequence in preview.consequences if consequence.severe]
+    if effects and not is_confirmed(options, " ".join(effects)):
+        return EXIT_FAILURE
+    request.validate_only = False
     return show_mirror(options, mirrors(channel).UpdateMirrorTopic(request, timeout=CALL_SECONDS))
 
 

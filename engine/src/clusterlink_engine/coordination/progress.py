@@ -68,7 +68,7 @@ class ProgressKeeper:
 
     def failed(self, cursor: Cursor, refusal: Refusal) -> None:
         """Store that a partition has failed. Only its first failure is kept."""
-        self._failures.setdefault(cursor, Failure(error=refusal.error, message=refusal.message))
+        self._failures.setdefault(cursor, Failure(**refusal._asdict()))
         self._store_soon(cursor)
 
     def warned(self, cursor: Cursor, warning: MirrorWarning, text: str) -> None:

@@ -42,7 +42,11 @@ class BatchHeader(NamedTuple):
 
 
 class Refusal(NamedTuple):
-    """Reason why a partition cannot continue, as an error code and a message."""
+    """Reason why a partition cannot continue, as an error code and a message.
+
+    If the logs of source and mirror differ, `exact_below` is an offset below which they are known to be equal.
+    """
 
     error: MirrorError
     message: str
+    exact_below: int | None = None

@@ -28,13 +28,14 @@ def batch_displaced(name: str, first: int, end: int, offset: int) -> Refusal:
         MirrorError.FOREIGN_WRITE,
         f"Another client wrote to {name}, so the source's batch at {_offsets(first, end)} was appended at offset {offset}. The "
         f"mirror is exact below offset {min(first, offset)}. {_rebuild(name)}",
+        min(first, offset),
     )
 
 
 def foreign_records(name: str, first: int, end: int) -> Refusal:
     """Return the reason for offsets that this link did not write."""
     return Refusal(
-        MirrorError.FOREIGN_WRITE, f"Another client wrote {_offsets(first, end)} of {name}. {_rebuild(name)}"
+        MirrorError.FOREIGN_WRITE, f"Another client wrote {_offsets(first, end)} of {name}. {_rebuild(name)}", first
     )
 
 
@@ -43,6 +44,7 @@ def foreign_records_in_gap(name: str, first: int, end: int) -> Refusal:
     return Refusal(
         MirrorError.FOREIGN_WRITE,
         f"Another client wrote to {name} within {_offsets(first, end)}, where the source has no records. {_rebuild(name)}",
+        first,
     )
 
 
@@ -56,12 +58,13 @@ def or_marker_written_twice(foreign: Refusal) -> Refusal:
     )
 
 
-def foreign_writer(name: str, first_end: int, last_end: int) -> Refusal:
+def foreign_writer(name: str, first_end: int, last_end: int, own_end: int) -> Refusal:
     """Return the reason for a log end that moves although this link writes nothing."""
     return Refusal(
         MirrorError.FOREIGN_WRITE,
         f"Another client writes to {name}. Its log end moved from {first_end} to {last_end} while this link wrote nothing. "
         f"{_rebuild(name)}",
+        own_end,
     )
 
 
@@ -71,6 +74,7 @@ def marker_displaced(log_end: int) -> Refusal:
         MirrorError.FOREIGN_WRITE,
         f"the mirror has a transaction marker at offset {log_end - 1}, where the source has a record. The marker was written "
         "twice or too late.",
+        log_end - 1,
     )
 
 
@@ -80,6 +84,7 @@ def mirror_lost_records(name: str, log_end: int, start_offset: int) -> Refusal:
         MirrorError.MIRROR_TOPIC_CHANGED,
         f"{name}: the mirror lost records. It ends at offset {log_end}, but it ended at offset {start_offset} when this link "
         f"started to write to it. {_rebuild(name)}",
+        log_end,
     )
 
 
@@ -89,6 +94,7 @@ def mirror_lost_records_at_gap(name: str, log_end: int, gap: int) -> Refusal:
         MirrorError.MIRROR_TOPIC_CHANGED,
         f"{name}: the mirror lost records while the gap at offset {gap} was being filled. It ends at offset {log_end}, but "
         f"markers may have taken the place of records. {_rebuild(name)}",
+        0,
     )
 
 
@@ -98,6 +104,7 @@ def source_ends_early(log_end: int, fetch_offset: int) -> Refusal:
         MirrorError.UNEXPECTED_TRUNCATION,
         f"the source lost records or was re-created. Its log ends at offset {log_end}, but the mirror has its records up to "
         f"offset {fetch_offset - 1}.",
+        log_end,
     )
 
 
@@ -107,6 +114,7 @@ def source_differs(name: str, offset: int) -> Refusal:
         MirrorError.UNEXPECTED_TRUNCATION,
         f"{name}: the source lost records or was re-created. Its record at offset {offset} is not the one that was "
         f"mirrored. {_rebuild(name)}",
+        offset,
     )
 
 

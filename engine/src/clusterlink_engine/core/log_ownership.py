@@ -137,9 +137,16 @@ class LogOwnership:
         if self.is_ours(result.last_batch):
             return self.position_after(result.last_batch, producer, end)
         foreign = result.last_batch.base_offset if result.last_batch is not None else result.log_start
-        return failures.foreign_records(self._name, foreign if explained is None else explained, end)
+        if explained is None:  # The batches before the last one may be foreign, too.
+            return failures.foreign_records(self._name, foreign, end)._replace(exact_below=min(self.own_end, foreign))
+        return failures.foreign_records(self._name, explained, end)
 
     # Which part of the log this link wrote.
+
+    @property
+    def own_end(self) -> int:
+        """Highest log end that this owner knows to have no batch of another client."""
+        return self._start_offset if self.certain is None else self.certain.offset
 
     def explained(self, producer: Producer | None, log_end: int) -> int | None:
         """Return the largest log end, up to `log_end`, that the writes of this link explain. None if unknown."""

@@ -556,7 +556,8 @@ class Partition:
         explained = self._ownership.explained(producer, last_end)
         if patience or (explained is not None and explained >= first_end):
             return Step(probe=Probe(settle=self.in_doubt, later=True))
-        return self._fail(failures.foreign_writer(self.name, first_end, last_end))
+        own_end = self._ownership.own_end if explained is None else explained
+        return self._fail(failures.foreign_writer(self.name, first_end, last_end, own_end))
 
     def needs_last_batch(self, producer: Producer | None, log_end: int) -> bool:
         """Return whether a probe has to read the last batch, because the producer state does not show who wrote it."""

@@ -53,7 +53,9 @@ class SourceHistory:
         if epoch < fetched and end_offset >= fetch_offset:
             self.dispute = Dispute(fetched, fetch_offset)
             return dict(self.epochs)[fetched]
-        return _truncated(fetched, epoch, fetch_offset, f", up to offset {end_offset - 1}")
+        return _truncated(
+            fetched, epoch, fetch_offset, min(end_offset, fetch_offset), f", up to offset {end_offset - 1}"
+        )
 
     def compare(self, batches: Iterable[BatchHeader], fetch_offset: int) -> int | Refusal:
         """Compare the first batch that the source has at or after the start of the disputed epoch.
@@ -67,7 +69,7 @@ class SourceHistory:
             return fetch_offset  # The source has no readable batch there yet.
         if found < dispute.epoch:
             self.dispute = None
-            return _truncated(dispute.epoch, found, dispute.fetch_offset)
+            return _truncated(dispute.epoch, found, dispute.fetch_offset, fetch_offset)
         return self._go_on(dispute)
 
     def skip_below(self, log_start: int, fetch_offset: int) -> int:
@@ -106,15 +108,17 @@ class SourceHistory:
                 MirrorError.UNEXPECTED_TRUNCATION,
                 f"the source lost records. Offset {behind} was written in leader epoch {behind_hole}, but now epoch {newer} "
                 "starts before it. So the source may have records at offsets that are gaps on the mirror.",
+                wanted,
             )
         self.epochs = epochs
         return True
 
 
-def _truncated(fetched: int, found: int, fetch_offset: int, where: str = "") -> Refusal:
+def _truncated(fetched: int, found: int, fetch_offset: int, exact_below: int, where: str = "") -> Refusal:
     return Refusal(
         MirrorError.UNEXPECTED_TRUNCATION,
         "the source lost records that are on the mirror, because of an unclean leader election or lost disks. The records up "
         f"to offset {fetch_offset - 1} were written in leader epoch {fetched}, but the source's log has only epoch {found} "
         f"there{where}.",
+        exact_below,
     )

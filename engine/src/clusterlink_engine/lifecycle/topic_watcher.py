@@ -266,10 +266,10 @@ class TopicWatcher:
     # Functions that the sync tasks call.
 
     async def store_desired(self, mirror: MirrorTopic, desired: Mapping[str, str]) -> None:
-        """Store the settings that a mirror topic gets when it becomes a normal topic."""
+        """Store the settings that a mirror topic gets when it becomes a normal topic, and its `remote_config`."""
         state = self._state()
         if state is not None:
-            await state.change_mirror(mirror.name, desired=dict(desired))
+            await state.change_mirror(mirror.name, desired=dict(desired), remote_config=mirror.remote_config)
 
     async def warn(self, mirror: MirrorTopic, message: str) -> None:
         """Store why records may be missing on a mirror topic."""

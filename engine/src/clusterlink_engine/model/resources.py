@@ -5,6 +5,7 @@ record afterwards. Only `lifecycle`, `coordination` and `sync` write records. Th
 field states its invariant.
 """
 
+from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, Literal, TypedDict, Unpack
 
@@ -13,6 +14,7 @@ from pydantic import BaseModel, ConfigDict, Field, SerializerFunctionWrapHandler
 from clusterlink_engine.model.acls import Acl, AclFilter, denial
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, is_only_compacted
 from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
 from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import Sasl
@@ -231,6 +233,13 @@ class Failure(Stored):
 
     error: MirrorError
     message: str
+    exact_below: int | None = None
+    """If the logs of source and mirror differ, an offset below which they are known to be equal."""
+
+    @model_serializer(mode="wrap")
+    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Leave out a missing offset, because earlier engines reject the field."""
+        return {name: value for name, value in dump(self).items() if value is not None}
 
 
 class SourceAtFailover(Stored):
@@ -340,6 +349,7 @@ class MirrorTopicChanges(TypedDict, total=False):
     partition_count: int
     replication_factor: int
     config: dict[str, str]
+    remote_config: dict[str, str]
     retention_ms: int
     desired: dict[str, str]
     warnings: dict[MirrorWarning, str]
@@ -390,7 +400,7 @@ class MirrorTopic(Named):
     """Settings of the topic on the local cluster, while it is the mirror, that the link does not synchronize."""
     remote_config: dict[str, str] = Field(default_factory=dict)
     """Same as `config` for the topic on the remote cluster. Set to its own settings when the
-    direction is reversed."""
+    direction is reversed. While that topic is the source of a mirror with another retention, it also has its retention."""
     retention_ms: int = 0
     """Retention of the topic on the local cluster, -1 for no limit. 0 if its log start follows the source."""
     desired: dict[str, str] = Field(default_factory=dict)
@@ -428,9 +438,10 @@ class MirrorTopic(Named):
     @property
     def overrides(self) -> dict[str, str]:
         """Settings of the mirror topic that the link does not synchronize."""
-        if self.direction is Direction.LOCAL_TO_REMOTE:
-            return {**self.own_retention, **self.remote_config}
-        return {**self.own_retention, **self.config}
+        kept, retention = self.origin.kept_retention, self.own_retention
+        if CLEANUP_POLICY in kept and is_only_compacted(self.desired):
+            retention = {name: kept[name] for name in retention}
+        return retention | (self.remote_config if self.direction is Direction.LOCAL_TO_REMOTE else self.config)
 
     @property
     def own_retention(self) -> dict[str, str]:
@@ -438,7 +449,9 @@ class MirrorTopic(Named):
         if self.retention_ms and self.direction is Direction.REMOTE_TO_LOCAL and not self.origin.kept_retention:
             # The size limit of the source would cut an archive down when it becomes a normal topic.
             return {"retention.ms": str(self.retention_ms), "retention.bytes": "-1"}
-        return self.origin.kept_retention
+        kept = self.origin.kept_retention
+        # A limit that had no effect in a compacted topic must not get one if the source changes its policy.
+        return {name: "-1" for name in kept if name != CLEANUP_POLICY} if CLEANUP_POLICY in kept else kept
 
     @property
     def retention_ms_of_source(self) -> int:
@@ -473,6 +486,19 @@ class MirrorTopic(Named):
         if self.phase is not Phase.SEEDING:
             return None
         return self.origin.first_offsets.get(index, 0) if self.seed.has_head else self.seed.seed_until.get(index)
+
+    def start_on(self, link: Link) -> str:
+        """Return where a first copy starts. The link's start does not apply to the remote cluster, which needs all records."""
+        return self.origin.start or (
+            link.mirror_start_offset if self.direction is Direction.REMOTE_TO_LOCAL else EARLIEST
+        )
+
+    def with_source_retention(self, retention: Mapping[str, str]) -> "MirrorTopic":
+        """Return the record that remembers the retention of its source, if a restore could not take it from the mirror."""
+        is_needed = self.own_retention or not retention.keys().isdisjoint(self.remote_config)
+        if not is_needed or self.direction is Direction.LOCAL_TO_REMOTE:
+            return self
+        return self.changed(remote_config={**self.remote_config, **retention})
 
     def changed(self, **changes: Unpack[MirrorTopicChanges]) -> "MirrorTopic":
         """Return the record with other values, in the same phase."""

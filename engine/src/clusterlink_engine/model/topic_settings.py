@@ -278,6 +278,12 @@ def desired_settings(
     return {name: value for name, value in sorted({**wanted, **overrides}.items()) if name in _REMEMBERED}
 
 
+def retention_of(source: Mapping[str, str]) -> dict[str, str]:
+    """Return the retention that the owner of a source topic has chosen, also if that topic is a mirror itself."""
+    own = desired_settings(source, include=(), overrides={})
+    return {name: own[name] for name in RETENTION if name in own}
+
+
 def _synced(source: Mapping[str, str], include: Collection[str]) -> dict[str, str]:
     """Return the synchronized settings of a source topic, without impossible values."""
     return {name: source[name] for name in synced_names(include) if name in source and len(source[name]) <= _LONGEST}
@@ -288,7 +294,8 @@ def kept_retention(
 ) -> dict[str, str]:
     """Return the retention that a topic keeps when it becomes the mirror of its former mirror. Empty to follow that one.
 
-    Following would replace the retention that its owner chose, and delete the records that the other topic lacks.
+    Following would replace the retention that its owner chose, and delete the records that the other topic lacks. If the
+    retention has had no effect, the result also has the policy that explains it.
 
     Args:
         own: Settings of the topic.
@@ -297,16 +304,25 @@ def kept_retention(
         retention_ms: Retention that its user has chosen for it as a mirror, or 0. It applies unless it is shorter.
     """
     retention = {name: own[name] for name in RETENTION if name in own}
+    kept = retention | ({CLEANUP_POLICY: "compact"} if is_only_compacted(own) else {})
     if retention_ms:
         present = whole_number(own.get("retention.ms"), -1)
-        return retention if retention_ms > 0 and not 0 <= present <= retention_ms else {}
-    return retention if has_older_records or differing(retention, source) else {}
+        return kept if retention_ms > 0 and not 0 <= present <= retention_ms else {}
+    return kept if has_older_records or differing(retention, source) else {}
 
 
-def shortens_retention(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
-    """Return whether a mirror may delete records because its own retention changes. Empty means that of the source."""
-    old, new = (whole_number(own.get("retention.ms"), 0) for own in (before, after))
-    return old != new and new != -1 and not 0 < old < new
+def is_only_compacted(settings: Mapping[str, str]) -> bool:
+    """Return whether the retention of a topic has no effect."""
+    return has_policy(settings, "compact") and not has_policy(settings, "delete")
+
+
+def shortens_retention(before: Mapping[str, str], after: Mapping[str, str], desired: Mapping[str, str]) -> bool:
+    """Return whether a mirror may delete records because its own retention changes.
+
+    An empty retention means that of the source, which `desired` has as long as the mirror follows it.
+    """
+    old, new = (whole_number(own.get("retention.ms"), 0) for own in (before or desired, after))
+    return before != after and new != -1 and not 0 < old <= new
 
 
 def retention_while_mirrored(retention: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
@@ -314,8 +330,7 @@ def retention_while_mirrored(retention: Mapping[str, str], own: Mapping[str, str
 
     The mirror of a compacted topic may be `compact,delete` on a cluster that never changes a policy, and must keep its keys.
     """
-    is_only_compacted = has_policy(own, "compact") and not has_policy(own, "delete")
-    return {name: FORCED[name] for name in RETENTION} | ({} if is_only_compacted else dict(retention))
+    return {name: FORCED[name] for name in RETENTION} | ({} if is_only_compacted(own) else dict(retention))
 
 
 def mirror_settings(

@@ -222,7 +222,11 @@ def grouped(stored: Any) -> Any:
 
 def _needs_11(content: Mapping[str, Any]) -> bool:
     """Return whether a record uses something that version 11 has added."""
-    return bool(_FIELDS_OF_11.keys() & content.keys() or (content.get("before") and _needs_11(content["before"])))
+    return bool(
+        _FIELDS_OF_11.keys() & content.keys()
+        or "exact_below" in (content.get("failure") or ())
+        or (content.get("before") and _needs_11(content["before"]))
+    )
 
 
 def _needs_10(content: Mapping[str, Any]) -> bool:

@@ -26,6 +26,7 @@ from clusterlink_engine.model.topic_settings import (
     has_policy,
     mirror_settings,
     raised_to_legal,
+    retention_of,
 )
 from clusterlink_engine.sync.contested import Contested
 from clusterlink_engine.sync.task import (
@@ -82,7 +83,7 @@ class MirrorAccess:
     Attributes:
         mirrors: Returns the mirror topics to synchronize now.
         following: Returns the current record of a mirror topic, or None if it does not follow its source any more.
-        store: Stores the settings that a mirror topic gets when it becomes a normal topic.
+        store: Stores the settings that a mirror topic gets when it becomes a normal topic, and its `remote_config`.
         warn: Stores why records may be missing on a mirror topic.
         writing: Returns the write progress of the partitions of a mirror topic, without failed
             partitions.
@@ -326,8 +327,9 @@ class TopicConfigSync(MirrorSyncTask):
             # change of the source for a change by another client.
             include = self._link().topic_config_sync.include
             desired = desired_settings(source, include=include, overrides=mirror.overrides)
-            if desired != mirror.desired:
-                await self._access.store(mirror, desired)
+            remembering = mirror.with_source_retention(retention_of(source))
+            if desired != mirror.desired or remembering != mirror:
+                await self._access.store(remembering, desired)
         errors = list(self._errors(mirror, memory, wanted, source, present))
         is_temporary = needs_replicas or memory.compacted_at is not None or memory.concession is not _NOTHING
         if not (errors or damage or is_temporary or differing(wanted, present)):

@@ -451,7 +451,7 @@ class MirrorTopics:
         # Mirroring overrides some settings. A reset of the retention would let brokers delete records.
         changes: dict[str, str | None] = dict.fromkeys(mirror.config.keys() - spec.config.keys() - FORCED.keys())
         end = self._local_worker.flow(mirror).destination
-        if shortens_retention(mirror.own_retention, updated.own_retention):
+        if shortens_retention(mirror.own_retention, updated.own_retention, mirror.desired):
             await self._history.before_retention(end.topics, mirror, spec.retention_ms)
         if spec.retention_ms != mirror.retention_ms and mirror.phase is Phase.ACTIVE:
             changes |= retention_while_mirrored(updated.own_retention, mirror.desired)

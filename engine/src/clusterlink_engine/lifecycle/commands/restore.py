@@ -132,21 +132,23 @@ class Restores:
         start: str,
         saved_ends: dict[int, int],
     ) -> Transition:
-        config = mirror.remote_config
-        retention: dict[str, str] = {}
+        is_remote = mirror.direction is Direction.REMOTE_TO_LOCAL
+        present: Mapping[str, str] = {}
+        own: Mapping[str, str] = {}
         if discarded is None:
             replicas = await old.topics.replicas_like(kept, mirror.name)
         else:
             replicas = await old.topics.replication_factor(mirror.source_topic)
             present, own = await old.admin.settings_and_own(mirror.source_topic)
-            other, _ = await self._local_worker.flow(mirror).destination.admin.settings_and_own(mirror.name)
-            # The preview has counted the older records, and they are deleted with the topic.
-            retention = kept_retention(
-                present, other, has_older_records=False, retention_ms=mirror.retention_ms_of_source
-            )
-            if mirror.direction is Direction.REMOTE_TO_LOCAL:
-                include = self._state.links[mirror.link].topic_config_sync.include
-                config = own_config({**own, **mirror.producer_block}, include=include)
+        if discarded is None or discarded.topic_id != mirror.source_topic_id:
+            # No owner has chosen the defaults of a topic that a client has created by using it.
+            present = own = {**(mirror.remote_config if is_remote else {}), **own}
+        other, _ = await self._local_worker.flow(mirror).destination.admin.settings_and_own(mirror.name)
+        # The preview has counted the older records, and they are deleted with the topic.
+        wish = mirror.retention_ms_of_source if present else 0
+        retention = kept_retention(present, other, has_older_records=False, retention_ms=wish)
+        include = self._state.links[mirror.link].topic_config_sync.include
+        config = own_config({**own, **mirror.producer_block}, include=include) if is_remote else mirror.remote_config
         return partial(
             transitions.restore,
             replaces=discarded.topic_id if discarded is not None else "",

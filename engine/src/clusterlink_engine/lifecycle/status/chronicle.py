@@ -27,6 +27,7 @@ from clusterlink_engine.model.resources import (
     Stop,
     Stored,
 )
+from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.model.states import ABOUT_RECORDS, Entered, LinkState, MirrorTopicState, MirrorWarning
 from clusterlink_engine.printable import counted
 from clusterlink_engine.runtime.link import LinkRuntime
@@ -171,14 +172,19 @@ class Chronicle:
         text = (
             f"The failover is complete. The topic is a normal topic now. {missing_records(lag, source.failed_over_at)}"
         )
+        seals = describe_seals({mirror.name: mirror.seals})
+        together = (
+            "It is unknown how many of their records were not mirrored: at least {records}."
+            if lag.unknown_partitions
+            else "{records} of their records were not mirrored, as far as is known."
+        )
         is_complete = not lag.records and not lag.unknown_partitions
         self._tell(
             mirror,
             EventKind.STATE if is_complete else EventKind.DATA_LOSS,
             "STOPPED",
-            text,
-            "The failover of {topics} mirror topics is complete. They are normal topics now. {records} of their records "
-            "were not mirrored, as far as is known.",
+            f"{text} {seals}".rstrip(),
+            f"The failover of {{topics}} mirror topics is complete. They are normal topics now. {together}",
             lag.records,
         )
 

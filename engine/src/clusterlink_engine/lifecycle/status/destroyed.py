@@ -38,7 +38,12 @@ class DestructionHistory:
                 mirror.is_restoring and mirror.before is not None and mirror.before.phase is Phase.STOPPED
             )
             shared = mirror.end_offsets if is_former_source else None
-            await self._tell(topics, mirror, topic_id, "DELETING_TOPIC", "is being deleted", shared)
+            was = mirror.before or mirror
+            is_only_copy = not is_former_source and (was.phase is Phase.STOPPED or bool(was.own_retention))
+            what = (
+                "is being deleted, and may have records that no other topic has" if is_only_copy else "is being deleted"
+            )
+            await self._tell(topics, mirror, topic_id, "DELETING_TOPIC", what, shared, may_lose=is_only_copy)
             self._told[mirror.name] = topic_id
 
     async def before_retention(self, topics: Topics, mirror: MirrorTopic, retention_ms: int) -> None:
@@ -60,6 +65,8 @@ class DestructionHistory:
         state: str,
         what: str,
         shared: Mapping[int, int] | None,
+        *,
+        may_lose: bool = False,
     ) -> None:
         """Write the events. `shared` are the ends of the records that the topic which is kept has, too."""
         topic = await topics.find(mirror.name)
@@ -72,7 +79,7 @@ class DestructionHistory:
         for text, lost in parts:
             event = Event(
                 time=datetime.now(UTC),
-                kind=EventKind.DATA_LOSS if lost else EventKind.STATE,
+                kind=EventKind.DATA_LOSS if lost or may_lose else EventKind.STATE,
                 link=mirror.link,
                 mirror_topics=(mirror.name,),
                 state=state,

@@ -28,7 +28,7 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.resources import MirrorTopic, Phase, Replacement, Seed
 from clusterlink_engine.model.setting_limits import tiering
-from clusterlink_engine.model.topic_settings import desired_settings, mirror_settings
+from clusterlink_engine.model.topic_settings import desired_settings, mirror_settings, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
@@ -162,7 +162,7 @@ class Creation:
         # settings that depend on it.
         settings = await self._settings(mirror, flow, source)
         link = link_of(self._state, mirror.link)
-        start = mirror.origin.start or link.mirror_start_offset
+        start = mirror.start_on(link)
         topics = flow.destination.topics
         has_cleaner = mirror.source_topic_id not in self._uncleaned
         begin = await plan_start(flow.source.topics, topics.limits, mirror, start, settings, has_cleaner=has_cleaner)
@@ -171,7 +171,7 @@ class Creation:
         if begin.first_offsets:
             await hasten_deletion(flow.destination.admin, mirror, initial)
         seed = Seed(has_head=bool(begin.first_offsets), seed_until=begin.seed_until, seeded_settings=settings)
-        return partial(
+        created = partial(
             transitions.created,
             topic_id=topic.topic_id,
             replication_factor=topic.replication_factor,
@@ -179,6 +179,7 @@ class Creation:
             desired=desired_settings(source, include=link.topic_config_sync.include, overrides=mirror.overrides),
             seed=seed if begin.settings else None,
         )
+        return lambda stored: created(stored).with_source_retention(retention_of(source))
 
     async def _settings(self, mirror: MirrorTopic, flow: ReplicationFlow, source: Mapping[str, str]) -> dict[str, str]:
         """Return the settings of a mirror topic while it is mirrored. `source` contains the settings of its source topic."""

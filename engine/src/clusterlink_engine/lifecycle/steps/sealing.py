@@ -200,6 +200,9 @@ class Sealing:
     async def _ends(self, mirror: MirrorTopic) -> dict[int, int]:
         """Return the end of the records that came from the source, by partition. Unknown ones are omitted."""
         ends = self._known_ends(mirror)
+        for index, failure in self._state.failures(mirror).items():
+            if failure.exact_below is not None:  # A restore must not take the records above it for common ones.
+                ends[index] = failure.exact_below
         if len(ends) == mirror.partition_count:
             return ends
         topics = self._local_worker.flow(mirror).destination.topics
