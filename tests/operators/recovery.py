@@ -81,5 +81,7 @@ def _advice(problem, scene):
     if problem.state == "TOPIC_EXISTS_ERROR" and (found := re.search(r'"([\w.-]+)"', problem.reason)):
         name = found[1].removeprefix(scene.properties["cluster.link.prefix"])
         yield f"clusterlink link update {LINK} --exclude-topics {','.join([*scene.filters(TOPIC_FILTERS, 'EXCLUDE'), name])}"
+    if problem.code == "GATEWAY_SILENT":  # It was stopped while it could not reach the engine.
+        yield "start gateway"
     if problem.code == "NO_GATEWAY":
         yield f"clusterlink route delete {problem.name}"
