@@ -165,4 +165,7 @@ def test_what_a_command_destroys_is_in_the_history_with_its_offsets(
     assert offsets in shortened["message"]
     assert f"to {cutover.RECORDS + 6} in partition 0 (discarded from {cutover.RECORDS} on)" in restored["message"]
     assert (restored["kind"], restored["records_lost"]) == ("DATA_LOSS", 7)
-    assert deleted["message"] == f"The topic on the remote cluster is being deleted. {offsets}"
+    # It has kept its own retention.
+    only_copy = "and may have records that no other topic has"
+    assert deleted["message"] == f"The topic on the remote cluster is being deleted, {only_copy}. {offsets}"
+    assert deleted["kind"] == "DATA_LOSS"

@@ -53,7 +53,11 @@ class RemoteContact:
                 if not spec.topic_prefix:
                     await self._check_is_another(cluster)
         except WrongClusterError as error:
-            text = error.with_advice(spec.name, remote.bootstrap_servers) if isinstance(spec, Link) else str(error)
+            text = (
+                error.with_advice(spec.name, remote.bootstrap_servers)
+                if isinstance(spec, Link) and spec.link_id
+                else str(error)
+            )
             raise FailedPreconditionError(text, field="link.remote_cluster.cluster_id", reason=error.reason) from error
         except UnsupportedClusterError as error:
             raise FailedPreconditionError(str(error), field=_BOOTSTRAP, reason=error.reason) from error
