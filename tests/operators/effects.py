@@ -51,6 +51,8 @@ def side_effects(command, before, scene):
         if mirror.is_pending or mirror.state == "CREATING" or (mirror in meant and name.endswith("delete")):
             continue
         changed = {key for key, value in mirror.orders.items() if now is None or now.orders[key] != value}
+        if command and command.name == "mirror resume" and mirror in command.named and mirror.state == "FAILED":
+            changed -= {"paused"}  # Its other partitions continue, and the exit code says that the failed ones do not.
         if changed - (_MAY_CHANGE.get(name, set()) if mirror in meant else set()):
             yield Violation(3, "a mirror topic changes unasked", f"{mirror}: {mirror.orders}, now {now and now.orders}")
     if name not in ("link create", "link delete"):
