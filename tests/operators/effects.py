@@ -48,7 +48,13 @@ def side_effects(command, before, scene):
     meant = before.mirrors.values() if name in ("switchover", "link delete") else command.accepted if name else ()
     for mirror in before.mirrors.values():
         now = scene.mirrors.get(mirror.name)
-        if mirror.is_pending or mirror.state == "CREATING" or (mirror in meant and name.endswith("delete")):
+        is_switching = before.route is not None and before.route.phase != v1.ROUTE_PHASE_READY
+        if (
+            is_switching
+            or mirror.is_pending
+            or mirror.state == "CREATING"
+            or (mirror in meant and name.endswith("delete"))
+        ):
             continue
         changed = {key for key, value in mirror.orders.items() if now is None or now.orders[key] != value}
         if command and command.name == "mirror resume" and mirror in command.named and mirror.state == "FAILED":
