@@ -56,12 +56,14 @@ def of_rebuild(
 
 
 def of_retention(before: MirrorTopic, retention_ms: int) -> list[v1.Consequence]:
-    """Return what another retention of a mirror topic would cause."""
+    """Return what another retention would cause. Never empty, so that a caller can recognize an older engine."""
     after = transitions.update(before, before.config, retention_ms)
     if isinstance(after, Unchanged) or not shortens_retention(
         before.own_retention, after.own_retention, before.desired
     ):
-        return []
+        return [
+            v1.Consequence(code="RETENTION_NOT_SHORTENED", text=f"{before.name} keeps its records at least as long.")
+        ]
     return [_severe("RETENTION_SHORTENED", f"{before.name} may delete old records at once.")]
 
 

@@ -233,6 +233,8 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request.update_mask.paths.append("retention_ms")
     preview = mirrors(channel).UpdateMirrorTopic(request, timeout=CALL_SECONDS)
     effects = [consequence.text for consequence in preview.consequences if consequence.severe]
+    if not preview.consequences and options.retention != -1:  # An older engine does not judge the change.
+        effects = [f"{options.name} may delete old records at once."]
     if effects and not is_confirmed(options, " ".join(effects)):
         return EXIT_FAILURE
     request.validate_only = False
