@@ -16,8 +16,8 @@ import yaml
 
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.cli import main
-from clusterlink_engine.cli.examples import EXAMPLES
-from clusterlink_engine.cli.parser import GLOBAL, Parser
+from clusterlink_engine.cli.shared.examples import EXAMPLES
+from clusterlink_engine.cli.shared.parser import GLOBAL, Parser
 from clusterlink_engine.model import topic_settings
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_engine.observability import metrics

@@ -24,8 +24,8 @@ from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorP
 import generate
 from clusterlink_engine.api import request_limits
 from clusterlink_engine.api.errors import Refusal
-from clusterlink_engine.cli import verify
 from clusterlink_engine.cli.main import make_parser
+from clusterlink_engine.cli.verification import command as verify
 from clusterlink_engine.gateway.rules.requests import APIS
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES

@@ -6,7 +6,7 @@ Each function gets the command and the scene in which the engine has come to res
 import base64
 import json
 
-from clusterlink_engine.cli.common import properties
+from clusterlink_engine.cli.shared.common import properties
 from clusterlink_proto import v1
 from tests.operators import rest
 from tests.operators.scene import GROUP_FILTERS, LOCAL, REMOTE, TOPIC_FILTERS, Violation

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from clusterlink_engine.cli.main import make_parser
-from clusterlink_engine.cli.parser import GLOBAL
+from clusterlink_engine.cli.shared.parser import GLOBAL
 from clusterlink_engine.model.properties import PROPERTIES
 from tests.operators.events import DAY_MS
 from tests.operators.scene import GROUP_FILTERS, LINK, TOPIC_FILTERS

@@ -42,8 +42,8 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.topic import EventTopic
-from clusterlink_engine.lifecycle.leader import Leader
-from clusterlink_engine.lifecycle.leader_access import LeaderAccess
+from clusterlink_engine.leader.access import LeaderAccess
+from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.topic_watcher import TopicWatcher
 from clusterlink_engine.model.resources import Direction, Link, PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment

@@ -3,8 +3,8 @@
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.cli import change_report
-from clusterlink_engine.cli.change_report import FAILOVER, PROMOTE, REVERSE_AND_START, UNFINISHED, judge
+from clusterlink_engine.cli.mirror import change_report
+from clusterlink_engine.cli.mirror.change_report import FAILOVER, PROMOTE, REVERSE_AND_START, UNFINISHED, judge
 from clusterlink_proto import v1
 
 NOON = Timestamp(seconds=1_800_000_000)

@@ -7,7 +7,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.status_text import promoting
-from clusterlink_engine.cli.lag import missing_records, short_lag
+from clusterlink_engine.cli.shared.lag import missing_records, short_lag
 from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.model.resources import MirrorTopic, Phase, SourceAtFailover, Stop

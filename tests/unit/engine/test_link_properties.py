@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusterlink_engine.cli.common import UsageError, properties
+from clusterlink_engine.cli.shared.common import UsageError, properties
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.configs.link_properties import put, read
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES

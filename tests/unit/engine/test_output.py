@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from clusterlink_engine.cli.output import table
+from clusterlink_engine.cli.shared.output import table
 
 
 class _Terminal(io.StringIO):

@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from clusterlink_engine.cli import call, main
-from clusterlink_engine.cli.examples import EXAMPLES
-from clusterlink_engine.cli.parser import Parser
+from clusterlink_engine.cli import main
+from clusterlink_engine.cli.shared import call
+from clusterlink_engine.cli.shared.examples import EXAMPLES
+from clusterlink_engine.cli.shared.parser import Parser
 
 _NOT_FOR_HELP = ("grpc", "google.protobuf", "asyncio", "pydantic", "clusterlink_engine.settings")
 _NOT_FOR_CALLS = ("pydantic", "cryptography", "kafka", "confluent_kafka", "yaml", "clusterlink_engine.settings")

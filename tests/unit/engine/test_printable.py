@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from clusterlink_engine.cli import output
+from clusterlink_engine.cli.shared import output
 from clusterlink_engine.errors import ClusterUnavailableError, InvalidArgumentError, Side
 from clusterlink_engine.model.resources import Link, RemoteCluster
 from clusterlink_engine.observability.logging import _Formatter

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from clusterlink_engine.cli import mirror_commands
+from clusterlink_engine.cli.mirror import commands as mirror_commands
 from clusterlink_proto import v1
 
 

@@ -7,8 +7,6 @@ import pytest
 
 from clusterlink_engine.admin.group_members import Group, Member
 from clusterlink_engine.errors import ClusterTimeoutError, Side
-from clusterlink_engine.lifecycle.routes import findings
-from clusterlink_engine.lifecycle.routes.findings import Access, Facts, Finding, TopicFacts, Usage
 from clusterlink_engine.model.acls import Acl, denial
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import TopicLag
@@ -17,6 +15,8 @@ from clusterlink_engine.model.route_tables import PartitionProducer, Transaction
 from clusterlink_engine.model.routes import MAX_TABLE_ENTRIES, Route
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.replication.gap_strategy import transactional_ids
+from clusterlink_engine.routes import findings
+from clusterlink_engine.routes.findings import Access, Facts, Finding, TopicFacts, Usage
 from clusterlink_engine.wire.connection import CLIENT_ID
 
 _NOW = 10**12

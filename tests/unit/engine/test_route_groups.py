@@ -12,8 +12,8 @@ from clusterlink_engine.admin.coordinators import Outcome
 from clusterlink_engine.admin.group_members import Group, Member
 from clusterlink_engine.admin.group_offsets import Committed, Offsets
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError, Side
-from clusterlink_engine.lifecycle.routes import groups
 from clusterlink_engine.model.routes import GroupHandover, Seat
+from clusterlink_engine.routes import groups
 from clusterlink_engine.wire.connection import CLIENT_ID
 from clusterlink_engine.wire.error_codes import Code, broker_error
 

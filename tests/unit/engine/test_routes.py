@@ -23,13 +23,6 @@ from clusterlink_engine.errors import (
 from clusterlink_engine.gateway.process import is_final
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
-from clusterlink_engine.lifecycle.routes.clusters import RouteClusters
-from clusterlink_engine.lifecycle.routes.commands import Routes
-from clusterlink_engine.lifecycle.routes.enrollment import Enrollment
-from clusterlink_engine.lifecycle.routes.findings import Finding
-from clusterlink_engine.lifecycle.routes.gateways import SILENT_SECONDS, Gateways
-from clusterlink_engine.lifecycle.routes.history import RouteHistory
-from clusterlink_engine.lifecycle.routes.launch import Launch, SwitchoverOptions
 from clusterlink_engine.model import route_rules
 from clusterlink_engine.model.gateway_reports import GatewayReport
 from clusterlink_engine.model.resources import LinkMode, Stop
@@ -45,6 +38,13 @@ from clusterlink_engine.model.routes import (
 )
 from clusterlink_engine.model.switchovers import late_write
 from clusterlink_engine.observability.routes import route_metrics
+from clusterlink_engine.routes.clusters import RouteClusters
+from clusterlink_engine.routes.commands import Routes
+from clusterlink_engine.routes.enrollment import Enrollment
+from clusterlink_engine.routes.findings import Finding
+from clusterlink_engine.routes.gateways import SILENT_SECONDS, Gateways
+from clusterlink_engine.routes.history import RouteHistory
+from clusterlink_engine.routes.launch import Launch, SwitchoverOptions
 from clusterlink_engine.settings import Api, Limits
 from clusterlink_engine.state import records
 from clusterlink_proto import v1

@@ -18,10 +18,10 @@ from clusterlink_engine.errors import (
     Side,
     StateUnavailableError,
 )
+from clusterlink_engine.leader.access import LeaderAccess
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
-from clusterlink_engine.lifecycle.leader_access import LeaderAccess
 from clusterlink_engine.lifecycle.status.lags import AskedEnds
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks

@@ -10,8 +10,6 @@ import pytest
 
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
-from clusterlink_engine.lifecycle.routes import arrival, departure, groups, producers, step, switchover
-from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.resources import Direction, Phase, SourceAtFailover, Terms
@@ -25,6 +23,8 @@ from clusterlink_engine.model.routes import (
     Seat,
     SwitchoverResult,
 )
+from clusterlink_engine.routes import arrival, departure, groups, producers, step, switchover
+from clusterlink_engine.routes.gateways import Gateways
 from tests.support.stored import mirror_topic, state_of
 from tests.support.waiting import until
 

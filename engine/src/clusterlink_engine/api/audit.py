@@ -17,7 +17,7 @@ from clusterlink_engine.api.access import is_command
 from clusterlink_engine.api.plain import short_name
 from clusterlink_engine.errors import ClusterlinkError, RequestError
 from clusterlink_engine.events.journal import Add
-from clusterlink_engine.lifecycle.leader import Leader
+from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
 from clusterlink_engine.model.names import is_topic_name
 from clusterlink_engine.model.resources import MirrorTopic

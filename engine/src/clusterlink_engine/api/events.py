@@ -2,7 +2,7 @@
 
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.events.reader import Query
-from clusterlink_engine.lifecycle.leader import Leader
+from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_proto import v1
 

@@ -18,13 +18,13 @@ from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.topic_problems import diagnose, problem_of
 from clusterlink_engine.api.verifications import verification_methods
+from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.lifecycle.commands.discarded import read_discarded
 from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
-from clusterlink_engine.lifecycle.leader import Leader
 from clusterlink_engine.lifecycle.status import left_behind
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups, groups_with_members
 from clusterlink_engine.model.resources import MIRRORED, Direction, Link, MirrorTopic, Phase, Stop

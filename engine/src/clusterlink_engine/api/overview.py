@@ -12,7 +12,7 @@ from clusterlink_engine.api.next_steps import after_failover
 from clusterlink_engine.api.problems import MAX_PROBLEMS, Finding, find, of_link, worst_first
 from clusterlink_engine.api.route_problems import RouteNow
 from clusterlink_engine.api.routes import all_routes
-from clusterlink_engine.lifecycle.leader import Leader
+from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.status.history import Point
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
 from clusterlink_engine.model.resources import MirrorTopic, Phase, SyncedGroup

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from clusterlink_engine.api.convert_mirrors import affected_group, mirror_lag
 from clusterlink_engine.errors import InvalidArgumentError, NotFoundError
-from clusterlink_engine.lifecycle.leader import Leader
+from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.readiness.facts import Code, Finding, Limits, Status
 from clusterlink_engine.lifecycle.readiness.rules import overall
 from clusterlink_engine.model.lag import combined

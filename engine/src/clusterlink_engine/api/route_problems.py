@@ -6,10 +6,10 @@ from typing import NamedTuple
 from clusterlink_engine.api.actions import Action
 from clusterlink_engine.api.advice import add_advice
 from clusterlink_engine.errors import Side
-from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.routes import HOLDING_WRITES, Route, RoutePhase, other_side
 from clusterlink_engine.printable import counted, duration, some_of
+from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_proto import v1
 
 STUCK_MS = 30_000

@@ -3,10 +3,10 @@
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.route_problems import RouteNow, look
-from clusterlink_engine.lifecycle.leader import Leader
-from clusterlink_engine.lifecycle.routes.launch import SwitchoverOptions
-from clusterlink_engine.lifecycle.routes.step import now_ms
+from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.routes.launch import SwitchoverOptions
+from clusterlink_engine.routes.step import now_ms
 from clusterlink_proto import v1
 
 

@@ -19,7 +19,7 @@ from clusterlink_engine.api.methods import methods_of
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.events.journal import Journal
-from clusterlink_engine.lifecycle.leader import Leader
+from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.settings import Api
 from clusterlink_proto import rpc, v1
 

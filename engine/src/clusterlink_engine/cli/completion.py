@@ -8,7 +8,7 @@ import argparse
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from clusterlink_engine.cli.parser import GLOBAL, Parser
+from clusterlink_engine.cli.shared.parser import GLOBAL, Parser
 
 # Each script offers file names if there are no candidates.
 _SCRIPTS = {
@@ -121,8 +121,8 @@ def _names(kind: str, given: argparse.Namespace) -> list[str]:
     """Ask the engine for names. An engine that does not respond has no names to offer."""
     import grpc  # Slow to import, and not needed for commands and options.
 
-    from clusterlink_engine.cli.call import connect
-    from clusterlink_engine.cli.common import UsageError, links, mirrors, routes
+    from clusterlink_engine.cli.shared.call import connect
+    from clusterlink_engine.cli.shared.common import UsageError, links, mirrors, routes
     from clusterlink_proto import v1
     from clusterlink_proto.channel import CredentialsError
 

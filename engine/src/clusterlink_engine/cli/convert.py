@@ -4,8 +4,8 @@ import argparse
 import sys
 from pathlib import Path
 
-from clusterlink_engine.cli.output import print_error
-from clusterlink_engine.cli.parser import EXIT_BAD_ARGUMENTS, Parser
+from clusterlink_engine.cli.shared.output import print_error
+from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.printable import counted
 

@@ -8,10 +8,17 @@ from collections.abc import Iterator, Sequence
 
 import grpc
 
-from clusterlink_engine.cli.call import explain
-from clusterlink_engine.cli.common import CALL_SECONDS, UsageError, asks_engine, require_link
-from clusterlink_engine.cli.output import for_scripts, is_for_scripts, name_of, print_error, print_rows, widths_of
-from clusterlink_engine.cli.parser import Parser
+from clusterlink_engine.cli.shared.call import explain
+from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, asks_engine, require_link
+from clusterlink_engine.cli.shared.output import (
+    for_scripts,
+    is_for_scripts,
+    name_of,
+    print_error,
+    print_rows,
+    widths_of,
+)
+from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import Stub
 

@@ -6,9 +6,9 @@ from typing import Any
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from clusterlink_engine.cli.common import asks_engine
-from clusterlink_engine.cli.output import for_scripts, is_for_scripts
-from clusterlink_engine.cli.parser import Parser
+from clusterlink_engine.cli.shared.common import asks_engine
+from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts
+from clusterlink_engine.cli.shared.parser import Parser
 
 _SECONDS = 5.0
 

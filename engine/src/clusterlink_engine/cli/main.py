@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from io import TextIOWrapper
 
 from clusterlink_engine import __version__
-from clusterlink_engine.cli.parser import Parser, add_global_options, check_global_options
+from clusterlink_engine.cli.shared.parser import Parser, add_global_options, check_global_options
 from clusterlink_engine.printable import describe_build
 
 EXIT_FAILURE = 1
@@ -28,7 +28,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         check_global_options(options)
         gc.enable()
         if options.asks_engine:
-            from clusterlink_engine.cli import call
+            from clusterlink_engine.cli.shared import call
 
             return call.run(options)
         return int(options.run(options))
@@ -82,48 +82,50 @@ def _events(parser: Parser) -> None:
 
 
 def _link(parser: Parser) -> None:
-    from clusterlink_engine.cli import confluent, link_commands
+    from clusterlink_engine.cli.link import commands
+    from clusterlink_engine.cli.shared import confluent
 
     add_global_options(parser, is_shown=False)
-    link_commands.add(parser.add_commands())
+    commands.add(parser.add_commands())
     confluent.add_options(parser)
 
 
 def _mirror(parser: Parser) -> None:
-    from clusterlink_engine.cli import confluent, mirror_changes, mirror_commands, mirror_restore
+    from clusterlink_engine.cli.mirror import changes, commands, restore
+    from clusterlink_engine.cli.shared import confluent
 
     add_global_options(parser, is_shown=False)
     verbs = parser.add_commands()
-    mirror_commands.add(verbs)
-    mirror_changes.add(verbs)
-    mirror_restore.add(verbs)
+    commands.add(verbs)
+    changes.add(verbs)
+    restore.add(verbs)
     confluent.add_options(parser)
 
 
 def _route(parser: Parser) -> None:
-    from clusterlink_engine.cli import route_commands
+    from clusterlink_engine.cli.route import commands
 
     add_global_options(parser, is_shown=False)
-    route_commands.add(parser.add_commands())
+    commands.add(parser.add_commands())
 
 
 def _switchover(parser: Parser) -> None:
-    from clusterlink_engine.cli import switchover
+    from clusterlink_engine.cli.route import switchover
 
     switchover.add(parser)
 
 
 def _gateway(parser: Parser) -> None:
-    from clusterlink_engine.cli import gateway
+    from clusterlink_engine.cli.route import gateway
 
     add_global_options(parser, is_shown=False)
     gateway.add_commands(parser)
 
 
 def _verify(parser: Parser) -> None:
-    from clusterlink_engine.cli import verify
+    from clusterlink_engine.cli.verification import command
 
-    verify.add(parser)
+    command.add(parser)
 
 
 def _convert(parser: Parser) -> None:

@@ -9,8 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from clusterlink_engine import settings
-from clusterlink_engine.cli.output import print_error
-from clusterlink_engine.cli.parser import Parser
+from clusterlink_engine.cli.shared.output import print_error
+from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_engine.errors import ClusterlinkError
 
 EXIT_FAILURE = 1

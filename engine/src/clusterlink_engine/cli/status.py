@@ -8,13 +8,13 @@ from collections.abc import Iterable, Iterator
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
-from clusterlink_engine.cli import route_commands
-from clusterlink_engine.cli.advice import action_lines
-from clusterlink_engine.cli.call import explain
-from clusterlink_engine.cli.common import CALL_SECONDS, UsageError, asks_engine
-from clusterlink_engine.cli.lag import short_lag, time_of
-from clusterlink_engine.cli.output import for_scripts, is_for_scripts, name_of, table, wrapped
-from clusterlink_engine.cli.parser import Parser
+from clusterlink_engine.cli.route import commands as route_commands
+from clusterlink_engine.cli.shared.advice import action_lines
+from clusterlink_engine.cli.shared.call import explain
+from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, asks_engine
+from clusterlink_engine.cli.shared.lag import short_lag, time_of
+from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, name_of, table, wrapped
+from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_engine.model.properties import CLIENTS_FIRST
 from clusterlink_engine.printable import command_line, counted, describe_build, printable, some_of
 from clusterlink_proto import v1

@@ -9,7 +9,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from clusterlink_engine.api.access import hash_of
-from clusterlink_engine.cli.output import print_error
+from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.settings import Role, Token
 
 _PREFIX = "clusterlink-"  # The prefix lets secret scanners find tokens.

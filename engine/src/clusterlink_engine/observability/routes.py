@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
-from clusterlink_engine.lifecycle.routes.gateways import Gateways
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.routes.gateways import Gateways
 
 
 def route_metrics(routes: Iterable[Route], gateways: Gateways) -> list[Metric]:

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from clusterlink_engine.cli import mirror_restore, waiting
+from clusterlink_engine.cli.mirror import restore as mirror_restore
+from clusterlink_engine.cli.shared import waiting
 from clusterlink_proto import v1
 from tests.support.fake_engine import FakeEngine
 

@@ -6,7 +6,8 @@ import grpc
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.cli import mirror_changes, waiting
+from clusterlink_engine.cli.mirror import changes as mirror_changes
+from clusterlink_engine.cli.shared import waiting
 from clusterlink_proto import v1
 from tests.support.commands import no_terminal, on_sleep, run, terminal
 from tests.support.fake_engine import FakeEngine

@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
-from clusterlink_engine.cli import waiting
+from clusterlink_engine.cli.shared import waiting
 from clusterlink_proto import rpc, v1
 from tests.support.commands import no_terminal, on_sleep, run, terminal
 from tests.support.fake_engine import FakeEngine, Fault

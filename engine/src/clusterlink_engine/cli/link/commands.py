@@ -1,0 +1,313 @@
+"""Commands `clusterlink link`: create, change, delete and show links."""
+
+import argparse
+import sys
+from typing import Any
+
+import grpc
+
+from clusterlink_engine.cli.link import arguments as link_arguments
+from clusterlink_engine.cli.link import groups, readiness
+from clusterlink_engine.cli.shared import advice
+from clusterlink_engine.cli.shared.common import (
+    CALL_SECONDS,
+    UsageError,
+    links,
+    mirrors,
+    verb,
+    verbs_of,
+)
+from clusterlink_engine.cli.shared.lag import time_of
+from clusterlink_engine.cli.shared.output import (
+    content_of,
+    for_scripts,
+    is_for_scripts,
+    name_of,
+    print_dry_run,
+    show,
+    table,
+)
+from clusterlink_engine.configs import link_properties
+from clusterlink_engine.printable import counted, printable, some_of
+from clusterlink_proto import v1
+
+_DRY_RUN = "validate and connect as the real command does, but change nothing"
+
+_WRITE_GUARD = {
+    v1.WRITE_GUARD_UNSPECIFIED: "",
+    v1.WRITE_GUARD_ACL: "denied by an ACL, except for super users (ACL)",
+    v1.WRITE_GUARD_DETECTION_ONLY: "detected, not prevented (DETECTION_ONLY)",
+}
+
+
+def add(link: Any) -> None:
+    """Add the commands."""
+    listing = verb(link, "list", "list all links", _list)
+    listing.add_argument("--include-topics", action="store_true", help="also list the mirror topics of each link")
+    for name, text, run in (
+        ("describe", "show one link", _describe),
+        ("create", "create a link to a remote cluster", _create),
+        ("update", "change a link", _update),
+        ("delete", "delete a link that has no mirror topics", _delete),
+        ("pause", "pause all mirror topics of a link", _pause),
+        ("resume", "resume a paused link", _resume),
+        ("check", "check the requirements of an existing or a new link, without changing anything", _check),
+    ):
+        parser = verb(link, name, text, run)
+        parser.add_argument("name", metavar="LINK")
+        if name in ("create", "update", "check"):
+            link_arguments.add_connection(parser)
+            link_arguments.add_configuration(parser)
+        if name in ("create", "update"):
+            parser.add_argument("--dry-run", action="store_true", help=_DRY_RUN)
+        if name == "check":
+            parser.add_argument(
+                *("--topic", "-t"),
+                action="append",
+                default=[],
+                metavar="TOPIC",
+                help="source topic to check; may be repeated",
+            )
+            parser.add_argument("--seconds", type=int, default=10, help="time limit of the check; default 10")
+        if name == "delete":
+            parser.add_names("others", "LINK")
+            parser.add_argument(
+                "--detach",
+                action="store_true",
+                help="first detach its automatic mirror topics; their topics keep their data",
+            )
+        if name in ("create", "update", "check"):
+            parser.add_argument(
+                "--mode",
+                choices=["DESTINATION", "BIDIRECTIONAL"],
+                help="a failback needs BIDIRECTIONAL, to which a link without a prefix can change later; default DESTINATION",
+            )
+            parser.add_argument(
+                *("--remote-cluster", "--source-cluster", "--remote-cluster-id"),
+                metavar="ID",
+                help="new id of a remote cluster that was lost and built again; no mirror topic may still follow it"
+                if name == "update"
+                else "expected id of the remote cluster; another cluster is rejected",
+            )
+    readiness.add(link)
+    task = verbs_of(link, "task", "show the synchronization tasks of a link")
+    verb(task, "list", "list the tasks of a link, with their errors", _list_tasks).add_argument("name", metavar="LINK")
+    groups.add(verbs_of(link, "group", "show the consumer groups of a link"))
+    configuration = verbs_of(link, "configuration", "show and change the properties of a link")
+    shown = verb(configuration, "list", "list all properties of a link", _list_configuration)
+    changed = verb(configuration, "update", "change properties of a link", _update)
+    for parser in (shown, changed):
+        parser.add_argument("name", metavar="LINK")
+    link_arguments.add_configuration(changed)
+    changed.add_argument("--dry-run", action="store_true", help=_DRY_RUN)
+
+
+def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    response: v1.ListLinksResponse = links(channel).ListLinks(v1.ListLinksRequest(), timeout=CALL_SECONDS)
+    rows = [
+        (
+            link.name,
+            name_of(v1.LinkState, link.state),
+            name_of(v1.LinkMode, link.mode),
+            link.remote_cluster.cluster_id,
+            str(link.mirror_topic_count),
+            time_of(link.state_since) if link.HasField("state_since") else "",
+            _why(link),
+        )
+        for link in response.links
+    ]
+    header = ("NAME", "STATE", "MODE", "REMOTE CLUSTER", "MIRROR TOPICS", "SINCE", "WHY")
+    if not options.include_topics:
+        return show(options, response, header, rows)
+    topics: dict[str, list[str]] = {link.name: [] for link in response.links}
+    for mirror in mirrors(channel).ListMirrorTopics(v1.ListMirrorTopicsRequest(), timeout=CALL_SECONDS).mirror_topics:
+        topics.setdefault(mirror.link, []).append(mirror.name)
+    if is_for_scripts(options):
+        content = content_of(options, response)
+        for_scripts(options, {"links": [{**link, "topic_names": topics[link["name"]]} for link in content["links"]]})
+    else:
+        each = [(row[0], topic, *row[1:]) for row in rows for topic in topics[row[0]] or [""]]
+        table([(header[0], "TOPIC", *header[1:]), *each])
+    return 0
+
+
+def _describe(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    return _show(options, _get(channel, options))
+
+
+def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    link = link_arguments.new_link(options)
+    if not link.remote_cluster.bootstrap_servers:
+        raise UsageError("add --remote-bootstrap-server with a broker of the remote cluster, such as broker-1:9092")
+    return _send(links(channel).CreateLink, v1.CreateLinkRequest(link=link), options)
+
+
+def _send(method: Any, request: v1.CreateLinkRequest | v1.UpdateLinkRequest, options: argparse.Namespace) -> int:
+    """Create or update a link. A dry run goes as far as the role of the caller allows, and says how far that was."""
+    if not options.dry_run:
+        return _show(options, method(request, timeout=CALL_SECONDS))
+    request.validate_only = request.contact_remote_cluster = True
+    reason = "this version of the engine cannot do that in a dry run"
+    try:
+        link = method(request, timeout=CALL_SECONDS)
+    except grpc.RpcError as error:
+        failure: Any = error  # Every error of a call is also a Call, although the type does not say so.
+        if failure.code() is not grpc.StatusCode.PERMISSION_DENIED:
+            raise
+        request.contact_remote_cluster, reason = False, "that needs the role admin"
+        link = method(request, timeout=CALL_SECONDS)
+    _show(options, link)
+    note = link.validation_note or (
+        f"The remote cluster was not contacted, because {reason}. Its address, its id, the credentials and permissions "
+        "were not checked."
+    )
+    print_dry_run(f"{note} `clusterlink link check` checks permissions, too.")
+    return 0
+
+
+def _say_if_refused(channel: grpc.Channel, link: v1.Link) -> None:
+    """Say if the engine would not create a link. The check still passes, because it also tests settings for an update."""
+    try:
+        links(channel).CreateLink(v1.CreateLinkRequest(link=link, validate_only=True), timeout=CALL_SECONDS)
+    except grpc.RpcError as error:
+        failure: Any = error
+        if failure.code() in (grpc.StatusCode.ALREADY_EXISTS, grpc.StatusCode.RESOURCE_EXHAUSTED):
+            print(f"`clusterlink link create` would be refused: {printable(failure.details())}", file=sys.stderr)
+
+
+def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    """Check the existing link of that name, or a new link if the arguments describe one."""
+    known = {"source_topics": options.topic, "timeout_ms": options.seconds * 1000}
+    timeout = options.seconds + CALL_SECONDS
+    response: v1.CheckLinkResponse
+    link = link_arguments.new_link(options) if link_arguments.says_more(options) else None
+    if link is not None:
+        if not link.remote_cluster.bootstrap_servers:
+            raise UsageError(
+                "to check a new link, add --remote-bootstrap-server; to check an existing link, give only its name"
+            )
+        response = links(channel).CheckNewLink(v1.CheckNewLinkRequest(link=link, **known), timeout=timeout)
+        _say_if_refused(channel, link)
+    else:
+        link_arguments.say_if_ignored(options)
+        response = links(channel).CheckLink(v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
+    rows = [
+        (
+            row.check,
+            name_of(v1.LinkSide, row.side).lower(),
+            row.needed_by,
+            name_of(v1.CheckStatus, row.status),
+            row.detail,
+        )
+        for row in response.checks
+    ]
+    show(options, response, ("CHECK", "CLUSTER", "NEEDED BY", "STATUS", "DETAIL"), rows)
+    missing = [row for row in response.checks if row.status == v1.CHECK_STATUS_MISSING]
+    if not is_for_scripts(options):
+        # The table is longer than most terminals, so the rows that matter are repeated at its end.
+        failed = [
+            f"{row.check} ({name_of(v1.LinkSide, row.side).lower()}): {row.detail}"
+            for row in missing
+            if not row.command
+        ]
+        if failed:
+            print("", f"{counted(len(failed), 'check')} failed:", *map(printable, failed), sep="\n")
+        unknown = [
+            f"{row.check} ({name_of(v1.LinkSide, row.side).lower()})"
+            for row in response.checks
+            if row.status == v1.CHECK_STATUS_UNKNOWN
+        ]
+        commands = list(dict.fromkeys(row.command for row in response.checks if row.command))
+        if commands:
+            print("", "Run these commands to grant the missing permissions:", *commands, sep="\n")
+        if unknown:
+            sys.stdout.flush()
+            print(printable(f"Not checked: {some_of(unknown)}. The table has the reasons."), file=sys.stderr)
+    return 1 if missing else 0
+
+
+def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    link = _get(channel, options)
+    fields = link_arguments.put(link, options)
+    if getattr(options, "remote_cluster", None) is not None:
+        link.remote_cluster.cluster_id = options.remote_cluster
+        fields.append("remote_cluster.cluster_id")
+    if not fields:
+        raise UsageError("nothing to change; name a new value, for example with --config")
+    request = v1.UpdateLinkRequest(link=link)
+    request.update_mask.paths.extend(fields)
+    return _send(links(channel).UpdateLink, request, options)
+
+
+def _delete(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    names = list(dict.fromkeys([options.name, *options.others]))
+    # With several links, a misspelt name must be noticed before the first is deleted.
+    must_look = options.detach or len(names) > 1
+    counts = {name: _link_named(channel, name).mirror_topic_count if must_look else 0 for name in names}
+    for name, count in counts.items():
+        request = v1.DeleteLinkRequest(name=name, detach_automatic_mirror_topics=options.detach)
+        response: v1.DeleteLinkResponse = links(channel).DeleteLink(request, timeout=CALL_SECONDS + count / 10)
+        for text in advice.texts(response.consequences):
+            print(text, file=sys.stderr)
+        show(options, response, None, [(f"Link {name} deleted.",)])
+    return 0
+
+
+def _pause(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    return _show(options, links(channel).PauseLink(v1.PauseLinkRequest(name=options.name), timeout=CALL_SECONDS))
+
+
+def _resume(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    return _show(options, links(channel).ResumeLink(v1.ResumeLinkRequest(name=options.name), timeout=CALL_SECONDS))
+
+
+def _list_tasks(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    link = _get(channel, options)
+    rows = [
+        (task.name, name_of(v1.TaskState, task.state), error.code, error.message)
+        for task in link.tasks
+        for error in task.errors or [v1.TaskError()]
+    ]
+    return show(options, v1.Link(tasks=link.tasks), ("TASK", "STATE", "ERROR", "WHY"), rows)
+
+
+def _list_configuration(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    found = link_properties.read(_get(channel, options))
+    rows = [(entry.name, entry.value, "yes" if entry.is_read_only else "no") for entry in found]
+    if is_for_scripts(options):
+        entries = rows if options.is_output_v1 else [(entry.name, entry.value, entry.is_read_only) for entry in found]
+        for_scripts(options, [dict(zip(("name", "value", "read_only"), entry, strict=True)) for entry in entries])
+    else:
+        table([("NAME", "VALUE", "READ ONLY"), *rows])
+    return 0
+
+
+def _get(channel: grpc.Channel, options: argparse.Namespace) -> v1.Link:
+    return _link_named(channel, options.name)
+
+
+def _link_named(channel: grpc.Channel, name: str) -> v1.Link:
+    response: v1.Link = links(channel).GetLink(v1.GetLinkRequest(name=name), timeout=CALL_SECONDS)
+    return response
+
+
+def _why(link: v1.Link) -> str:
+    return f"{link.error}: {link.error_message}" if link.error else ""
+
+
+def _show(options: argparse.Namespace, link: v1.Link) -> int:
+    rows = [
+        ("name", link.name),
+        ("mode", name_of(v1.LinkMode, link.mode)),
+        # A link that was only validated has no state.
+        ("state", name_of(v1.LinkState, link.state) if link.state else ""),
+        ("since", time_of(link.state_since) if link.HasField("state_since") else ""),
+        ("why", _why(link)),
+        ("remote cluster", f"{link.remote_cluster.cluster_id} at {', '.join(link.remote_cluster.bootstrap_servers)}"),
+        ("proxy", link.remote_cluster.proxy.url),
+        ("topic prefix", link.topic_prefix),
+        ("mirror topics", str(link.mirror_topic_count)),
+        ("foreign writes", _WRITE_GUARD[link.write_guard]),
+        *((task.name, name_of(v1.TaskState, task.state)) for task in link.tasks),
+    ]
+    return show(options, link, None, [row for row in rows if row[1]])

@@ -1,0 +1,247 @@
+"""What the commands that change mirror topics say: a preview, the progress, and a summary. Pure.
+
+They work on the results of the API. A result without a reason succeeded; its message then says why nothing had to be
+changed.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from clusterlink_engine.cli.shared import advice
+from clusterlink_engine.cli.shared.lag import missing_records, short_lag, sum_of
+from clusterlink_engine.cli.shared.output import name_of
+from clusterlink_engine.model.seals import describe_seals
+from clusterlink_engine.printable import command_line, counted
+from clusterlink_proto import v1
+
+NOT_FOUND = "MIRROR_TOPIC_NOT_FOUND"
+UNFINISHED = "UNFINISHED"
+_CANCELLED = "CANCELLED"
+
+HEADER = ("NAME", "RESULT", "STATE", "LAG", "WHY")
+
+_REVERSING = (v1.MIRROR_TOPIC_STATE_PENDING_SYNCHRONIZE, v1.MIRROR_TOPIC_STATE_PENDING_MIRROR)
+
+
+class Verb(NamedTuple):
+    """A command that changes mirror topics.
+
+    Attributes:
+        action: Its action in the API.
+        noun: Name of the command in a sentence.
+        done: Past participle, for the summary.
+        effect: What it does, for the preview.
+        stop: How the mirror topic is stopped while the command is in progress. UNSPECIFIED if it is complete at once.
+        is_final: Whether the command is hard to undo. Then `--all` asks for confirmation.
+    """
+
+    action: v1.MirrorTopicAction.ValueType
+    noun: str
+    done: str
+    effect: str = ""
+    stop: v1.MirrorTopicStop.ValueType = v1.MIRROR_TOPIC_STOP_UNSPECIFIED
+    is_final: bool = False
+
+
+PAUSE = Verb(v1.MIRROR_TOPIC_ACTION_PAUSE, "Pause", "paused")
+RESUME = Verb(v1.MIRROR_TOPIC_ACTION_RESUME, "Resume", "resumed")
+CANCEL = Verb(v1.MIRROR_TOPIC_ACTION_CANCEL, "Cancellation", "mirrored as before")
+DELETE = Verb(v1.MIRROR_TOPIC_ACTION_DELETE, "Deletion", "deleted", is_final=True)
+UNBLOCK = Verb(v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS, "Release of the producers", "unblocked")
+ACKNOWLEDGE = Verb(v1.MIRROR_TOPIC_ACTION_ACKNOWLEDGE, "Acknowledgement", "acknowledged")
+PROMOTE = Verb(
+    v1.MIRROR_TOPIC_ACTION_PROMOTE,
+    "Promote",
+    "promoted",
+    "Mirroring ends as soon as everything has arrived and is processed. Producers can write afterwards.",
+    v1.MIRROR_TOPIC_STOP_PROMOTE,
+    is_final=True,
+)
+FAILOVER = Verb(
+    v1.MIRROR_TOPIC_ACTION_FAILOVER,
+    "Failover",
+    "failed over",
+    "Mirroring stops now. Records that are not copied yet will be missing here. Producers can write afterwards.",
+    v1.MIRROR_TOPIC_STOP_FAILOVER,
+    is_final=True,
+)
+_TURN = "Source and mirror are swapped as soon as both are equal."
+REVERSE_AND_START = Verb(
+    *(v1.MIRROR_TOPIC_ACTION_REVERSE_AND_START, "Reverse", "reversed", _TURN),
+    v1.MIRROR_TOPIC_STOP_REVERSE,
+    is_final=True,
+)
+REVERSE_AND_PAUSE = REVERSE_AND_START._replace(action=v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE)
+
+
+def accept_what_is_done(verb: Verb, results: Iterable[v1.MirrorTopicResult]) -> None:
+    """Give a message to the results of mirror topics that already are what the command would make them.
+
+    So a command that failed for some topics can be repeated as it is. One that is in progress is waited for.
+    """
+    for result in results:
+        mirror = result.mirror_topic
+        if verb is FAILOVER and result.reason and mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED:
+            result.reason, result.message = "", "it was a normal topic already"
+        elif mirror.note and not is_in_progress(verb, mirror):
+            result.message = mirror.note
+
+
+def is_in_progress(verb: Verb, mirror: v1.MirrorTopic) -> bool:
+    """Return whether a command has found that an earlier one is doing the same."""
+    is_unblocking = mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED and mirror.producers_blocked
+    is_pending = mirror.state in (v1.MIRROR_TOPIC_STATE_PENDING_STOPPED, *_REVERSING)
+    return bool(mirror.note) and (is_unblocking if verb is UNBLOCK else is_pending)
+
+
+def direction_after(before: v1.MirrorTopic) -> v1.MirrorDirection.ValueType:
+    """Return the direction that a reverse gives a mirror topic. One that is in progress may have changed it already."""
+    has_turned = before.state == v1.MIRROR_TOPIC_STATE_PENDING_MIRROR
+    is_inbound = (before.direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL) == has_turned
+    return v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL if is_inbound else v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+
+
+def explain_kept_topics(results: Iterable[v1.MirrorTopicResult]) -> None:
+    """Replace the reason why a deletion keeps stopped topics, because the engine's text names values of the API."""
+    for result in results:
+        if result.reason == "MIRROR_TOPIC_STOPPED":
+            result.message = (
+                f'The topic "{result.name}" is a normal topic now, and other clients may have written to it, so it is not '
+                "deleted. Omit --delete-topic to delete only the mirror topic. Then delete the topic with Kafka's tools if "
+                "no application needs it."
+            )
+
+
+def is_ready(result: v1.MirrorTopicResult) -> bool:
+    """Return whether a preview says that the command is possible, and that it has an effect."""
+    return not result.reason and not result.message
+
+
+def preview(verb: Verb, link: str, ready: Sequence[v1.MirrorTopic]) -> str:
+    """Return what a command will do.
+
+    Args:
+        verb: Command.
+        link: Link whose mirror topics are all changed. Empty if they were named.
+        ready: Mirror topics for which the command is possible.
+    """
+    whose = f" of the link {link}" if link else ""
+    what = f"the mirror topic {ready[0].name}" if len(ready) == 1 else counted(len(ready), "mirror topic")
+    lines = [f"{verb.noun} of {what}{whose}."]
+    if verb in (PROMOTE, FAILOVER):
+        lines.append(missing_records(sum_of(mirror.lag for mirror in ready)))
+    if verb.effect:
+        lines.append(verb.effect)
+    return "\n".join(lines)
+
+
+def refusals(results: Iterable[v1.MirrorTopicResult]) -> list[str]:
+    """Return the reasons why a command is not possible for some mirror topics."""
+    return list(dict.fromkeys(result.message for result in results if result.reason))
+
+
+def judge(verb: Verb, before: v1.MirrorTopic, mirror: v1.MirrorTopic | None, name: str) -> v1.MirrorTopicResult:
+    """Return the result of a command in progress for one mirror topic. Its reason is UNFINISHED while that continues.
+
+    Args:
+        verb: Command that was started.
+        before: Mirror topic before the command.
+        mirror: Mirror topic now. None if it does not exist any more.
+        name: Name of the mirror topic.
+    """
+    if mirror is None:
+        return v1.MirrorTopicResult(name=name, reason=NOT_FOUND, message="it was deleted in the meantime")
+    result = v1.MirrorTopicResult(name=name, mirror_topic=mirror)
+    is_stopped = mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED
+    if verb.stop == v1.MIRROR_TOPIC_STOP_REVERSE:
+        is_waiting, is_done = mirror.state in _REVERSING, mirror.direction == direction_after(before) and not is_stopped
+    else:
+        is_waiting, is_done = not is_stopped and bool(mirror.stop), is_stopped and mirror.stop == verb.stop
+    if is_waiting:
+        result.reason, result.message = UNFINISHED, mirror.state_detail
+    elif mirror.error:
+        result.reason, result.message = mirror.error, mirror.error_message
+    elif is_stopped and not is_done:
+        result.reason, result.message = _CANCELLED, "another command has stopped it in the meantime"
+    elif not is_done:
+        result.reason, result.message = _CANCELLED, "the operation was cancelled; it is a mirror topic as before"
+    return result
+
+
+def judge_resumed(result: v1.MirrorTopicResult) -> v1.MirrorTopicResult:
+    """Return the result of a resume. A mirror topic that has FAILED does not continue."""
+    mirror = result.mirror_topic
+    if result.reason or mirror.state != v1.MIRROR_TOPIC_STATE_FAILED:
+        return result
+    text = f"{mirror.error_message} To continue: {advice.ways_out(mirror.problem)}."
+    return v1.MirrorTopicResult(name=result.name, mirror_topic=mirror, reason=mirror.error, message=text)
+
+
+def progress(results: Collection[v1.MirrorTopicResult]) -> str:
+    """Return what a command in progress waits for."""
+    waiting = [result for result in results if result.reason == UNFINISHED]
+    known = next((result for result in waiting if result.message), waiting[0])
+    if len(results) == 1:
+        return f"waiting: {known.message}" if known.message else "waiting"
+    detail = f"; {known.name}: {known.message}" if known.message else ""
+    return f"waiting for {len(waiting):,} of {counted(len(results), 'mirror topic')}{detail}"
+
+
+def rows(results: Iterable[v1.MirrorTopicResult], *, is_preview: bool = False) -> list[tuple[str, ...]]:
+    """Return a table row for each mirror topic. Those that failed come last, next to the summary."""
+    found = []
+    for result in results:
+        mirror = result.mirror_topic
+        lag = mirror.missing_at_failover if mirror.HasField("missing_at_failover") else mirror.lag
+        has_lag = mirror.HasField("missing_at_failover") or mirror.HasField("lag")
+        order, outcome = _outcome(result, is_preview=is_preview)
+        cells = (
+            result.name,
+            outcome,
+            name_of(v1.MirrorTopicState, mirror.state) if mirror.state else "",
+            short_lag(lag) if has_lag else "",
+            result.message or mirror.state_detail,
+        )
+        found.append((order, cells))
+    return [cells for _, cells in sorted(found, key=lambda entry: entry[0])]
+
+
+def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping[str, v1.MirrorTopic]) -> str:
+    """Return how many mirror topics a command has changed, and after a failover how many records are missing.
+
+    Args:
+        verb: Command.
+        results: Results for all mirror topics.
+        before: Mirror topics as the preview showed them, by name.
+    """
+    done = [result for result in results if is_ready(result)]
+    waiting = sum(result.reason == UNFINISHED for result in results)
+    unchanged = sum(not result.reason for result in results) - len(done)
+    failed = len(results) - len(done) - unchanged - waiting
+    parts = [f"{counted(len(done), 'mirror topic')} {verb.done}"]
+    parts += [f"{count:,} {text}" for count, text in ((unchanged, "unchanged"), (waiting, "waiting")) if count]
+    text = ", ".join([*parts, f"{failed:,} failed"] if failed else parts) + "."
+    lost = [result.mirror_topic for result in done if result.mirror_topic.HasField("missing_at_failover")]
+    if verb is FAILOVER and lost:
+        total = sum_of(mirror.missing_at_failover for mirror in lost)
+        more = total.records - sum(before[mirror.name].lag.records for mirror in lost if mirror.name in before)
+        text += f" {missing_records(total)}"
+        if more > 0:
+            text += f" These are {more:,} more than in the preview, because the source has received records since then."
+    if verb.stop and (seals := describe_seals({one.name: one.mirror_topic.sealed_partitions for one in done})):
+        text += f" {seals}"
+    if blocked := [result.mirror_topic for result in done if result.mirror_topic.stop_options.block_producers]:
+        command = command_line("mirror unblock-producers", link=blocked[0].link, all=True)
+        text += f" Producers at the source stay blocked; `{command}` lifts the block."
+    return text
+
+
+def _outcome(result: v1.MirrorTopicResult, *, is_preview: bool) -> tuple[int, str]:
+    """Return the place of a result in the table, and its word."""
+    if result.reason == UNFINISHED:
+        return 2, "waiting"
+    if result.reason:
+        return 3, "refused" if is_preview else "failed"
+    if result.message:
+        return 1, "unchanged"
+    return 0, "possible" if is_preview else "done"

@@ -1,0 +1,355 @@
+"""Commands `clusterlink mirror` that change mirror topics: pause, resume, promote, fail over, reverse and delete.
+
+Each command changes one or many mirror topics. It asks the engine for a preview, asks the user at most one question,
+waits until the engine has finished, and prints a summary.
+"""
+
+import argparse
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
+
+import grpc
+
+from clusterlink_engine.cli.link import readiness
+from clusterlink_engine.cli.mirror import applications, change_report
+from clusterlink_engine.cli.mirror.change_report import UNFINISHED, Verb, is_ready
+from clusterlink_engine.cli.shared import advice, waiting
+from clusterlink_engine.cli.shared.common import (
+    CALL_SECONDS,
+    add_direction_option,
+    add_question,
+    add_transactions_option,
+    is_confirmed,
+    milliseconds,
+    mirrors,
+    require_names_or_all,
+    verb,
+)
+from clusterlink_engine.cli.shared.output import print_error, show
+from clusterlink_engine.printable import counted, some_of
+from clusterlink_proto import v1
+
+EXIT_FAILURE = 1
+
+# Each look costs the engine time for each mirror topic that still waits. So with many of them, the pauses are longer.
+_LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS = 0.001, 5.0
+
+# Maximum number of names in a request. By default the engine accepts 512 KiB, and a name has up to 249 characters.
+_AT_ONCE = 2_000
+
+_MAX_REFUSALS = 10  # Maximum number of refusals in the preview. The summary has all of them.
+
+
+def add(mirror: Any) -> None:
+    """Add the commands."""
+    turn = "swap source and mirror as soon as both are equal"
+    for name, what, text in (
+        ("pause", change_report.PAUSE, "pause mirror topics"),
+        ("resume", change_report.RESUME, "resume paused mirror topics"),
+        (
+            "promote",
+            change_report.PROMOTE,
+            "stop mirroring after everything has arrived, and consumer groups have processed it at the source; the topics "
+            "become normal topics",
+        ),
+        (
+            "failover",
+            change_report.FAILOVER,
+            "stop mirroring now, even if records are missing; the topics become normal topics; asks for confirmation "
+            "at a terminal, and always with --all",
+        ),
+        ("reverse-and-start", change_report.REVERSE_AND_START, turn),
+        ("reverse-and-pause", change_report.REVERSE_AND_PAUSE, f"{turn}, and start the new mirrors paused"),
+        (
+            "unblock-producers",
+            change_report.UNBLOCK,
+            "let producers write to the source again after promote --block-producers",
+        ),
+        (
+            "acknowledge",
+            change_report.ACKNOWLEDGE,
+            "accept that the former sources of STOPPED mirror topics have records that are not here; changes no topic",
+        ),
+        (
+            "delete",
+            change_report.DELETE,
+            "stop managing mirror topics; the topics keep their data if the copies were complete",
+        ),
+    ):
+        parser = verb(mirror, name, text, _change)
+        parser.set_defaults(
+            what=what, cancel=False, delete_topic=False, wait=True, timeout=None, force=False, direction=None
+        )
+        parser.set_defaults(
+            quiet_for=0, block_producers=False, ignore_groups=False, together=False, ignore_transactions=False
+        )
+        parser.add_names("names", "MIRROR_TOPIC")
+        parser.add_argument("--link", default="", metavar="LINK", help="name of the link")
+        parser.add_argument("--all", action="store_true", help="change all mirror topics of the link")
+        parser.add_argument("--dry-run", action="store_true", help="only show what would happen, change nothing")
+        if what.stop:
+            waiting.add_options(parser, started="the operations have started")
+        if what.stop and what is not change_report.FAILOVER:
+            parser.add_argument("--cancel", action="store_true", help="cancel operations that are still waiting")
+            _add_conditions(parser, what)
+        if what is change_report.DELETE:
+            parser.add_argument(
+                "--delete-topic",
+                action="store_true",
+                help="also delete the topics and their data; asks for confirmation",
+            )
+        if what in (change_report.PROMOTE, change_report.DELETE):
+            parser.add_argument(
+                "--force", action="store_true", help="go on although gateways of a route use the topics; implies --yes"
+            )
+        add_question(parser)
+
+
+def _add_conditions(parser: argparse.ArgumentParser, what: Verb) -> None:
+    """Add the options that say what a promote or reverse waits for."""
+    parser.add_argument("--together", action="store_true", help="change all these mirror topics at one moment, or none")
+    parser.add_argument(
+        "--quiet-for",
+        type=milliseconds,
+        metavar="DURATION",
+        help="wait until nothing has been written to the source for this time, such as 30s or 2m",
+    )
+    parser.add_argument(
+        "--ignore-groups",
+        action="store_true",
+        help="do not wait for consumer groups that still work at the source; they process records again when they move",
+    )
+    if what is change_report.PROMOTE:
+        parser.add_argument(
+            "--block-producers",
+            action="store_true",
+            help="block the producers of the source, and leave them blocked until `mirror unblock-producers`",
+        )
+    else:
+        add_transactions_option(parser)
+        add_direction_option(parser, "direction afterwards; mirror topics that have it already stay as they are")
+
+
+def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    require_names_or_all(options)
+    options.yes |= options.force
+    what: Verb = change_report.CANCEL if options.cancel else options.what
+    to = "UNSPECIFIED" if options.cancel or options.direction is None else options.direction
+    direction = v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{to}")
+    preview = _call(channel, options, what, options.names, validate_only=True, direction=direction)
+    found = preview.results
+    if not found:
+        print(f"The link {options.link} has no mirror topics to which this applies.", file=sys.stderr)
+    ready = [result.mirror_topic for result in found if is_ready(result)]
+    if options.dry_run:
+        if ready:
+            print(_preview(options, what, preview), file=sys.stderr)
+        return _finish(channel, options, preview, is_preview=True)
+    unknown = [result for result in found if result.reason == change_report.NOT_FOUND]
+    if unknown or (found and all(result.reason for result in found)):
+        return _refuse(unknown or found)
+    if ready and not _may_begin(options, what, preview):
+        return EXIT_FAILURE
+    results = {result.name: result for result in found}
+    before = {mirror.name: mirror for mirror in ready}
+    if begun := [mirror.name for mirror in ready if change_report.is_in_progress(what, mirror)]:
+        print(f"In progress already: {some_of(begun)}.", file=sys.stderr)
+    results.update(_carry_out(channel, options, what, before))
+    code = _finish(channel, options, v1.ChangeMirrorTopicsResponse(results=results.values()))
+    if found:
+        print(change_report.summary(what, list(results.values()), before), file=sys.stderr)
+    if what is change_report.DELETE and not _asks(options, what, preview) and not code:
+        for text in advice.texts(preview.consequences):
+            print(text, file=sys.stderr)
+    return code
+
+
+def _carry_out(
+    channel: grpc.Channel, options: argparse.Namespace, what: Verb, before: Mapping[str, v1.MirrorTopic]
+) -> dict[str, v1.MirrorTopicResult]:
+    """Change the mirror topics of the preview, wait unless the user does not want that, and return the results.
+
+    Mirror topics that were created after the preview are not changed.
+    """
+    # With the direction, a reverse that has ended since the preview is not reversed again.
+    by_direction: dict[v1.MirrorDirection.ValueType, list[str]] = {}
+    for name, mirror in before.items():
+        is_reverse = what.stop == v1.MIRROR_TOPIC_STOP_REVERSE
+        direction = change_report.direction_after(mirror) if is_reverse else v1.MIRROR_DIRECTION_UNSPECIFIED
+        by_direction.setdefault(direction, []).append(name)
+    results = {
+        result.name: result
+        for direction, names in by_direction.items()
+        for result in _call(channel, options, what, names, validate_only=False, direction=direction).results
+    }
+    if what is change_report.RESUME:
+        return {name: change_report.judge_resumed(result) for name, result in results.items()}
+    started = {name: mirror for name, mirror in before.items() if what.stop and not results[name].reason}
+    results.update(
+        {name: change_report.judge(what, before[name], results[name].mirror_topic, name) for name in started}
+    )
+    # The engine may end before it is asked again, so the first response counts until there is a later one.
+    return {**results, **_wait(channel, options, what, started)} if options.wait else results
+
+
+def _call(
+    channel: grpc.Channel,
+    options: argparse.Namespace,
+    what: Verb,
+    names: Sequence[str],
+    *,
+    validate_only: bool,
+    direction: v1.MirrorDirection.ValueType = v1.MIRROR_DIRECTION_UNSPECIFIED,
+) -> v1.ChangeMirrorTopicsResponse:
+    """Ask the engine for a preview, or for the change. Only the preview includes mirror topics that were not named."""
+    request = v1.ChangeMirrorTopicsRequest(
+        action=what.action, link=options.link, validate_only=validate_only, direction=direction
+    )
+    request.force = options.force and what is not change_report.CANCEL
+    if what is change_report.DELETE:
+        request.topic_disposal = (
+            v1.TOPIC_DISPOSAL_DELETE_TOPIC if options.delete_topic else v1.TOPIC_DISPOSAL_KEEP_TOPIC
+        )
+    elif what is not change_report.CANCEL:
+        request.together, request.ignore_transactions = options.together, options.ignore_transactions
+        request.options.quiet_for_ms = options.quiet_for
+        request.options.block_producers, request.options.ignore_groups = options.block_producers, options.ignore_groups
+    response = v1.ChangeMirrorTopicsResponse()
+    if options.all and validate_only:
+        request.all = True
+        response.MergeFrom(mirrors(channel).ChangeMirrorTopics(request, timeout=CALL_SECONDS))
+    else:
+        size = len(names) if request.together else _AT_ONCE
+        for start in range(0, len(names), size):
+            request.names[:] = names[start : start + size]
+            response.MergeFrom(mirrors(channel).ChangeMirrorTopics(request, timeout=CALL_SECONDS))
+    change_report.accept_what_is_done(what, response.results)
+    if options.delete_topic:
+        change_report.explain_kept_topics(response.results)
+    return response
+
+
+def _refuse(results: Sequence[v1.MirrorTopicResult]) -> int:
+    for message in change_report.refusals(results):
+        print_error(message)
+    if len(results) > 1:
+        print_error("nothing was changed.")
+    return EXIT_FAILURE
+
+
+def _may_begin(
+    options: argparse.Namespace,
+    what: Verb,
+    preview: v1.ChangeMirrorTopicsResponse,
+) -> bool:
+    """Return whether the user agrees, or is not asked."""
+    ready = [result.mirror_topic for result in preview.results if is_ready(result)]
+    refused = [result.message for result in preview.results if result.reason]
+    if not _asks(options, what, preview):
+        if what.stop and what is not change_report.FAILOVER and (lines := _applications(options, what, preview, ready)):
+            print(*lines, sep="\n", file=sys.stderr)
+        return True
+    lines = [_preview(options, what, preview)]
+    if refused:
+        lines.append(
+            f"Not possible for {counted(len(refused), 'other mirror topic')}: {some_of(refused, _MAX_REFUSALS)}"
+        )
+    # A disaster script that names its topics must not stop at a question that it cannot see.
+    return is_confirmed(options, "\n".join(lines), only_at_terminal=what is change_report.FAILOVER and not options.all)
+
+
+def _preview(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> str:
+    ready = [result.mirror_topic for result in preview.results if is_ready(result)]
+    lines = [change_report.preview(what, options.link if options.all else "", ready)]
+    if what is change_report.FAILOVER:
+        lines += [applications.repeating_groups(preview), readiness.in_preview(preview)]
+    elif what.stop:
+        lines += _applications(options, what, preview, ready) or [
+            applications.last_write(ready, time.time_ns() // 1_000_000)
+        ]
+    lines += advice.texts(preview.consequences)
+    return "\n".join(filter(None, lines))
+
+
+def _applications(
+    options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse, ready: Sequence[v1.MirrorTopic]
+) -> list[str]:
+    """Return lines about the applications that still use the source of a promote or reverse. Empty if none seems to."""
+    now = time.time_ns() // 1_000_000
+    is_guarded = what is not change_report.PROMOTE or options.quiet_for or options.block_producers
+    producers = "" if is_guarded else applications.running_producers(ready, now)
+    groups = applications.groups_with_members(preview, is_ignored=options.ignore_groups)
+    if not (producers or groups):
+        return []
+    return [f"{applications.last_write(ready, now)} {producers}".rstrip(), *filter(None, [groups])]
+
+
+def _asks(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:
+    """Return whether a command needs a confirmation, because it loses something or is hard to undo."""
+    if what is change_report.DELETE:
+        return bool(options.all or options.delete_topic or any(one.severe for one in preview.consequences))
+    if what is change_report.FAILOVER:  # Unless all have begun already.
+        return any(is_ready(result) and result.mirror_topic.stop != what.stop for result in preview.results)
+    return bool(what.is_final and options.all)
+
+
+def _wait(
+    channel: grpc.Channel, options: argparse.Namespace, what: Verb, before: Mapping[str, v1.MirrorTopic]
+) -> dict[str, v1.MirrorTopicResult]:
+    """Wait until the engine has finished with all mirror topics, or until the time limit, and return the results."""
+    results: dict[str, v1.MirrorTopicResult] = {}
+    unfinished = list(before)
+    with waiting.Wait(options.timeout) as wait:
+        while unfinished:
+            if (listed := wait.ask(partial(_list, channel, options, unfinished))) is not None:
+                found = {mirror.name: mirror for mirror in listed}
+                results.update(
+                    {name: change_report.judge(what, before[name], found.get(name), name) for name in unfinished}
+                )
+                unfinished = [name for name in unfinished if results[name].reason == UNFINISHED]
+                if unfinished:
+                    wait.show(change_report.progress([results[name] for name in before]))
+            if unfinished and not wait.pause(min(len(unfinished) * _LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS)):
+                break
+    return results
+
+
+def _list(channel: grpc.Channel, options: argparse.Namespace, names: Sequence[str]) -> list[v1.MirrorTopic]:
+    found: list[v1.MirrorTopic] = []
+    for start in range(0, len(names), _AT_ONCE):
+        request = v1.ListMirrorTopicsRequest(link=options.link, names=names[start : start + _AT_ONCE])
+        found += mirrors(channel).ListMirrorTopics(request, timeout=CALL_SECONDS).mirror_topics
+    return found
+
+
+def _finish(
+    channel: grpc.Channel,
+    options: argparse.Namespace,
+    response: v1.ChangeMirrorTopicsResponse,
+    *,
+    is_preview: bool = False,
+) -> int:
+    """Print the results, and return the exit code."""
+    results = response.results
+    if options.is_output_v1 and len(options.names) == 1:
+        _show_as_v1(channel, options, results[0])
+    else:
+        show(options, response, change_report.HEADER, change_report.rows(results, is_preview=is_preview))
+    sys.stdout.flush()  # The summary on standard error comes after it.
+    if any(result.reason not in ("", UNFINISHED) for result in results):
+        return EXIT_FAILURE
+    return waiting.EXIT_WAITING if options.wait and any(result.reason for result in results) else 0
+
+
+def _show_as_v1(channel: grpc.Channel, options: argparse.Namespace, result: v1.MirrorTopicResult) -> None:
+    """Print the mirror topic itself, because commands took only one name in version 1 of the output."""
+    if result.reason not in ("", UNFINISHED):
+        print_error(result.message)
+    elif options.what is change_report.DELETE:
+        show(options, v1.DeleteMirrorTopicResponse(), None, ())
+    else:
+        request = v1.GetMirrorTopicRequest(name=result.name, link=options.link)  # Only this call has the partitions.
+        show(options, mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS), None, ())

@@ -1,0 +1,278 @@
+"""Commands `clusterlink mirror`: create, rebuild and show mirror topics."""
+
+import argparse
+import sys
+from typing import Any
+
+import grpc
+
+from clusterlink_engine.cli.mirror.former_source import former_source
+from clusterlink_engine.cli.shared import advice
+from clusterlink_engine.cli.shared.common import (
+    CALL_SECONDS,
+    add_direction_option,
+    add_properties,
+    add_question,
+    is_confirmed,
+    milliseconds,
+    mirrors,
+    properties,
+    require_link,
+    verb,
+    verbs_of,
+)
+from clusterlink_engine.cli.shared.lag import behind, missing_records, short_lag, time_of
+from clusterlink_engine.cli.shared.output import (
+    for_scripts,
+    is_for_scripts,
+    name_of,
+    number,
+    print_dry_run,
+    show,
+    table,
+)
+from clusterlink_engine.printable import command_line, duration
+from clusterlink_proto import v1
+
+EXIT_FAILURE = 1
+
+_RETENTIONS = {"forever": -1, "source": 0}
+
+
+def add(mirror: Any) -> None:
+    """Add the commands."""
+    listing = verb(mirror, "list", "list all mirror topics", _list)
+    _add_link(listing)
+    states = [name_of(v1.MirrorTopicState, state) for state in v1.MirrorTopicState.values() if state]
+    listing.add_argument(
+        "--mirror-status", type=str.upper, choices=states, metavar="STATE", help="list only those in this state"
+    )
+    add_name(verb(mirror, "describe", "show one mirror topic, with its partitions", _describe))
+    create = verb(
+        mirror, "create", "create a mirror topic for a topic of the remote cluster, or of the local one", _create
+    )
+    create.add_argument(
+        "name", metavar="TOPIC", help="name of the source topic, or of the mirror topic if --source-topic is given"
+    )
+    create.add_argument("--link", required=True, metavar="LINK", help="link that mirrors the topic")
+    create.add_argument(
+        "--source-topic", metavar="TOPIC", help="name of the source topic, if the mirror topic is to have another"
+    )
+    create.add_argument(
+        "--replication-factor",
+        type=int,
+        default=0,
+        metavar="N",
+        help="replication factor; default: that of the cluster, but at least that of the source, up to 3",
+    )
+    add_direction_option(
+        create,
+        "LOCAL_TO_REMOTE mirrors a local topic to the remote cluster of a BIDIRECTIONAL link; default REMOTE_TO_LOCAL",
+    )
+    _add_retention(create, default=0)
+    add_properties(create, "topic settings that the link does not synchronize")
+    create.add_argument("--dry-run", action="store_true", help="only validate, change nothing")
+    update = verb(mirror, "update", "change for how long a mirror topic keeps records", _update)
+    add_name(update)
+    _add_retention(update, required=True)
+    add_question(update)
+    rebuild = verb(
+        mirror, "rebuild", "delete a FAILED or DEGRADED mirror topic and copy it again; asks for confirmation", _rebuild
+    )
+    add_name(rebuild)
+    add_question(rebuild)
+    text = "remove the warnings of a mirror topic after `clusterlink verify` found no differences"
+    add_name(verb(mirror, "clear-warnings", text, _clear_warnings))
+    errors = verbs_of(mirror, "state-transition-error", "show what keeps a mirror topic from changing its state")
+    add_name(verb(errors, "list", "list what a mirror topic waits for, its error and its warnings", _list_errors))
+
+
+def _add_retention(parser: argparse.ArgumentParser, **options: Any) -> None:
+    text = "keep records for this time, such as 12h or 90d, or `forever`; `source` deletes them when the source does"
+    parser.add_argument("--retention", type=_retention, metavar="DURATION", help=text, **options)
+
+
+def _retention(text: str) -> int:
+    if text in _RETENTIONS:
+        return _RETENTIONS[text]
+    if text.strip().isdigit() or not (found := milliseconds(text)):
+        raise argparse.ArgumentTypeError(f'"{text}" is not a retention; write it like 12h, 90d, forever or source')
+    return found
+
+
+def add_name(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments that identify a mirror topic."""
+    parser.add_argument("name", metavar="MIRROR_TOPIC")
+    _add_link(parser)
+
+
+def _add_link(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--link", default="", metavar="LINK", help="name of the link")
+
+
+def get(channel: grpc.Channel, options: argparse.Namespace) -> v1.MirrorTopic:
+    """Read the mirror topic that the arguments name, with its partitions."""
+    request = v1.GetMirrorTopicRequest(name=options.name, link=options.link)
+    response: v1.MirrorTopic = mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS)
+    return response
+
+
+def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
+    """Print a mirror topic, with its partitions if it has any, and return exit code 0."""
+    rows = [
+        ("name", mirror.name),
+        ("link", mirror.link),
+        ("source topic", mirror.source_topic),
+        ("direction", direction(mirror)),
+        # A mirror topic that was only validated has no state.
+        ("state", name_of(v1.MirrorTopicState, mirror.state) if mirror.state else ""),
+        ("since", time_of(mirror.state_since) if mirror.HasField("state_since") else ""),
+        ("lag", short_lag(mirror.lag) if mirror.HasField("lag") else ""),
+        ("at failover", missing_records(mirror.missing_at_failover) if mirror.HasField("missing_at_failover") else ""),
+        ("former source", former_source(mirror)),
+        ("retention", {0: "", -1: "forever"}.get(mirror.retention_ms, duration(mirror.retention_ms / 1000))),
+        ("kept retention", ", ".join(f"{name}={value}" for name, value in sorted(mirror.kept_retention.items()))),
+        ("sealed partitions", ", ".join(map(str, mirror.sealed_partitions))),
+        ("last write", time_of(mirror.last_write_at) if mirror.HasField("last_write_at") else ""),
+        ("producers", "blocked at the source" if mirror.producers_blocked else ""),
+        ("unchanged", mirror.note),
+        ("why", _why(mirror)),
+        ("problem", mirror.problem.reason if not (mirror.error or mirror.warnings) else ""),
+        ("advice", mirror.problem.help),
+        ("try", advice.ways_out(mirror.problem)),
+    ]
+    show(options, mirror, None, [row for row in rows if row[1]])
+    if mirror.partitions and not is_for_scripts(options):
+        print()
+        header = ("PARTITION", "STATE", "LOG START", "LOG END", "SOURCE", "LAG", "BEHIND", "WHY")
+        numbers = [
+            (
+                str(partition.partition),
+                partition.state,
+                number(partition.log_start_offset),
+                number(partition.log_end_offset),
+                number(partition.source_high_watermark),
+                number(partition.lag),
+                behind(partition.lag_ms),
+                partition.error_message,
+            )
+            for partition in mirror.partitions
+        ]
+        table([header, *numbers])
+    return 0
+
+
+def direction(mirror: v1.MirrorTopic) -> str:
+    """Return the name of the direction in which the topic is mirrored."""
+    return name_of(v1.MirrorDirection, mirror.direction or v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL)
+
+
+def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    request = v1.ListMirrorTopicsRequest(link=options.link)
+    response: v1.ListMirrorTopicsResponse = mirrors(channel).ListMirrorTopics(request, timeout=CALL_SECONDS)
+    if not response.mirror_topics and options.link:
+        require_link(channel, options.link)
+    if options.mirror_status:
+        state = v1.MirrorTopicState.Value(f"MIRROR_TOPIC_STATE_{options.mirror_status}")
+        response = v1.ListMirrorTopicsResponse(
+            mirror_topics=[one for one in response.mirror_topics if one.state == state]
+        )
+    rows = [
+        (
+            mirror.name,
+            mirror.link,
+            mirror.source_topic,
+            direction(mirror),
+            name_of(v1.MirrorTopicState, mirror.state),
+            time_of(mirror.state_since) if mirror.HasField("state_since") else "",
+            short_lag(mirror.lag) if mirror.HasField("lag") else "",
+            _why(mirror),
+        )
+        for mirror in response.mirror_topics
+    ]
+    return show(options, response, ("NAME", "LINK", "SOURCE TOPIC", "DIRECTION", "STATE", "SINCE", "LAG", "WHY"), rows)
+
+
+def _describe(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    return show_mirror(options, get(channel, options))
+
+
+def _list_errors(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    mirror = get(channel, options)
+    rows = [
+        (name_of(v1.MirrorTopicState, mirror.state), mirror.state_detail),
+        (mirror.error, mirror.error_message),
+        *((warning.code, warning.message) for warning in mirror.warnings),
+    ]
+    rows = [row for row in rows if row[1]]
+    if is_for_scripts(options):
+        for_scripts(options, [{"code": code, "message": message} for code, message in rows])
+    else:
+        table([("CODE", "MESSAGE"), *rows])
+    return 0
+
+
+def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    mirror = v1.MirrorTopic(
+        link=options.link,
+        source_topic=options.source_topic or options.name,
+        name=options.name if options.source_topic else "",
+        replication_factor=options.replication_factor,
+        config=properties(options.config),
+        retention_ms=options.retention,
+    )
+    request = v1.CreateMirrorTopicRequest(mirror_topic=mirror, validate_only=options.dry_run)
+    if options.direction == "LOCAL_TO_REMOTE":
+        request.direction = v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+        if mirror.config or mirror.retention_ms:
+            print("--config and --retention apply to the local topic, after a reverse.", file=sys.stderr)
+    elif "retention.ms" in mirror.config and not mirror.retention_ms:
+        print("retention.ms has no effect until a promote or failover; --retention has one now.", file=sys.stderr)
+    show_mirror(options, mirrors(channel).CreateMirrorTopic(request, timeout=CALL_SECONDS))
+    if options.dry_run:
+        check = command_line("link check", [mirror.link], topic=mirror.source_topic)
+        print_dry_run(f"The source topic was found. Permissions were not checked; `{check}` checks them.")
+    return 0
+
+
+def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    mirror = v1.MirrorTopic(name=options.name, link=options.link, retention_ms=options.retention)
+    request = v1.UpdateMirrorTopicRequest(mirror_topic=mirror, validate_only=True)
+    request.update_mask.paths.append("retention_ms")
+    preview = mirrors(channel).UpdateMirrorTopic(request, timeout=CALL_SECONDS)
+    effects = [consequence.text for consequence in preview.consequences if consequence.severe]
+    if not preview.consequences and options.retention != -1:  # An older engine does not judge the change.
+        effects = [f"{options.name} may delete old records at once."]
+    if effects and not is_confirmed(options, " ".join(effects)):
+        return EXIT_FAILURE
+    request.validate_only = False
+    return show_mirror(options, mirrors(channel).UpdateMirrorTopic(request, timeout=CALL_SECONDS))
+
+
+def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    mirror = get(channel, options)
+    request = v1.RebuildMirrorTopicRequest(name=options.name, link=options.link, validate_only=True)
+    if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
+        lines = advice.texts(mirrors(channel).RebuildMirrorTopic(request, timeout=CALL_SECONDS).consequences)
+    else:
+        is_wrong = mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings
+        lines = [f"The topic of {mirror.name} will be deleted with its data."] if is_wrong else []
+    if lines and not is_confirmed(options, " ".join(lines)):
+        return EXIT_FAILURE
+    if not lines and mirror.state != v1.MIRROR_TOPIC_STATE_CREATING:
+        # A request would delete the topic without a question if it had failed meanwhile.
+        print(f"{mirror.name} is neither FAILED nor DEGRADED, so nothing is changed.", file=sys.stderr)
+        mirror.note = "it is neither FAILED nor DEGRADED"
+        mirror.ClearField("partitions")
+        return show_mirror(options, mirror)
+    request.validate_only = False
+    return show_mirror(options, mirrors(channel).RebuildMirrorTopic(request, timeout=CALL_SECONDS))
+
+
+def _clear_warnings(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    request = v1.ClearMirrorTopicWarningsRequest(name=options.name, link=options.link)
+    return show_mirror(options, mirrors(channel).ClearMirrorTopicWarnings(request, timeout=CALL_SECONDS))
+
+
+def _why(mirror: v1.MirrorTopic) -> str:
+    return f"{mirror.error}: {mirror.error_message}" if mirror.error else mirror.state_detail

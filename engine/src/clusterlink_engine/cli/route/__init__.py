@@ -1,0 +1,1 @@
+"""Commands `clusterlink route`, `switchover` and `gateway`."""

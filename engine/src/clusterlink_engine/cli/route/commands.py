@@ -1,0 +1,213 @@
+"""Commands `clusterlink route`: create, change, delete and show routes, and list their clients."""
+
+import argparse
+import sys
+from collections.abc import Iterable
+from typing import Any
+
+import grpc
+
+from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, milliseconds, routes, verb
+from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_dry_run, show
+from clusterlink_engine.printable import counted, some_of
+from clusterlink_proto import v1
+
+COLUMNS = ("LINK", "ADDRESS", "ACTIVE", "PHASE", "GATEWAYS")
+
+_MAX_TOPICS = 20  # Maximum number of topics in the description of a route. JSON has all of them.
+
+
+def add(route: Any) -> None:
+    """Add the commands."""
+    verb(route, "list", "list all routes", _list)
+    describe = verb(
+        route, "describe", "show one route, with its ports, its gateways and its last switchover", _describe
+    )
+    clients = verb(route, "clients", "list the clients of a route's gateways, and clients that bypass them", _clients)
+    create = verb(route, "create", "create a route, whose clients can move between the clusters of a link", _create)
+    update = verb(route, "update", "change a route", _update)
+    delete = verb(route, "delete", "delete a route that no gateway serves; changes no topic", _delete)
+    for parser in (describe, clients, create, update, delete):
+        parser.add_argument("name", metavar="ROUTE")
+    create.add_argument("--link", required=True, metavar="LINK", help="name of a BIDIRECTIONAL link")
+    create.add_argument(
+        "--advertise",
+        required=True,
+        metavar="HOST:PORT",
+        help="address at which clients reach the gateways; each broker gets one of the next ports",
+    )
+    for parser, default in ((create, "default: all of the link"), (update, "replaces the list")):
+        parser.add_argument(
+            *("--topic", "-t"),
+            action="append",
+            default=[],
+            metavar="MIRROR_TOPIC",
+            help=f"mirror topic that moves with the route; may be repeated; {default}",
+        )
+    update.add_argument("--all-topics", action="store_true", help="move all mirror topics of the link")
+    add_max_pause(create, "default 5s")
+    add_max_pause(update, "default: unchanged")
+    for parser in (create, update):
+        parser.add_argument("--dry-run", action="store_true", help="only validate, change nothing")
+    delete.add_argument("--force", action="store_true", help="delete the route although it has gateways")
+
+
+def add_max_pause(parser: argparse.ArgumentParser, default: str) -> None:
+    """Add the option for the time limit of a switchover. Its value is 0 if it is not given, as in the API."""
+    parser.add_argument(
+        "--max-pause",
+        type=_max_pause,
+        default=0,
+        metavar="DURATION",
+        help=f"roll a switchover back if writes are held for this time before its point of no return; {default}",
+    )
+
+
+def get(channel: grpc.Channel, name: str) -> v1.Route:
+    """Return the route of that name."""
+    route: v1.Route = routes(channel).GetRoute(v1.GetRouteRequest(name=name), timeout=CALL_SECONDS)
+    return route
+
+
+def side(value: v1.RouteSide.ValueType) -> str:
+    """Return a side as `--to` names it."""
+    return name_of(v1.RouteSide, value).lower()
+
+
+def seconds(ms: int) -> str:
+    """Return a short duration without rounding it, such as "1.85 s"."""
+    return f"{ms / 1000:g} s"
+
+
+def _max_pause(text: str) -> int:
+    if value := milliseconds(text):
+        return value
+    raise argparse.ArgumentTypeError(f'"{text}" is too short, because every switchover holds writes; try 5s')
+
+
+def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    response: v1.ListRoutesResponse = routes(channel).ListRoutes(v1.ListRoutesRequest(), timeout=CALL_SECONDS)
+    return show(options, response, ("NAME", *COLUMNS), table_rows(response.routes))
+
+
+def table_rows(found: Iterable[v1.Route]) -> list[tuple[str, ...]]:
+    """Return a row for each route, with its name and the `COLUMNS`."""
+    return [
+        (
+            route.name,
+            route.link,
+            route.advertise,
+            side(route.active),
+            name_of(v1.RoutePhase, route.phase),
+            _count(route),
+        )
+        for route in found
+    ]
+
+
+def _count(route: v1.Route) -> str:
+    silent = sum(gateway.is_silent for gateway in route.gateways)
+    return f"{len(route.gateways)}{f' ({silent} silent)' if silent else ''}"
+
+
+def _describe(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    return _show(options, get(channel, options.name))
+
+
+def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    route = v1.Route(
+        name=options.name,
+        link=options.link,
+        advertise=options.advertise,
+        topics=options.topic,
+        max_pause_ms=options.max_pause,
+    )
+    return _send(routes(channel).CreateRoute, v1.CreateRouteRequest(route=route), options)
+
+
+def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    if options.topic and options.all_topics:
+        raise UsageError("--topic and --all-topics contradict each other; use one of them")
+    given = {"topics": options.topic or options.all_topics, "max_pause_ms": options.max_pause}
+    if not any(given.values()):
+        raise UsageError("nothing to change; add --topic, --all-topics or --max-pause")
+    route = v1.Route(name=options.name, topics=options.topic, max_pause_ms=options.max_pause)
+    request = v1.UpdateRouteRequest(route=route)
+    request.update_mask.paths.extend(field for field, value in given.items() if value)
+    return _send(routes(channel).UpdateRoute, request, options)
+
+
+def _send(method: Any, request: v1.CreateRouteRequest | v1.UpdateRouteRequest, options: argparse.Namespace) -> int:
+    request.validate_only = options.dry_run
+    _show(options, method(request, timeout=CALL_SECONDS))
+    if options.dry_run:
+        print_dry_run("The route is valid.")
+    return 0
+
+
+def _delete(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    request = v1.DeleteRouteRequest(name=options.name, force=options.force)
+    response = routes(channel).DeleteRoute(request, timeout=CALL_SECONDS)
+    return show(options, response, None, [(f"Route {options.name} deleted.",)])
+
+
+def _clients(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    request = v1.ListRouteClientsRequest(name=options.name)
+    response: v1.ListRouteClientsResponse = routes(channel).ListRouteClients(request, timeout=CALL_SECONDS)
+    rows = [
+        (client.gateway or "BYPASSED", client.client_id, client.host, client.software, _usage(client))
+        for client in sorted(response.clients, key=lambda one: (one.gateway, one.client_id, one.host))
+    ]
+    show(options, response, ("GATEWAY", "CLIENT ID", "HOST", "SOFTWARE", "USES"), rows)
+    bypassing = sum(not client.gateway for client in response.clients)
+    if bypassing and not is_for_scripts(options):
+        sys.stdout.flush()
+        print(
+            f"A switchover is refused while clients bypass the gateways ({bypassing} now). Give them the address of the "
+            "route, or stop them.",
+            file=sys.stderr,
+        )
+    return 0
+
+
+def _usage(client: v1.RouteClient) -> str:
+    lists = (
+        ("writes", client.written_topics),
+        ("reads", client.read_topics),
+        ("group", client.groups),
+        ("transactional id", client.transactional_ids),
+        ("producer id", client.producer_ids),
+    )
+    risks = (("acks=0", client.uses_acks_zero), ("no idempotence", client.lacks_idempotence))
+    return "; ".join(
+        [*(f"{word} {some_of(values)}" for word, values in lists if values), *(text for text, has in risks if has)]
+    )
+
+
+def _show(options: argparse.Namespace, route: v1.Route) -> int:
+    ports = sorted(route.broker_ports.items(), key=lambda entry: entry[1])
+    rows = [
+        ("name", route.name),
+        ("link", route.link),
+        ("address", route.advertise),
+        ("broker ports", ", ".join(f"{port} (broker {broker})" for broker, port in ports)),
+        ("topics", some_of(route.topics, _MAX_TOPICS) or "all mirror topics of the link"),
+        ("max pause", seconds(route.max_pause_ms) if route.max_pause_ms else ""),
+        # A route that was only validated may have no state.
+        ("active cluster", side(route.active) if route.active else ""),
+        ("phase", name_of(v1.RoutePhase, route.phase) if route.phase else ""),
+        *(
+            ("gateway", f"{one.name}: {'silent' if one.is_silent else counted(one.connections, 'connection')}")
+            for one in route.gateways
+        ),
+        ("switchover", _switchover(route.switchover) if route.switchover.attempt else ""),
+        ("why", route.switchover.message),
+        *(("warning", text) for text in route.switchover.warnings),
+        *(("problem", f"{problem.title}. {problem.help}") for problem in route.problems),
+    ]
+    return show(options, route, None, [row for row in rows if row[1]])
+
+
+def _switchover(switchover: v1.Switchover) -> str:
+    pause = f", writes held for {seconds(switchover.pause_ms)}" if switchover.pause_ms else ""
+    return f"to {side(switchover.to)}: {name_of(v1.SwitchoverResult, switchover.result)}{pause}"

@@ -1,0 +1,136 @@
+"""Call an engine: its address, the credentials, and failures in the words of an operator."""
+
+import argparse
+import os
+import re
+from typing import Any
+
+import grpc
+
+from clusterlink_engine import __version__
+from clusterlink_engine.address import quoted
+from clusterlink_engine.cli.shared import confluent
+from clusterlink_engine.cli.shared.common import UsageError
+from clusterlink_engine.cli.shared.output import print_error
+from clusterlink_engine.cli.shared.parser import (
+    DEFAULT_ENDPOINT,
+    DEFAULT_PORT,
+    ENDPOINT_VARIABLE,
+    EXIT_BAD_ARGUMENTS,
+    TOKEN_VARIABLE,
+)
+from clusterlink_engine.configs import text
+from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_proto.channel import CredentialsError, Tls, open_channel, why_refused, why_unreachable
+from clusterlink_proto.rpc import DETAILS_KEY
+
+EXIT_FAILURE = 1
+
+# The default of 4 MiB is too small for a list of some ten thousand mirror topics.
+_OPTIONS = (("grpc.max_receive_message_length", -1),)
+
+_HOST = re.compile(r"[\w.-]+|\[[0-9A-Fa-f:.%]+\]")
+
+
+def run(options: argparse.Namespace) -> int:
+    """Run a command and return the exit code. An error of the engine is printed as one line on standard error."""
+    # Scripts must be able to tell "unhealthy" from "unknown".
+    exit_failure: int = getattr(options, "exit_failure", EXIT_FAILURE)
+    try:
+        with connect(options) as channel:
+            confluent.check_common_options(channel, options)
+            code: int = options.run(channel, options)
+            return code
+    except (UsageError, CredentialsError) as error:
+        print_error(str(error))
+        return EXIT_BAD_ARGUMENTS
+    except ConfigError as error:
+        for line in error.lines():
+            print_error(line)
+        return EXIT_BAD_ARGUMENTS
+    except grpc.RpcError as error:
+        print_error(explain(error, options))
+        return exit_failure
+    except ValueError as error:  # A message cannot contain the argument, for example a number with 20 digits.
+        print_error(f"an argument has an impossible value: {error}")
+        return EXIT_BAD_ARGUMENTS
+    except KeyboardInterrupt:
+        print_error("interrupted; the engine continues the operation.")
+        return EXIT_FAILURE
+
+
+def connect(options: argparse.Namespace) -> grpc.Channel:
+    """Return a channel to the engine that the options name.
+
+    Raises:
+        UsageError: The address is a URL.
+        ConfigError: A file cannot be read.
+        CredentialsError: A token or certificate is unusable.
+    """
+    all_options = (*_OPTIONS, *getattr(options, "channel_options", ()))
+    return open_channel(endpoint(options), token=_token(options), tls=_tls(options), options=all_options)
+
+
+def endpoint(options: argparse.Namespace) -> str:
+    """Return the address of the engine. A port that is missing is the default port of the API.
+
+    Raises:
+        UsageError: The address is a URL.
+    """
+    given: str = options.engine or os.environ.get(ENDPOINT_VARIABLE) or DEFAULT_ENDPOINT
+    if given.startswith("unix:"):
+        return given
+    if "://" in given or "@" in given:
+        raise UsageError(
+            f"{quoted(given)} is not an address of the API; write it as HOST:PORT, for example {DEFAULT_ENDPOINT}"
+        )
+    if given.count(":") > 1 and not given.startswith("["):
+        given = f"[{given}]"
+    return f"{given}:{DEFAULT_PORT}" if _HOST.fullmatch(given) else given
+
+
+def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
+    """Return why a call failed, and what to do."""
+    failure: Any = error  # Every error of a call is also a Call, although the type does not say so.
+    code, details = failure.code(), failure.details() or ""
+    address = endpoint(options)
+    if any(key == DETAILS_KEY for key, _ in failure.trailing_metadata() or ()):
+        return str(details)
+    if code is grpc.StatusCode.UNAVAILABLE:
+        refused = why_refused(details, _tls(options))
+        if refused:
+            return f"cannot connect to the engine at {address}: {refused}"
+        cause = why_unreachable(details)
+        return (
+            f"the engine at {address} does not respond{f' ({cause})' if cause else ''}; check that it runs, and that "
+            f"--engine or ${ENDPOINT_VARIABLE} is its address"
+        )
+    if code is grpc.StatusCode.DEADLINE_EXCEEDED:
+        return f"the engine at {address} did not respond in time; it may still finish what this command has started"
+    if code is grpc.StatusCode.UNIMPLEMENTED:
+        return (
+            f"the program at {address} does not know this command; it is not an engine, or its version is not "
+            f"{__version__}, as here"
+        )
+    if code is grpc.StatusCode.RESOURCE_EXHAUSTED and "larger than max" in details:
+        return (
+            f"the request is too large for the engine ({details}); use a smaller CA file or fewer filters, or raise "
+            "api.max_message_bytes in the engine's settings"
+        )
+    if code in (grpc.StatusCode.UNKNOWN, grpc.StatusCode.INTERNAL):
+        return f"the engine at {address} failed unexpectedly ({details}); its log has the details"
+    return str(details)
+
+
+def _token(options: argparse.Namespace) -> str:
+    if options.token_file is not None:
+        return text.read(options.token_file).strip()
+    return os.environ.get(TOKEN_VARIABLE, "")
+
+
+def _tls(options: argparse.Namespace) -> Tls | None:
+    ca, certificate, key = (
+        None if path is None else text.read(path)
+        for path in (options.ca_file, options.certificate_file, options.key_file)
+    )
+    return Tls(ca, certificate, key) if options.tls or ca or certificate or key else None

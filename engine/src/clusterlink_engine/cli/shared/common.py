@@ -1,0 +1,176 @@
+"""Shared parts of the commands that call an engine: options, API services and confirmations."""
+
+import argparse
+import os
+import re
+import sys
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Any
+
+import grpc
+
+from clusterlink_engine.cli.shared.output import print_error
+from clusterlink_engine.cli.shared.parser import Parser, add_global_options
+from clusterlink_engine.configs.properties import Properties
+from clusterlink_proto import v1
+from clusterlink_proto.rpc import Stub
+
+CALL_SECONDS = 60.0
+
+Command = Callable[[grpc.Channel, argparse.Namespace], int]
+
+# A value may contain commas, for example cleanup.policy=compact,delete or JSON. So a comma
+# separates two properties only if a name and an equals sign follow.
+_NEXT_PROPERTY = re.compile(r",(?=[a-z][a-z0-9._-]*=)")
+
+# Anything else before an equals sign may be a part of a secret, so errors must not repeat it.
+_PROPERTY_NAME = re.compile(r"[\w.-]+")
+
+_UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
+_DURATION = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?) ?({'|'.join(_UNITS)})?")
+
+
+class UsageError(Exception):
+    """The arguments are invalid. The message says which one, and what to do."""
+
+
+def verb(verbs: Any, name: str, text: str, function: Command) -> Parser:
+    """Add a command that asks the engine, with the options that all such commands have."""
+    parser: Parser = verbs.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
+    asks_engine(parser, function)
+    return parser
+
+
+def asks_engine(parser: Parser, function: Command) -> None:
+    """Mark a command as one that calls the engine, and add the options that all such commands share."""
+    add_global_options(parser)
+    parser.set_defaults(run=function, asks_engine=True)
+
+
+def verbs_of(commands: Any, name: str, text: str) -> Any:
+    """Add a command that has commands below it, and return the object to which they are added."""
+    parser: Parser = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
+    add_global_options(parser, is_shown=False)
+    return parser.add_commands()
+
+
+def add_properties(parser: argparse.ArgumentParser, what: str) -> None:
+    """Add the repeatable option for properties."""
+    parser.add_argument(
+        "--config", action="append", default=[], metavar="FILE|NAME=VALUE[,...]", help=f"{what}; may be repeated"
+    )
+
+
+def add_question(parser: argparse.ArgumentParser) -> None:
+    """Add the option that skips the confirmation of `is_confirmed`."""
+    parser.add_argument(
+        "--yes",
+        action="store_true",
+        help="do not ask for confirmation; without a terminal, a command that would ask needs this",
+    )
+
+
+def require_names_or_all(options: argparse.Namespace) -> None:
+    """Raise UsageError unless a command either names mirror topics, or means all of one link."""
+    if options.all and (options.names or not options.link):
+        raise UsageError("--all changes all mirror topics of one link; add --link, and name no mirror topics")
+    if not options.all and not options.names:
+        raise UsageError("name at least one mirror topic, or use --link LINK --all")
+
+
+def milliseconds(text: str) -> int:
+    """Parse a duration such as 500ms, 30s, 2m or 1h, for argparse. A number without a unit means seconds."""
+    found = _DURATION.fullmatch(text.strip())
+    if found is None:
+        raise argparse.ArgumentTypeError(f'"{text}" is not a duration; write it like 500ms, 30s, 2m or 1h')
+    return round(float(found[1]) * _UNITS[found[2] or "s"])
+
+
+def add_direction_option(parser: argparse.ArgumentParser, text: str) -> None:
+    """Add the option `--direction`."""
+    choices = ["REMOTE_TO_LOCAL", "LOCAL_TO_REMOTE"]
+    parser.add_argument("--direction", type=lambda name: name.upper().replace("-", "_"), choices=choices, help=text)
+
+
+def add_transactions_option(parser: argparse.ArgumentParser) -> None:
+    """Add the option of a reverse or restore for an engine that cannot see transactions."""
+    parser.add_argument(
+        "--ignore-transactions",
+        action="store_true",
+        help="go on although the engine may not describe all transactional ids, so that it cannot wait for open transactions",
+    )
+
+
+def properties(texts: Iterable[str]) -> Properties:
+    """Return the properties of `--config`: each text is a file, or has the form `name=value`, separated by commas.
+
+    Raises:
+        UsageError: A part is not a property.
+        ConfigError: A file cannot be used.
+    """
+    found, number = Properties(), 0
+    for given in texts:
+        if os.path.exists(given):  # noqa: PTH110 - it does not raise for a long text
+            from clusterlink_engine.configs import files  # Slow to import.
+
+            found.extend(files.read(Path(given)))
+            continue
+        for part in _NEXT_PROPERTY.split(given):
+            number += 1
+            name, equals, value = part.partition("=")
+            if not equals or not _PROPERTY_NAME.fullmatch(name.strip()):
+                raise UsageError(
+                    f"entry {number} of --config is not a property; write it as NAME=VALUE, or name a file that exists"
+                )
+            found.put(name.strip(), value.strip(), "")
+    return found
+
+
+def is_confirmed(options: argparse.Namespace, what: str, *, only_at_terminal: bool = False) -> bool:
+    """Print what will be lost and ask for confirmation, unless `--yes` is given.
+
+    Args:
+        options: Parsed arguments.
+        what: Consequences of the command.
+        only_at_terminal: Whether the command continues without a question if there is no terminal.
+
+    Raises:
+        UsageError: There is no terminal, so the question cannot be asked.
+    """
+    print(what, file=sys.stderr)
+    has_terminal = sys.stdin is not None and sys.stdin.isatty()  # None if the caller has closed it.
+    if options.yes or (only_at_terminal and not has_terminal):
+        return True
+    if not has_terminal:
+        raise UsageError("there is no terminal to ask for confirmation; add --yes to confirm")
+    print("Continue? [y/N] ", end="", file=sys.stderr, flush=True)
+    try:
+        response = sys.stdin.readline()
+    except KeyboardInterrupt:
+        response = ""
+        print(file=sys.stderr)
+    if response.strip().lower() in ("y", "yes"):
+        return True
+    print_error("cancelled; nothing was changed.")
+    return False
+
+
+def links(channel: grpc.Channel) -> Any:
+    """Return the API service for links."""
+    return Stub(channel, v1.DESCRIPTOR, "LinkService")
+
+
+def require_link(channel: grpc.Channel, name: str) -> None:
+    """Let the engine report a link that does not exist. A list of its mirror topics or events would only be empty."""
+    links(channel).GetLink(v1.GetLinkRequest(name=name), timeout=CALL_SECONDS)
+
+
+def mirrors(channel: grpc.Channel) -> Any:
+    """Return the API service for mirror topics."""
+    return Stub(channel, v1.DESCRIPTOR, "MirrorTopicService")
+
+
+def routes(channel: grpc.Channel) -> Any:
+    """Return the API service for routes."""
+    return Stub(channel, v1.DESCRIPTOR, "RouteService")

@@ -1,0 +1,85 @@
+"""Command `clusterlink verify` without settings: the engine compares, and this command shows the result."""
+
+import argparse
+import sys
+import time
+from typing import Any
+from uuid import uuid4
+
+import grpc
+
+from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, mirrors
+from clusterlink_engine.cli.shared.output import is_for_scripts, show
+from clusterlink_engine.printable import counted, printable
+from clusterlink_proto import v1
+
+EXIT_DIFFERENCE, EXIT_NOT_COMPARED = 1, 3
+
+_LOOK_SECONDS = 0.5
+_HEADER = ("MIRROR TOPIC", "PARTITION", "OFFSET", "DIFFERENCE", "SOURCE", "MIRROR")
+
+# Options that only apply if this command reads the clusters itself, with their values if they are not given.
+_OWN = {"partition": None, "first": 0, "end": None, "seed": None, "key_passes": 1}
+_FLAGS = {"first": "--from", "end": "--to", "key_passes": "--key-passes"}
+
+
+def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    """Let the engine compare the mirror topics, and return the exit code.
+
+    Raises:
+        UsageError: An option needs the settings of the engine.
+    """
+    for name, default in _OWN.items():
+        if getattr(options, name) != default:
+            flag = _FLAGS.get(name, f"--{name}")
+            raise UsageError(
+                f"{flag} needs --config with the settings file of the engine, to read the clusters from here"
+            )
+    api = mirrors(channel)
+    request = v1.VerifyMirrorTopicsRequest(
+        link=options.link,
+        names=[options.topic] if options.topic else [],
+        sample_percent=options.sample,
+        at_rest=options.at_rest,
+        strict=options.strict,
+        id=uuid4().hex,
+    )
+    found: v1.Verification = api.VerifyMirrorTopics(request, timeout=CALL_SECONDS)
+    try:
+        found = _wait(api, found)
+    except KeyboardInterrupt:
+        api.CancelVerification(v1.CancelVerificationRequest(id=found.id), timeout=CALL_SECONDS)
+        raise
+    rows = [
+        (one.mirror_topic, str(one.partition), str(one.offset), one.kind, one.source, one.mirror)
+        for one in found.differences
+    ]
+    show(options, found, _HEADER if rows else None, rows)
+    if not is_for_scripts(options):
+        print(_summary(found))
+    for one in found.not_compared:
+        print(f"not compared: {printable(one.mirror_topic)}: {printable(one.reason)}", file=sys.stderr)
+    if found.state == v1.VERIFICATION_STATE_EQUAL:
+        return 0
+    return EXIT_DIFFERENCE if found.difference_count else EXIT_NOT_COMPARED
+
+
+def _wait(api: Any, found: v1.Verification) -> v1.Verification:
+    """Wait for the result, and show the progress at a terminal."""
+    is_terminal, request = sys.stderr.isatty(), v1.GetVerificationRequest(id=found.id)
+    while found.state in (v1.VERIFICATION_STATE_WAITING, v1.VERIFICATION_STATE_RUNNING):
+        if is_terminal:
+            print(f"\r\x1b[K{printable(found.current)}: {_summary(found)}", end="", file=sys.stderr, flush=True)
+        time.sleep(_LOOK_SECONDS)
+        found = api.GetVerification(request, timeout=CALL_SECONDS)
+    if is_terminal:
+        print("\r\x1b[K", end="", file=sys.stderr, flush=True)
+    return found
+
+
+def _summary(found: v1.Verification) -> str:
+    text = (
+        f"{found.compared_count:,} of {counted(found.mirror_topic_count, 'mirror topic')} compared, with "
+        f"{counted(found.records_compared, 'record')}: {counted(found.difference_count, 'difference')}."
+    )
+    return f"{text} {printable(found.detail)}".strip()

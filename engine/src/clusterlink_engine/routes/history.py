@@ -1,0 +1,76 @@
+"""Events about routes: the ends of switchovers, and gateways that come, go or fall silent."""
+
+import asyncio
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+
+from clusterlink_engine.events.journal import Add
+from clusterlink_engine.model.events import Event, EventKind
+from clusterlink_engine.model.resources import Stored
+from clusterlink_engine.model.routes import Route, RoutePhase, SwitchoverResult
+from clusterlink_engine.routes.gateways import Gateways
+from clusterlink_engine.state.view import View
+
+_LOOK_SECONDS = 1.0
+
+
+class RouteHistory:
+    """Listener of the state that reports what has happened to routes."""
+
+    def __init__(self, state: View, add: Add) -> None:
+        self._add = add
+        self._known = dict(state.routes)
+        self._silent: set[tuple[str, str, str]] = set()  # Route, gateway and incarnation.
+
+    def __call__(self, changes: Mapping[str, Stored | None]) -> None:
+        """Add the events of some changed records."""
+        for key, route in changes.items():
+            before = self._known.pop(key.removeprefix("route/"), None)
+            if not isinstance(route, Route):
+                continue
+            self._known[route.name] = route
+            for kind, state, text in _news(before or route, route):
+                self._tell(route, kind, state, text)
+
+    async def watch(self, gateways: Gateways) -> None:
+        """Look for silent gateways periodically, until cancelled."""
+        while True:
+            self.look(gateways)
+            await asyncio.sleep(_LOOK_SECONDS)
+
+    def look(self, gateways: Gateways) -> None:
+        """Add an event for each gateway that has fallen silent since the last look, or reports again."""
+        before, self._silent = self._silent, set()
+        for route in self._known.values():
+            silent = gateways.silent(route)
+            for name, incarnation in sorted(route.gateways.items()):
+                key = route.name, name, incarnation
+                if name in silent:
+                    self._silent.add(key)
+                    if key not in before:
+                        self._tell(route, EventKind.FAILURE, "GATEWAY_SILENT", f'The gateway "{name}" does not report.')
+                elif key in before:
+                    self._tell(route, EventKind.STATE, "GATEWAY_REPORTS", f'The gateway "{name}" reports again.')
+
+    def _tell(self, route: Route, kind: EventKind, state: str, text: str) -> None:
+        message = f'Route "{route.name}": {text}'
+        self._add(Event(time=datetime.now(UTC), kind=kind, link=route.link, state=state, message=message), "")
+
+
+def _news(before: Route, route: Route) -> Iterator[tuple[EventKind, str, str]]:
+    """Yield the kind, state and text of each event between two revisions."""
+    for name, _ in sorted(route.gateways.items() - before.gateways.items()):
+        yield EventKind.STATE, "GATEWAY_JOINED", f'The gateway "{name}" has started to serve it.'
+    for name in sorted(before.gateways.keys() - route.gateways.keys()):
+        yield EventKind.STATE, "GATEWAY_LEFT", f'The gateway "{name}" no longer serves it.'
+    last = route.switchover
+    if last is None:
+        return
+    if route.active is not before.active:
+        yield EventKind.STATE, "SWITCHED", f"Its clients use the {route.active} cluster now."
+    if before.is_switching and route.phase is RoutePhase.READY:
+        if last.result is SwitchoverResult.COMPLETED:
+            text = f"The switchover is complete. Writes were held for {last.pause_ms / 1000:.1f} s."
+            yield EventKind.STATE, "SWITCHOVER_COMPLETED", " ".join([text, *last.warnings])
+        else:
+            yield EventKind.FAILURE, "SWITCHOVER_ROLLED_BACK", f"The switchover was rolled back. {last.message}"
