@@ -1,0 +1,1 @@
+"""What the rules know: its types, and how it is read."""

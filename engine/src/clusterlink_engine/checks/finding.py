@@ -1,0 +1,43 @@
+"""The result of a rule. Pure."""
+
+from collections.abc import Iterable, Sequence
+from enum import IntEnum
+from typing import NamedTuple
+
+
+class Severity(IntEnum):
+    """How bad a finding is. A higher value is worse. `api/` translates it into the scale of each command."""
+
+    OK = 1
+    """The requirement was checked, and is met."""
+    WARNING = 2
+    """It works, but with a drawback."""
+    UNKNOWN = 3
+    """It could not be checked."""
+    ERROR = 4
+    """Something does not work, or would be lost."""
+
+
+class Finding(NamedTuple):
+    """Result of a rule.
+
+    Attributes:
+        code: Stable name of the kind of finding.
+        severity: How bad it is.
+        text: Sentences for users.
+        command: Command that helps. Empty if there is none.
+        subject: Names of the topics, groups, users or other things that it is about.
+        age: Seconds since the oldest response of a cluster on which it relies.
+    """
+
+    code: str
+    severity: Severity
+    text: str
+    command: str = ""
+    subject: Sequence[str] = ()
+    age: float = 0.0
+
+
+def worst_first(findings: Iterable[Finding]) -> list[Finding]:
+    """Return findings by severity, and otherwise in the order of their rules."""
+    return sorted(findings, key=lambda finding: -finding.severity)

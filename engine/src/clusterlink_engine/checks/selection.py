@@ -1,0 +1,32 @@
+"""Which command runs which rules: all that judge the kinds of facts that it gathers. Pure."""
+
+import pkgutil
+from collections.abc import Mapping
+from functools import cache
+from importlib import import_module
+from typing import Any
+
+from clusterlink_engine.checks import rules
+from clusterlink_engine.checks.finding import Finding
+from clusterlink_engine.checks.rule import Rule
+
+RULES: tuple[Rule[Any], ...] = tuple(
+    value
+    for module in pkgutil.iter_modules(rules.__path__, f"{rules.__name__}.")
+    for value in vars(import_module(module.name)).values()
+    if isinstance(value, Rule) and value.judge.__module__ == module.name
+)
+
+GATHERED: Mapping[str, tuple[type, ...]] = {}
+"""Kinds of facts by the command that gathers them."""
+
+
+@cache
+def rules_of(kind: type) -> tuple[Rule[Any], ...]:
+    """Return the rules for a kind of facts."""
+    return tuple(rule for rule in RULES if rule.kind is kind)
+
+
+def judge(*facts: object) -> list[Finding]:
+    """Return the findings of all rules for these facts."""
+    return [finding for known in facts for rule in rules_of(type(known)) for finding in rule.judge(known)]
