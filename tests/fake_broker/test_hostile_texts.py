@@ -8,7 +8,7 @@ import pytest
 from kafka.protocol.admin import DescribeConfigsRequest, DescribeConfigsResponse
 
 from clusterlink_engine.admin.log_dirs import log_start_interval
-from clusterlink_engine.model.resources import Link, RemoteCluster
+from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.model.setting_damage import damage_of
 from clusterlink_engine.model.topic_settings import (
     ALWAYS,

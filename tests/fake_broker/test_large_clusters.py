@@ -11,13 +11,8 @@ from kafka.protocol.consumer.group import OffsetFetchResponse
 
 from clusterlink_engine.admin.group_offsets import Offsets
 from clusterlink_engine.model.filters import Filter
-from clusterlink_engine.model.resources import (
-    AutoCreateMirrorTopics,
-    ConsumerOffsetSync,
-    Link,
-    MirrorTopic,
-    RemoteCluster,
-)
+from clusterlink_engine.model.links import AutoCreateMirrorTopics, ConsumerOffsetSync, Link, RemoteCluster
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.sync import discovery, source_offsets
 from clusterlink_engine.sync.discovery import AutoCreateMirror
 from clusterlink_engine.sync.task import TOO_MANY, TaskError

@@ -10,7 +10,7 @@ from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.coordination import worker as working
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.model.resources import Direction, Link, RemoteCluster
+from clusterlink_engine.model.links import Direction, Link, RemoteCluster
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
 from clusterlink_engine.replication.lease import Lease

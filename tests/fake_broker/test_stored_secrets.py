@@ -12,7 +12,7 @@ from clusterlink_engine.api import convert
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands import links as commands
 from clusterlink_engine.lifecycle.commands.links import Links
-from clusterlink_engine.model.resources import Link, RemoteCluster
+from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.security.connection import Tls
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.settings import Limits

@@ -14,7 +14,7 @@ from google.protobuf.field_mask_pb2 import FieldMask
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.errors import StateFencedError, StateUnavailableError
 from clusterlink_engine.model.acls import Acl
-from clusterlink_engine.model.resources import SyncedAcls
+from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.settings import LocalCluster, State
 from clusterlink_engine.state.records import Claim
 from clusterlink_engine.state.topic import StateTopic

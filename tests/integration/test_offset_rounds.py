@@ -12,8 +12,10 @@ from confluent_kafka import Producer, TopicPartition
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.filters import Filter
-from clusterlink_engine.model.resources import ConsumerOffsetSync as Settings
-from clusterlink_engine.model.resources import Link, MirrorTopic, RemoteCluster, SyncedGroup
+from clusterlink_engine.model.links import ConsumerOffsetSync as Settings
+from clusterlink_engine.model.links import Link, RemoteCluster
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.sync import group_offsets, offset_writer
 from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync

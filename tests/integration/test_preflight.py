@@ -16,7 +16,7 @@ from clusterlink_engine.errors import Side
 from clusterlink_engine.model import acls
 from clusterlink_engine.model.acls import AclFilter
 from clusterlink_engine.model.filters import Filter
-from clusterlink_engine.model.resources import AclSync, ConsumerOffsetSync, Link, LinkMode, RemoteCluster
+from clusterlink_engine.model.links import AclSync, ConsumerOffsetSync, Link, LinkMode, RemoteCluster
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.preflight.link_check import EngineSettings, LinkCheck
 from clusterlink_engine.preflight.permissions import RIGHTS, Feature, Permission, Scope, needed

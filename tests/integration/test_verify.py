@@ -16,7 +16,9 @@ from confluent_kafka import Producer
 from google.protobuf.field_mask_pb2 import FieldMask
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.model.resources import Link, MirrorTopic, Phase, RemoteCluster, Stored
+from clusterlink_engine.model.links import Link, RemoteCluster
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
 from tests.support import aging, produce, sources, topics

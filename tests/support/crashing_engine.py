@@ -14,7 +14,7 @@ from clusterlink_engine.admin import destruction, partitions
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.cli.main import main
 from clusterlink_engine.lifecycle import write_guard
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.state.topic import StateTopic
 from clusterlink_engine.sync import acls, topic_configs
 

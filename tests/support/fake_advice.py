@@ -9,7 +9,8 @@ from clusterlink_engine.api import consequences, convert_mirrors
 from clusterlink_engine.api.topic_problems import diagnose, problem_of
 from clusterlink_engine.lifecycle.status.overview import TopicNow
 from clusterlink_engine.model.filters import Filter
-from clusterlink_engine.model.resources import LinkMode, Phase
+from clusterlink_engine.model.links import LinkMode
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.states import Entered, MirrorError, MirrorTopicState
 from clusterlink_proto import v1
 

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from clusterlink_engine.model.resources import Link
+from clusterlink_engine.model.links import Link
 
 
 class LinksState:

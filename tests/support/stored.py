@@ -3,7 +3,8 @@
 import asyncio
 from unittest.mock import Mock
 
-from clusterlink_engine.model.resources import Link, MirrorTopic, RemoteCluster
+from clusterlink_engine.model.links import Link, RemoteCluster
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.state import records
 from clusterlink_engine.state.store import StateStore
 

@@ -45,7 +45,8 @@ from clusterlink_engine.events.topic import EventTopic
 from clusterlink_engine.leader.access import LeaderAccess
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.topic_watcher import TopicWatcher
-from clusterlink_engine.model.resources import Direction, Link, PartitionProgress
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.observability.exposition import render
 from clusterlink_engine.observability.former_sources import former_source_metrics

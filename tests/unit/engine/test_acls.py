@@ -9,7 +9,7 @@ import pytest
 from clusterlink_engine.admin.open_resources import first_acls
 from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model.acls import Acl, AclFilter, denial, make_acl_filter
-from clusterlink_engine.model.resources import AclSync as SyncSettings
+from clusterlink_engine.model.links import AclSync as SyncSettings
 from clusterlink_engine.sync import acls
 from clusterlink_engine.sync.acls import AclSync, plan
 from clusterlink_engine.wire.error_codes import Code

@@ -11,7 +11,8 @@ from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentEr
 from clusterlink_engine.lifecycle.commands import bulk_changes
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, BulkChanges, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.model.resources import Link, MirrorTopic, Phase, RemoteCluster, Terms, TopicDisposal
+from clusterlink_engine.model.links import Link, RemoteCluster
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Terms, TopicDisposal
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.state.view import View
 from tests.unit.engine.test_convert import MIRROR

@@ -10,16 +10,8 @@ from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.status.chronicle import Chronicle
 from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
 from clusterlink_engine.model.events import Event, EventKind, Occurrence, combine
-from clusterlink_engine.model.resources import (
-    Failure,
-    Link,
-    MirrorTopic,
-    PartitionProgress,
-    Phase,
-    RemoteCluster,
-    SourceAtFailover,
-    Stop,
-)
+from clusterlink_engine.model.links import Link, RemoteCluster
+from clusterlink_engine.model.mirrors import Failure, MirrorTopic, PartitionProgress, Phase, SourceAtFailover, Stop
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState, MirrorWarning
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import TaskError

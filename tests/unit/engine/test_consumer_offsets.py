@@ -8,7 +8,8 @@ import pytest
 
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed, Offsets
 from clusterlink_engine.model.filters import Filter, select
-from clusterlink_engine.model.resources import Mark, MirrorTopic, SyncedGroup
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.synced import Mark, SyncedGroup
 from clusterlink_engine.sync import offset_writer, unused_groups
 from clusterlink_engine.sync.group_offsets import (
     Plan,

@@ -8,7 +8,8 @@ from clusterlink_engine import __version__
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.errors import InvalidArgumentError
-from clusterlink_engine.model.resources import Link, LinkSpec, MirrorTopic, RemoteCluster, TopicConfigSync
+from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster, TopicConfigSync
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import LinkState, MirrorTopicState
 from clusterlink_engine.model.topic_settings import CONFIGURABLE

@@ -15,9 +15,10 @@ from clusterlink_engine.coordination.group import GroupView, Member
 from clusterlink_engine.coordination.messages import Command, WorkerReport
 from clusterlink_engine.coordination.shared_records import decoded
 from clusterlink_engine.errors import Side
-from clusterlink_engine.model.resources import Failure, PartitionProgress, Stored
+from clusterlink_engine.model.mirrors import Failure, PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorError
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from tests.support.statuses import STATUS

@@ -16,7 +16,7 @@ from clusterlink_engine.admin.destruction import (
     SourceDeleted,
 )
 from clusterlink_engine.errors import BrokerRefusedError, Side
-from clusterlink_engine.model.resources import Phase
+from clusterlink_engine.model.mirrors import Phase
 from tests.support.stored import mirror_topic
 
 _ID, _OTHER_ID = "1" * 32, "2" * 32

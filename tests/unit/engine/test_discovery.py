@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from clusterlink_engine.model.filters import Filter
-from clusterlink_engine.model.resources import AutoCreateMirrorTopics, Link, RemoteCluster
+from clusterlink_engine.model.links import AutoCreateMirrorTopics, Link, RemoteCluster
 from clusterlink_engine.model.topic_settings import FORCED, desired_settings, is_mirror
 from clusterlink_engine.sync.discovery import AutoCreateMirror
 from clusterlink_engine.sync.task import LEFT_ALONE

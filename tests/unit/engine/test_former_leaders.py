@@ -10,7 +10,7 @@ import pytest
 
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.model.resources import Link, RemoteCluster
+from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.replicator import Replicator

@@ -12,7 +12,8 @@ from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableErro
 from clusterlink_engine.lifecycle.commands.restore import Restores, _check_decided
 from clusterlink_engine.lifecycle.steps import group_restore
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore, committed_offsets
-from clusterlink_engine.model.resources import Phase, SavedOffsets
+from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.error_codes import Code, broker_error

@@ -9,7 +9,7 @@ import pytest
 from clusterlink_engine.admin.group_offsets import Committed
 from clusterlink_engine.lifecycle.steps import promotion
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
-from clusterlink_engine.model.resources import Phase, Terms
+from clusterlink_engine.model.mirrors import Phase, Terms
 from clusterlink_engine.sync import offset_writer
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.source_offsets import Snapshot

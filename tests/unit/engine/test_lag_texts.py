@@ -10,7 +10,7 @@ from clusterlink_engine.api.status_text import promoting
 from clusterlink_engine.cli.shared.lag import missing_records, short_lag
 from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.model.lag import PartitionLag
-from clusterlink_engine.model.resources import MirrorTopic, Phase, SourceAtFailover, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, Stop
 from clusterlink_engine.model.states import Entered, MirrorTopicState
 from clusterlink_proto import v1
 from tests.support.stored import with_fields

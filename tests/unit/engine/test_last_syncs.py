@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.sync.task import LEFT_ALONE, MirrorSyncTask, TaskError
 from tests.unit.engine.test_convert import LINK, MIRROR
 

@@ -10,8 +10,8 @@ import pytest
 
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.errors import ClusterUnavailableError, Side, StateError
+from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.model.recipients import new_recipient
-from clusterlink_engine.model.resources import Link, RemoteCluster
 from clusterlink_engine.security import kerberos, oauth_client, trust
 from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.proxy import Proxy

@@ -13,7 +13,7 @@ from clusterlink_engine.api.request_limits import admit_list
 from clusterlink_engine.cli.main import make_parser
 from clusterlink_engine.core.failures import foreign_records
 from clusterlink_engine.errors import InvalidArgumentError
-from clusterlink_engine.model.resources import LinkSpec, RemoteCluster
+from clusterlink_engine.model.links import LinkSpec, RemoteCluster
 from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.settings import Limits
 from clusterlink_proto import v1

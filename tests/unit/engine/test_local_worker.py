@@ -10,7 +10,7 @@ from clusterlink_engine.coordination.assignment import SHARDS, shard_of
 from clusterlink_engine.coordination.messages import Command, ShardGrant
 from clusterlink_engine.coordination.shared_records import encoded
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.model.resources import Failure, PartitionProgress, Phase
+from clusterlink_engine.model.mirrors import Failure, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.replication.lease import Lease
 from tests.support.stored import LINK, mirror_topic

@@ -10,7 +10,7 @@ from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.partitions import LogEnd, NewTopic
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import AlreadyExistsError, BrokerRefusedError, Side
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.retries import Delays
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo

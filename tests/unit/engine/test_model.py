@@ -16,7 +16,8 @@ from clusterlink_engine.core.topic_rules import (
 )
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model import names, properties, topic_settings
-from clusterlink_engine.model.resources import LinkSpec, MirrorTopic, Origin, RemoteCluster, TopicConfigSync
+from clusterlink_engine.model.links import LinkSpec, RemoteCluster, TopicConfigSync
+from clusterlink_engine.model.mirrors import MirrorTopic, Origin
 from clusterlink_engine.model.setting_damage import damage_of
 from clusterlink_engine.model.specs import MirrorTopicSpec, check_certificates, check_link, check_start_offset
 from clusterlink_engine.model.states import MirrorError

@@ -10,7 +10,7 @@ import pytest
 from clusterlink_engine.errors import NotFoundError, Side
 from clusterlink_engine.lifecycle import permission_watch
 from clusterlink_engine.lifecycle.permission_watch import PermissionWatch
-from clusterlink_engine.model.resources import Link, RemoteCluster
+from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Status
 from tests.support.waiting import wait_until_async
 

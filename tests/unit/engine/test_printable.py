@@ -7,7 +7,7 @@ import pytest
 
 from clusterlink_engine.cli.shared import output
 from clusterlink_engine.errors import ClusterUnavailableError, InvalidArgumentError, Side
-from clusterlink_engine.model.resources import Link, RemoteCluster
+from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.observability.logging import _Formatter
 from clusterlink_engine.printable import LONGEST, printable
 from clusterlink_engine.sync.task import SyncTask, TaskError

@@ -13,7 +13,8 @@ from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import AuthenticationFailedError, ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model.lag import Heard, TopicLag, combined
-from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, RemoteCluster, Stop
+from clusterlink_engine.model.links import Direction, Link, RemoteCluster
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.shards import Worker
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
 from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Status

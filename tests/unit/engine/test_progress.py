@@ -9,7 +9,7 @@ from clusterlink_engine.coordination.progress import ProgressKeeper
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.errors import StateFencedError
-from clusterlink_engine.model.resources import PartitionProgress
+from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.state.view import View
 from tests.support.waiting import PATIENCE

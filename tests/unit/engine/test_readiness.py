@@ -19,7 +19,8 @@ from clusterlink_engine.lifecycle.readiness.rules import MAX_AGE_SECONDS, findin
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.acls import Acl, denial
 from clusterlink_engine.model.lag import TopicLag
-from clusterlink_engine.model.resources import Direction, Link, LinkMode, MirrorTopic, Phase, RemoteCluster
+from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 
 _LINK = Link(
     name="dr", link_id="1", producer_id=1, mode=LinkMode.BIDIRECTIONAL, remote=RemoteCluster(bootstrap_servers=("a:1",))

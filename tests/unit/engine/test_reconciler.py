@@ -10,7 +10,7 @@ from clusterlink_engine.errors import ClusterlinkError, ClusterUnavailableError,
 from clusterlink_engine.lifecycle import reconciler as reconciling
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.steps.table import Step, alone
-from clusterlink_engine.model.resources import Phase
+from clusterlink_engine.model.mirrors import Phase
 from tests.support.stored import mirror_topic, state_of, with_fields
 from tests.support.waiting import PATIENCE, until
 

@@ -8,27 +8,26 @@ from clusterlink_engine.errors import Side, StateError, StateTooNewError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.filters import Filter
-from clusterlink_engine.model.resources import (
+from clusterlink_engine.model.links import (
     AutoCreateMirrorTopics,
     ConsumerOffsetSync,
+    Link,
+    RemoteCluster,
+    TopicConfigSync,
+)
+from clusterlink_engine.model.mirrors import (
     DetachedMirror,
     Failure,
     FormerMirror,
-    GuardAcl,
-    Link,
     MirrorTopic,
     PartitionProgress,
     Phase,
-    RemoteCluster,
-    SavedOffsets,
-    Stored,
-    SyncedAcls,
-    SyncedGroup,
-    TopicConfigSync,
 )
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import Grant, ShardAssignment, Worker
 from clusterlink_engine.model.states import MirrorError
+from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, SyncedGroup
 from clusterlink_engine.state import records
 from tests.support.stored import mirror_topic
 

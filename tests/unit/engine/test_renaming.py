@@ -8,8 +8,9 @@ from clusterlink_engine.lifecycle.readiness.facts import Facts, Known, Limits, T
 from clusterlink_engine.lifecycle.readiness.rules import findings
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.lag import TopicLag
+from clusterlink_engine.model.links import AclSync, LinkMode
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.renaming import check_acl_sync, check_new_mirror
-from clusterlink_engine.model.resources import AclSync, LinkMode, Phase
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.model.transitions import Command

@@ -10,7 +10,7 @@ from clusterlink_engine.admin.permission_probe import ATTEMPTED, verdict
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.acls import AclFilter, AclOperation
 from clusterlink_engine.model.filters import Filter
-from clusterlink_engine.model.resources import AclSync, ConsumerOffsetSync, Link, LinkMode, RemoteCluster
+from clusterlink_engine.model.links import AclSync, ConsumerOffsetSync, Link, LinkMode, RemoteCluster
 from clusterlink_engine.preflight.link_check import LinkCheck
 from clusterlink_engine.preflight.permissions import RIGHTS, Feature, Permission, Scope, needed
 from clusterlink_engine.preflight.report import Grantee

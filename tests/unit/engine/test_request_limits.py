@@ -23,7 +23,7 @@ from clusterlink_engine.api.server import Server
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.lifecycle.commands.links import Links
-from clusterlink_engine.model.resources import LinkSpec, RemoteCluster
+from clusterlink_engine.model.links import LinkSpec, RemoteCluster
 from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.settings import Api, Limits
 from clusterlink_engine.settings import Peers as PeerSettings

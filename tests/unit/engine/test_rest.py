@@ -23,7 +23,7 @@ from clusterlink_engine.errors import (
     StateUnavailableError,
     TooManyCallsError,
 )
-from clusterlink_engine.model.resources import Link
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.settings import Http, Role
 from clusterlink_engine.state import records
 from clusterlink_engine.web.rest import mirrors, properties

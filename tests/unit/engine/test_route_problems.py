@@ -12,7 +12,7 @@ from clusterlink_engine.api.route_problems import STUCK_MS, of_route
 from clusterlink_engine.cli import main, status
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.status.overview import Snapshot
-from clusterlink_engine.model.resources import Phase, Stop
+from clusterlink_engine.model.mirrors import Phase, Stop
 from clusterlink_engine.model.routes import HOLDING_WRITES, RoutePhase
 from clusterlink_engine.state import records
 from clusterlink_proto import v1

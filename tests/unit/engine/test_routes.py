@@ -25,7 +25,8 @@ from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
 from clusterlink_engine.model import route_rules
 from clusterlink_engine.model.gateway_reports import GatewayReport
-from clusterlink_engine.model.resources import LinkMode, Stop
+from clusterlink_engine.model.links import LinkMode
+from clusterlink_engine.model.mirrors import Stop
 from clusterlink_engine.model.routes import (
     GroupHandover,
     ProducerSequence,

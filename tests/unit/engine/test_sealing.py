@@ -9,7 +9,8 @@ import pytest
 from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.steps import sealing
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
-from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import MirrorWarning
 from tests.support.stored import mirror_topic, state_of
 

@@ -11,7 +11,7 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 from clusterlink_engine.coordination import shared_records
 from clusterlink_engine.coordination.assignment import SHARDS, shard_of
 from clusterlink_engine.coordination.shared_records import SharedRecords, decoded
-from clusterlink_engine.model.resources import Failure, FormerMirror, PartitionProgress, Phase
+from clusterlink_engine.model.mirrors import Failure, FormerMirror, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from tests.support.stored import LINK, mirror_topic
 

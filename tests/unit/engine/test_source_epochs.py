@@ -6,7 +6,7 @@ from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.core.memory import MAX_EPOCHS, Memory
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.model.resources import PartitionProgress
+from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.state.records import decode, encode
 from tests.support.fetches import response
 

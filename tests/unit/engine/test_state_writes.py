@@ -20,9 +20,11 @@ from clusterlink_engine.errors import (
     StateError,
     StateUnavailableError,
 )
-from clusterlink_engine.model.resources import Link, MirrorTopic, PartitionProgress, Phase, RemoteCluster, Stored
+from clusterlink_engine.model.links import Link, RemoteCluster
+from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.settings import State
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
 from clusterlink_engine.state.store import StateStore

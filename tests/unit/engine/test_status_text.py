@@ -9,7 +9,7 @@ from clusterlink_engine.api.status_text import state_detail
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import ProbeResult
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.model.resources import Failure, MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase
 from clusterlink_engine.model.states import MirrorError, MirrorTopicState
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lease import Lease, WriteGrant

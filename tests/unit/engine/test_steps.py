@@ -31,15 +31,10 @@ from clusterlink_engine.lifecycle.steps.seeding import Seeding
 from clusterlink_engine.lifecycle.steps.storing import store_steps
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import denial
-from clusterlink_engine.model.resources import (
-    DetachedMirror,
-    Direction,
-    Phase,
-    SavedOffsets,
-    Stop,
-    TopicDisposal,
-)
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import DetachedMirror, Phase, Stop, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
+from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.error_codes import Code, broker_error

@@ -12,7 +12,8 @@ from clusterlink_engine.aio import Tasks
 from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
-from clusterlink_engine.model.resources import Direction, Phase, SourceAtFailover, Terms
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Terms
 from clusterlink_engine.model.routes import (
     GroupHandover,
     PreparedId,

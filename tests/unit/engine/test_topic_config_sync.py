@@ -12,7 +12,8 @@ from clusterlink_engine.admin.destruction import _removes_records
 from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.steps.promotion import Promotion
 from clusterlink_engine.model import topic_settings
-from clusterlink_engine.model.resources import Link, MirrorTopic, RemoteCluster, TopicConfigSync
+from clusterlink_engine.model.links import Link, RemoteCluster, TopicConfigSync
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.sync import topic_configs
 from clusterlink_engine.sync.task import TaskError

@@ -10,7 +10,8 @@ import pytest
 from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle import topic_watcher
-from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase, RemoteCluster
+from clusterlink_engine.model.links import Direction, Link, RemoteCluster
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import Metadata, PartitionInfo, TopicInfo
 from tests.unit.engine.test_convert import MIRROR

@@ -6,9 +6,9 @@ import pytest
 
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.resources import (
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import (
     Cohort,
-    Direction,
     MirrorTopic,
     PartitionProgress,
     Phase,

@@ -24,7 +24,8 @@ from clusterlink_engine.errors import (
 from clusterlink_engine.lifecycle.commands import verifications
 from clusterlink_engine.lifecycle.commands.verifications import Result, Verifications, Wanted
 from clusterlink_engine.model.events import Event
-from clusterlink_engine.model.resources import Link, Phase, RemoteCluster
+from clusterlink_engine.model.links import Link, RemoteCluster
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.state.view import View

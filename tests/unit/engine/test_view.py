@@ -2,7 +2,7 @@
 
 from unittest.mock import Mock
 
-from clusterlink_engine.model.resources import Failure, MirrorTopic, PartitionProgress, Phase
+from clusterlink_engine.model.mirrors import Failure, MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.state.view import View
 

@@ -3,7 +3,7 @@
 import pytest
 
 from clusterlink_engine.coordination.messages import Command, ShardGrant, WorkerReport, report_pauses
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from tests.support.statuses import STATUS
 
 

@@ -10,8 +10,9 @@ from clusterlink_engine.errors import BrokerRefusedError, Side
 from clusterlink_engine.lifecycle import write_guard
 from clusterlink_engine.lifecycle.write_guard import BrokerView, WriteGuard, possible_method, topics_with_acls
 from clusterlink_engine.model.acls import denial
-from clusterlink_engine.model.resources import GuardAcl, MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.states import WriteGuardMethod
+from clusterlink_engine.model.synced import GuardAcl
 
 CANARY = denial("canary", "DESCRIBE")
 PROVEN = BrokerView(frozenset({CANARY}), is_allowed=True, is_open=False)

@@ -19,7 +19,7 @@ from kafka.protocol.admin.topics import (
 from clusterlink_engine.admin.brokers import TOPIC, by_name
 from clusterlink_engine.admin.partitions import TOPIC_TIMEOUT_MS, LogEnd
 from clusterlink_engine.errors import BrokerRefusedError
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, RETENTION, has_policy, same_value
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import Code, broker_error

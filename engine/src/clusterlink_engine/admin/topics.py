@@ -23,7 +23,7 @@ from clusterlink_engine.errors import (
     KafkaError,
     is_retriable,
 )
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, COMMON
 from clusterlink_engine.retries import Backoff, Delays

@@ -5,7 +5,8 @@ from enum import StrEnum, auto
 from typing import NamedTuple
 
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.resources import Link, LinkMode, MirrorTopic, Phase, Stop
+from clusterlink_engine.model.links import Link, LinkMode
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.model.transitions import Command
 from clusterlink_engine.printable import command_line

@@ -19,8 +19,8 @@ from clusterlink_engine.errors import ClusterlinkError, RequestError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.names import is_topic_name
-from clusterlink_engine.model.resources import MirrorTopic
 from clusterlink_engine.printable import some_of
 from clusterlink_proto import v1
 

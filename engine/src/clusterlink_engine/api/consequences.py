@@ -8,7 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.filters import select
-from clusterlink_engine.model.resources import EARLIEST, Link, LinkMode, MirrorTopic, TopicDisposal
+from clusterlink_engine.model.links import EARLIEST, Link, LinkMode
+from clusterlink_engine.model.mirrors import MirrorTopic, TopicDisposal
 from clusterlink_engine.model.states import ONLY_COPY
 from clusterlink_engine.model.topic_settings import shortens_retention
 from clusterlink_engine.model.transitions import Unchanged

@@ -10,7 +10,7 @@ from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model.acls import AclFilter, make_acl_filter
 from clusterlink_engine.model.filters import Filter, make_filter
-from clusterlink_engine.model.resources import (
+from clusterlink_engine.model.links import (
     DEFAULT_ACL_SYNC_MS,
     DEFAULT_CONSUMER_OFFSET_SYNC_MS,
     DEFAULT_TOPIC_CONFIG_SYNC_MS,

@@ -12,7 +12,8 @@ from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, missing, total
-from clusterlink_engine.model.resources import Direction, Failure, MirrorTopic, Phase, Stop, Terms, TopicDisposal
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase, Stop, Terms, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
 from clusterlink_engine.model.transitions import is_incomplete

@@ -1,7 +1,7 @@
 """Describe the former source of a STOPPED mirror topic."""
 
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_proto import v1
 
 

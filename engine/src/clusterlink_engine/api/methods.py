@@ -27,7 +27,8 @@ from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
 from clusterlink_engine.lifecycle.status import left_behind
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups, groups_with_members
-from clusterlink_engine.model.resources import MIRRORED, Direction, Link, MirrorTopic, Phase, Stop
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Stop
 from clusterlink_proto import v1
 
 _MAX_GROUPS = 1000

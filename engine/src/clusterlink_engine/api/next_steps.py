@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 from clusterlink_engine.lifecycle.status.overview import LinkNow
 from clusterlink_engine.model.lag import MAX_RECORDS, missing
-from clusterlink_engine.model.resources import Direction, Link, LinkMode, MirrorTopic, Phase
+from clusterlink_engine.model.links import Direction, Link, LinkMode
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.printable import command_line
 from clusterlink_proto import v1
 

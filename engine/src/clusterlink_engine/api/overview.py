@@ -15,8 +15,9 @@ from clusterlink_engine.api.routes import all_routes
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.status.history import Point
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
-from clusterlink_engine.model.resources import MirrorTopic, Phase, SyncedGroup
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import LinkState
+from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
 

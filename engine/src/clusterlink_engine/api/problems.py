@@ -16,7 +16,8 @@ from clusterlink_engine.errors import AuthenticationFailedError, WrongClusterErr
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model.lag import Heard, all_heard
 from clusterlink_engine.model.lag_text import missing_records
-from clusterlink_engine.model.resources import Direction, MirrorTopic
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import PARTLY_SILENT, LinkState, MirrorTopicState
 from clusterlink_engine.preflight.report import AUTHENTICATION, Check
 from clusterlink_engine.printable import counted, duration, some_of

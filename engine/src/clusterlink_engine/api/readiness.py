@@ -11,7 +11,7 @@ from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.readiness.facts import Code, Finding, Limits, Status
 from clusterlink_engine.lifecycle.readiness.rules import overall
 from clusterlink_engine.model.lag import combined
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
 

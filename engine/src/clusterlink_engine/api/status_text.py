@@ -5,7 +5,8 @@ from datetime import UTC, datetime
 
 from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.lag import SILENT_MS
-from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.printable import duration, some_of
 from clusterlink_engine.replication.status import Blocker, PartitionStatus

@@ -8,7 +8,7 @@ from clusterlink_engine.api.advice import add_advice, code_of_failure
 from clusterlink_engine.lifecycle.status.former_sources import FormerSource
 from clusterlink_engine.lifecycle.status.overview import TopicNow
 from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
-from clusterlink_engine.model.resources import MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.states import ONLY_COPY, MirrorTopicState
 from clusterlink_engine.printable import counted, duration
 from clusterlink_engine.retries import RETRYING, Stall

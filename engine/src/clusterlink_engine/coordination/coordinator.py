@@ -30,8 +30,9 @@ from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, W
 from clusterlink_engine.coordination.shared_records import SharedRecords, encoded, is_for_all, shard_of_progress
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, KafkaError, NotLeadingError, StateFencedError, is_retriable
-from clusterlink_engine.model.resources import MirrorTopic, PartitionProgress, Stored
+from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment, Worker
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.gap_strategy import transactional_ids
 from clusterlink_engine.replication.lease import clock
 from clusterlink_engine.replication.status import (

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, WorkerReport
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.shards import Worker
 from clusterlink_engine.replication.status import (
     CopyStatus,

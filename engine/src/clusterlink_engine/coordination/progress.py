@@ -10,7 +10,7 @@ from clusterlink_engine.core.batch_header import Refusal
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.errors import ClusterlinkError, StateFencedError, is_retriable
 from clusterlink_engine.model.applications import is_purged_by_streams
-from clusterlink_engine.model.resources import Failure, PartitionProgress
+from clusterlink_engine.model.mirrors import Failure, PartitionProgress
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.retries import Backoff

@@ -8,7 +8,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from clusterlink_engine.coordination.assignment import shard_of
-from clusterlink_engine.model.resources import PartitionProgress, Stored
+from clusterlink_engine.model.mirrors import PartitionProgress
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state.records import decode, encode
 
 _PROGRESS = "partition/"

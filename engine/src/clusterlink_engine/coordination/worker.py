@@ -10,7 +10,9 @@ from clusterlink_engine.coordination.messages import Command, Key, ShardGrant
 from clusterlink_engine.coordination.partition_counts import PartitionCounts
 from clusterlink_engine.coordination.shared_records import decoded
 from clusterlink_engine.errors import KafkaError, Side
-from clusterlink_engine.model.resources import MIRRORED, Direction, Link, MirrorTopic, PartitionProgress, Phase, Stored
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
 from clusterlink_engine.replication.lease import Lease, WriteGrant

@@ -5,9 +5,11 @@ from uuid import uuid4
 
 from clusterlink_engine.errors import StateUnavailableError
 from clusterlink_engine.leader.wiring import Leader
-from clusterlink_engine.model.resources import Direction, Link, Named, SyncedAcls
+from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import WriteGuardMethod
+from clusterlink_engine.model.stored import Named
+from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.group_offsets import LogRange

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.lifecycle.commands.links import Links
-from clusterlink_engine.model.resources import Link
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.preflight.link_check import DEFAULT_SECONDS
 from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Status
 from clusterlink_engine.state.view import View

@@ -17,7 +17,8 @@ from clusterlink_engine.aio import Tasks, wait_for
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
 from clusterlink_engine.lifecycle.steps.table import Step, Waits
-from clusterlink_engine.model.resources import MirrorTopic, Phase, Stored
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.retries import Delays, Trouble
 from clusterlink_engine.state.store import StateStore
 

@@ -17,8 +17,9 @@ from clusterlink_engine.core.topic_rules import (
     claim_about_source,
 )
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, is_retriable
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.model.properties import value_of
-from clusterlink_engine.model.resources import MIRRORED, Direction, MirrorTopic
 from clusterlink_engine.model.states import EXTRA_PARTITIONS, MirrorWarning
 from clusterlink_engine.printable import duration
 from clusterlink_engine.retries import RETRYING, Trouble

@@ -35,8 +35,11 @@ from clusterlink_engine.errors import (
     is_retriable,
 )
 from clusterlink_engine.model.acls import Acl, AclFilter
-from clusterlink_engine.model.resources import MIRRORED, Direction, GuardAcl, MirrorTopic, Phase, Stored
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.model.states import WriteGuardMethod
+from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.synced import GuardAcl
 from clusterlink_engine.retries import Backoff, Trouble
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore

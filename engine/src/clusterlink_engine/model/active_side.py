@@ -8,7 +8,9 @@ copied by a filter. Kafka does not know when a topic was created, so the names o
 from collections.abc import Iterable
 from zlib import crc32
 
-from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Named, Phase
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.stored import Named
 
 _NOT_FOLLOWING = (Phase.SEALING, Phase.RELEASING, Phase.STOPPED, Phase.DETACHING, Phase.DELETING)
 

@@ -10,8 +10,9 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.properties import OFFSET_WAIT_MS, value_of
-from clusterlink_engine.model.resources import Link, MirrorTopic
 from clusterlink_engine.printable import counted, duration, some_of
 
 # Ends of the names that Kafka Streams gives its internal topics. Those with "subscription" are for foreign-key joins.

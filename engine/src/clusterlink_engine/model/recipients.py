@@ -3,7 +3,7 @@
 The secrets were meant for particular servers, so an update must not redirect them. Pure.
 """
 
-from clusterlink_engine.model.resources import RemoteCluster
+from clusterlink_engine.model.links import RemoteCluster
 
 
 def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str:

@@ -6,7 +6,8 @@
 from collections.abc import Iterable
 
 from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError
-from clusterlink_engine.model.resources import LinkSpec, MirrorTopic, Phase
+from clusterlink_engine.model.links import LinkSpec
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.printable import command_line, some_of
 

@@ -10,7 +10,9 @@ from typing import NamedTuple, TypedDict, Unpack
 from pydantic import Field
 
 from clusterlink_engine.errors import Side
-from clusterlink_engine.model.resources import Direction, MirrorTopic, Named, Stored
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.stored import Named, Stored
 
 DEFAULT_MAX_PAUSE_MS = 5000
 

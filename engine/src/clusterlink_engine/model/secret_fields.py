@@ -3,7 +3,8 @@
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from clusterlink_engine.model.resources import Link, Stored
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.stored import Stored
 
 
 class SecretField(NamedTuple):

@@ -2,7 +2,7 @@
 
 from pydantic import AliasChoices, Field
 
-from clusterlink_engine.model.resources import Named, Stored
+from clusterlink_engine.model.stored import Named, Stored
 
 
 class Grant(Stored):

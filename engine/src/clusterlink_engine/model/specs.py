@@ -13,8 +13,7 @@ from clusterlink_engine.model import names, properties, topic_settings
 from clusterlink_engine.model.acls import check_acl_filters
 from clusterlink_engine.model.filters import check_filters, patterns_of
 from clusterlink_engine.model.limits import Limits
-from clusterlink_engine.model.patterns import check_patterns
-from clusterlink_engine.model.resources import (
+from clusterlink_engine.model.links import (
     DEFAULT_ACL_SYNC_MS,
     DEFAULT_CONSUMER_OFFSET_SYNC_MS,
     EARLIEST,
@@ -25,6 +24,7 @@ from clusterlink_engine.model.resources import (
     LinkSpec,
     RemoteCluster,
 )
+from clusterlink_engine.model.patterns import check_patterns
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.connection import SECURITY_PROTOCOLS
 

@@ -9,7 +9,7 @@ from typing import TypedDict, Unpack
 
 from clusterlink_engine.errors import FailedPreconditionError, Side
 from clusterlink_engine.model import route_rules, transitions
-from clusterlink_engine.model.resources import Cohort, MirrorTopic, Phase, Stop, Terms
+from clusterlink_engine.model.mirrors import Cohort, MirrorTopic, Phase, Stop, Terms
 from clusterlink_engine.model.routes import (
     HOLDING_WRITES,
     IRREVERSIBLE,

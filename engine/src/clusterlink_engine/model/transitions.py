@@ -11,9 +11,9 @@ from enum import Enum, auto
 from typing import NamedTuple, Unpack
 
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.model.resources import (
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import (
     Cohort,
-    Direction,
     MirrorTopic,
     MirrorTopicChanges,
     Origin,

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
 from clusterlink_engine.lifecycle.status.former_sources import FormerSource
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 
 
 def former_source_metrics(found: Iterable[tuple[MirrorTopic, FormerSource]]) -> list[Metric]:

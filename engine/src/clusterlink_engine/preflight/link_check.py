@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.errors import Side
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.numbers import whole_number
-from clusterlink_engine.model.resources import Link
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.preflight.cluster_check import STEP, ClusterCheck
 from clusterlink_engine.preflight.cluster_identity import HOW_TO_TELL, is_local_cluster

@@ -10,7 +10,7 @@ from enum import StrEnum
 
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
-from clusterlink_engine.model.resources import Link, LinkMode
+from clusterlink_engine.model.links import Link, LinkMode
 
 WITHOUT_MARKERS = (
     "gaps are filled by empty transactions, so a restart of a broker or a leader change can make partitions of "

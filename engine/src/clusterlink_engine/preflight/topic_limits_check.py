@@ -5,9 +5,9 @@ from collections.abc import Collection, Mapping, Sequence
 from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin
 from clusterlink_engine.admin.topic_limits import NO_CEILING, Candidate, TopicLimits
 from clusterlink_engine.errors import BrokerRefusedError, Side
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.names import MAX_TOPIC_NAME
 from clusterlink_engine.model.numbers import whole_number
-from clusterlink_engine.model.resources import Link
 from clusterlink_engine.model.seeding_settings import HEAD_SETTINGS, NEEDED_FOR_GAPS
 from clusterlink_engine.model.setting_limits import MAX_BYTES, TIERED, is_harmless, is_tiered
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, differing, mirror_settings

@@ -8,8 +8,9 @@ from clusterlink_engine.aio import Tasks
 from clusterlink_engine.core.memory import Memory, newest_epoch
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.applications import purge_delay_ms
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.properties import value_of
-from clusterlink_engine.model.resources import Link, MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.deleted_keys import DeletedKeys

@@ -9,7 +9,7 @@ from functools import partial
 
 from clusterlink_engine.aio import both, run_all
 from clusterlink_engine.model import switchovers
-from clusterlink_engine.model.resources import Phase
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.routes import GroupHandover, Route, RoutePhase, other_side
 from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.printable import quoted_name, some_of

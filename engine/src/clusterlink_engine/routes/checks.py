@@ -32,7 +32,7 @@ from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import total
-from clusterlink_engine.model.resources import Direction
+from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.route_tables import PartitionProducer
 from clusterlink_engine.model.routes import Route, other_side, source_side
 from clusterlink_engine.printable import some_of

@@ -13,7 +13,7 @@ from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.promotion import missing_offsets
 from clusterlink_engine.model import switchovers
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import PreparedId, Route, RoutePhase, Seat, source_side
 from clusterlink_engine.routes import findings, groups, producers
 from clusterlink_engine.routes.step import LOOK_SECONDS, Step, now_ms

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
-from clusterlink_engine.model.resources import Stored
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state.view import View
 
 SILENT_SECONDS = 5.0

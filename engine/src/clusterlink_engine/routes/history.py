@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event, EventKind
-from clusterlink_engine.model.resources import Stored
 from clusterlink_engine.model.routes import Route, RoutePhase, SwitchoverResult
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.state.view import View
 

@@ -12,8 +12,10 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, KafkaError, NotLeadingError, Side, is_retriable
 from clusterlink_engine.model import switchovers
-from clusterlink_engine.model.resources import Direction, MirrorTopic, Stored
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Route, RoutePhase, Switchover, other_side
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.retries import Backoff
 from clusterlink_engine.routes.gateways import Gateways

@@ -16,8 +16,9 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError, Side
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.model import switchovers
-from clusterlink_engine.model.resources import MirrorTopic, Stored
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Route, RoutePhase
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.routes import arrival, departure
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.routes.step import LOOK_SECONDS, Parts, Step, now_ms

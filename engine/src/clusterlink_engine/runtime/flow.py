@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.model.resources import Direction
+from clusterlink_engine.model.links import Direction
 from clusterlink_engine.replication.replicator import Replicator
 from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync
 from clusterlink_engine.sync.task import SyncTask

@@ -13,19 +13,11 @@ from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.errors import KafkaError, Side, WrongClusterError
 from clusterlink_engine.model.acls import Acl
+from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Stop
 from clusterlink_engine.model.properties import CLIENTS_FIRST, MAX_BYTES_PER_SECOND, value_of, without_live
-from clusterlink_engine.model.resources import (
-    MIRRORED,
-    Direction,
-    Link,
-    LinkMode,
-    MirrorTopic,
-    Phase,
-    RemoteCluster,
-    Stop,
-    SyncedAcls,
-)
 from clusterlink_engine.model.states import LinkFacts, LinkState, link_state
+from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod, GapStrategy

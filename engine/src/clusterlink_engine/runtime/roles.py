@@ -4,7 +4,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Named, SyncedAcls
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.stored import Named
+from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.sync.group_offsets import LogRange

@@ -18,28 +18,25 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 
 from clusterlink_engine.errors import StateError, StateTooNewError
 from clusterlink_engine.model.active_side import OlderTopics
-from clusterlink_engine.model.properties import CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR
-from clusterlink_engine.model.resources import (
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import (
     DetachedMirror,
     FormerMirror,
-    GuardAcl,
-    Link,
     MirrorTopic,
     Origin,
     PartitionProgress,
     Replacement,
-    SavedOffsets,
     Seed,
     Stopping,
-    Stored,
-    SyncedAcls,
-    SyncedGroup,
     Terms,
 )
+from clusterlink_engine.model.properties import CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, replace_secrets
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, SyncedGroup
 from clusterlink_engine.security.sasl import LATER_FIELDS
 from clusterlink_engine.state.keyring import Keyring, key_id_of
 

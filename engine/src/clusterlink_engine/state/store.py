@@ -26,16 +26,11 @@ from clusterlink_engine.errors import (
     StateFencedError,
     StateUnavailableError,
 )
-from clusterlink_engine.model.resources import (
-    Link,
-    MirrorTopic,
-    MirrorTopicChanges,
-    Named,
-    PartitionProgress,
-    Stored,
-)
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic, MirrorTopicChanges, PartitionProgress
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.printable import duration, some_of
 from clusterlink_engine.retries import PATIENCE_SECONDS
 from clusterlink_engine.state.provisioning import StateTopicProvisioner

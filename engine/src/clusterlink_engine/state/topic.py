@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 from clusterlink_engine.aio import FatalHandler
-from clusterlink_engine.model.resources import Stored
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.settings import State as StateSettings
 from clusterlink_engine.state.keyring import load_keyring

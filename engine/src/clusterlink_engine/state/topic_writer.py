@@ -13,7 +13,7 @@ from confluent_kafka import KafkaError as LibraryError
 from confluent_kafka import KafkaException, Producer
 
 from clusterlink_engine.errors import StateError, StateFencedError, StateTooNewError, StateUnavailableError
-from clusterlink_engine.model.resources import Stored
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.state import transaction
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE, Keyring

@@ -4,22 +4,13 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from clusterlink_engine.model.active_side import OlderTopics
-from clusterlink_engine.model.resources import (
-    DetachedMirror,
-    Failure,
-    FormerMirror,
-    GuardAcl,
-    Link,
-    MirrorTopic,
-    PartitionProgress,
-    SavedOffsets,
-    Stored,
-    SyncedAcls,
-    SyncedGroup,
-)
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import DetachedMirror, Failure, FormerMirror, MirrorTopic, PartitionProgress
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, SyncedGroup
 from clusterlink_engine.state.records import key_of
 
 Listener = Callable[[Mapping[str, Stored | None]], None]

@@ -19,7 +19,7 @@ from clusterlink_engine.admin.acls import chunks, create_acls, delete_acls, desc
 from clusterlink_engine.admin.open_resources import first_acls, is_open
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.acls import Acl, AclFilter, denial
-from clusterlink_engine.model.resources import Link
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.printable import counted
 from clusterlink_engine.sync.contested import Contested
 from clusterlink_engine.sync.task import (

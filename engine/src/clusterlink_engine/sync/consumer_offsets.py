@@ -12,8 +12,9 @@ from functools import partial
 
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import KafkaError, StateUnavailableError
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.properties import OFFSET_WAIT_MS, value_of
-from clusterlink_engine.model.resources import Link, MirrorTopic
 from clusterlink_engine.printable import duration, some_of
 from clusterlink_engine.sync.group_settings import GroupSettingsSync
 from clusterlink_engine.sync.offset_ages import OffsetAges

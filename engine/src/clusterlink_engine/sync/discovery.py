@@ -21,9 +21,11 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.errors import AlreadyExistsError, ClusterlinkError
 from clusterlink_engine.model.active_side import OlderTopics, following
 from clusterlink_engine.model.filters import Filter, named, select
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_internal
 from clusterlink_engine.model.properties import value_of
-from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Named
+from clusterlink_engine.model.stored import Named
 from clusterlink_engine.model.topic_settings import is_mirror
 from clusterlink_engine.sync.task import (
     LEFT_ALONE,

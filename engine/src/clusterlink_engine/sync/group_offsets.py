@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 from zlib import crc32
 
 from clusterlink_engine.admin.group_offsets import Committed, Offsets
-from clusterlink_engine.model.resources import Mark, MirrorTopic, SyncedGroup
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.synced import Mark, SyncedGroup
 from clusterlink_engine.wire.protocol.types import TopicPartition
 
 # Log start offset and log end offset of a mirror partition.

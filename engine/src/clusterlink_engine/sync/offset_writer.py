@@ -30,7 +30,9 @@ from clusterlink_engine.admin.group_offsets import (
 from clusterlink_engine.admin.share_offsets import alter_start_offsets, read_start_offsets, started
 from clusterlink_engine.aio import Turns
 from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.model.resources import Link, LinkMode, MirrorTopic, SyncedGroup
+from clusterlink_engine.model.links import Link, LinkMode
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.sync.group_offsets import LogRange, Plan, known_commits, plan, with_changes, with_restored
 from clusterlink_engine.sync.offset_ages import OffsetAges

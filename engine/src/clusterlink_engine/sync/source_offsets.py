@@ -11,7 +11,8 @@ from clusterlink_engine.admin.group_offsets import Offsets, fetch_offsets
 from clusterlink_engine.admin.share_offsets import fetch_positions, fetch_start_offsets, has_share_groups, started
 from clusterlink_engine.aio import Turns
 from clusterlink_engine.model.filters import Filter, named, select
-from clusterlink_engine.model.resources import Link, MirrorTopic
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.sync.group_offsets import without_undecided
 from clusterlink_engine.sync.task import OFFSETS_UNDECIDED, SHARE_GROUPS_UNSUPPORTED, TOO_MANY, TaskError, task_error
 from clusterlink_engine.wire.cluster import Cluster

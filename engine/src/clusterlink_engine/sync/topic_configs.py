@@ -10,8 +10,9 @@ from typing import NamedTuple
 from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.admin.topic_admin import LastSettings, Settings, TopicAdmin
 from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.numbers import whole_number
-from clusterlink_engine.model.resources import Link, MirrorTopic
 from clusterlink_engine.model.seeding_settings import NO_RETENTION
 from clusterlink_engine.model.setting_damage import damage_of
 from clusterlink_engine.model.setting_limits import MAX_BYTES, TIERED, TUNING, is_harmless, is_tiered, tiering

@@ -7,7 +7,8 @@ from functools import partial
 from pydantic import BaseModel, ConfigDict
 
 from clusterlink_engine.model.applications import purge_delay_ms
-from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.security import msk_iam
 from clusterlink_engine.security.librdkafka import connection_problem, librdkafka_settings
 from clusterlink_engine.settings import LocalCluster

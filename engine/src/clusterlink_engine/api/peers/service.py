@@ -20,7 +20,7 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError, StateFencedError
 from clusterlink_engine.model import events
 from clusterlink_engine.model.events import Event
-from clusterlink_engine.model.resources import PartitionProgress
+from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.retries import stalls
 from clusterlink_engine.state.records import VERSION as STATE_VERSION

@@ -16,7 +16,8 @@ from clusterlink_engine.cli.shared.parser import Parser, add_global_options
 from clusterlink_engine.cli.verification import by_engine
 from clusterlink_engine.cli.verification.by_engine import EXIT_DIFFERENCE, EXIT_NOT_COMPARED
 from clusterlink_engine.errors import ClusterlinkError
-from clusterlink_engine.model.resources import Link, MirrorTopic
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.printable import printable
 from clusterlink_engine.state.topic import StateTopic
 from clusterlink_engine.verify.comparing import Options, PartitionReport

@@ -4,7 +4,8 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import AlreadyExistsError
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD
-from clusterlink_engine.model.resources import DetachedMirror, Link, MirrorTopic
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
 

@@ -14,7 +14,8 @@ from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
-from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase, Stop, Terms, TopicDisposal
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, Terms, TopicDisposal
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.state.store import StateStore
 

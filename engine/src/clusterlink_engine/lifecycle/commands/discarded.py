@@ -8,7 +8,7 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, ProtocolViolationError
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.replication.throttle import pause
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError

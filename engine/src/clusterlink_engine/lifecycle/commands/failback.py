@@ -5,7 +5,8 @@ from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError, UnsupportedClusterError
-from clusterlink_engine.model.resources import Direction, Link, LinkMode, MirrorTopic
+from clusterlink_engine.model.links import Direction, Link, LinkMode
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.printable import command_line
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.capabilities import Use

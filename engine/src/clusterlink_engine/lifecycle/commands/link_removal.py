@@ -3,7 +3,7 @@
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
-from clusterlink_engine.model.resources import Phase, TopicDisposal
+from clusterlink_engine.model.mirrors import Phase, TopicDisposal
 
 # Number of mirror topics that are detached at the same time.
 _AT_ONCE = 200

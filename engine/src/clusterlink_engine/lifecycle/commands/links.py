@@ -21,9 +21,10 @@ from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact, 
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.active_side import following
 from clusterlink_engine.model.gateway_reports import RouteClient
+from clusterlink_engine.model.links import Direction, Link, LinkMode, LinkSpec, RemoteCluster
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.recipients import new_recipient
 from clusterlink_engine.model.renaming import check_acl_sync
-from clusterlink_engine.model.resources import Direction, Link, LinkMode, LinkSpec, Phase, RemoteCluster
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link

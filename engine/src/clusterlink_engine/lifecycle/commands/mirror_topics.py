@@ -32,20 +32,12 @@ from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model import renaming, transitions
 from clusterlink_engine.model.active_side import has_moved
+from clusterlink_engine.model.links import EARLIEST, Direction, Link
+from clusterlink_engine.model.mirrors import MirrorTopic, Origin, Phase, Seed, TopicDisposal
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
-from clusterlink_engine.model.resources import (
-    EARLIEST,
-    Direction,
-    Link,
-    MirrorTopic,
-    Origin,
-    Phase,
-    Seed,
-    Stored,
-    TopicDisposal,
-)
 from clusterlink_engine.model.route_rules import check_not_in_use
 from clusterlink_engine.model.specs import MirrorTopicSpec
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.topic_settings import (
     FORCED,
     desired_settings,

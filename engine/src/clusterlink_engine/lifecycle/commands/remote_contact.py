@@ -13,7 +13,7 @@ from clusterlink_engine.errors import (
     UnsupportedClusterError,
     WrongClusterError,
 )
-from clusterlink_engine.model.resources import Link, LinkSpec, RemoteCluster
+from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster
 from clusterlink_engine.preflight.cluster_identity import HOW_TO_TELL, is_local_cluster
 from clusterlink_engine.preflight.connectivity import require_a_broker
 from clusterlink_engine.preflight.link_check import LinkCheck

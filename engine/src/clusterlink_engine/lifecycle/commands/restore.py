@@ -21,8 +21,11 @@ from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped, committed_offsets
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.resources import EARLIEST, Direction, MirrorTopic, SavedOffsets, Stored
+from clusterlink_engine.model.links import EARLIEST, Direction
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.specs import check_start_offset
+from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.model.topic_settings import kept_retention, own_config
 from clusterlink_engine.model.transitions import Command, Unchanged
 from clusterlink_engine.printable import some_of

@@ -19,7 +19,8 @@ from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.lag import total
-from clusterlink_engine.model.resources import Cohort, Direction, MirrorTopic, Phase, SourceAtFailover, Stop, Terms
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import Cohort, MirrorTopic, Phase, SourceAtFailover, Stop, Terms
 from clusterlink_engine.model.route_rules import check_not_in_use, check_not_switching, check_not_turned_away
 from clusterlink_engine.model.transitions import Unchanged
 from clusterlink_engine.state.store import StateStore

@@ -24,8 +24,8 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
-from clusterlink_engine.model.resources import Phase
 from clusterlink_engine.printable import counted
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore

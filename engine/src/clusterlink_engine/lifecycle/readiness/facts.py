@@ -8,7 +8,8 @@ from typing import Generic, NamedTuple, TypeVar
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.lag import TopicLag
-from clusterlink_engine.model.resources import Link, MirrorTopic
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic
 
 Value = TypeVar("Value")
 

@@ -17,7 +17,8 @@ from clusterlink_engine.lifecycle.readiness.survey import Survey
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model.lag import total
-from clusterlink_engine.model.resources import MIRRORED, Direction, Link, MirrorTopic, Phase
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.preflight.permissions import Feature
 from clusterlink_engine.state.store import StateStore
 

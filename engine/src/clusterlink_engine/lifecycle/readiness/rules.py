@@ -9,7 +9,8 @@ from clusterlink_engine.lifecycle.readiness.facts import Code, Facts, Finding, K
 from clusterlink_engine.model.acls import Acl, denial
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import combined
-from clusterlink_engine.model.resources import MIRRORED, Direction, LinkMode, MirrorTopic, Phase
+from clusterlink_engine.model.links import Direction, LinkMode
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.printable import command_line, counted, duration, some_of
 from clusterlink_engine.sync.source_offsets import group_prefix
 

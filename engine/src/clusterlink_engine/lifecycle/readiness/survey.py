@@ -18,7 +18,7 @@ from clusterlink_engine.admin.permission_probe import cluster_operations
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError, Side
 from clusterlink_engine.lifecycle.readiness.facts import Acls, ClusterFacts, Known, SourceGroup, SourceGroups
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.printable import counted
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.sync.source_offsets import read_share_groups

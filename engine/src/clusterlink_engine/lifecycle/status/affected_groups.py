@@ -12,7 +12,7 @@ from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import PartitionLag
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.state.view import View
 
 # Time limit for asking a source. An operator waits for the preview.

@@ -17,18 +17,11 @@ from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag import missing
 from clusterlink_engine.model.lag_text import missing_records
-from clusterlink_engine.model.resources import (
-    MIRRORED,
-    Direction,
-    Link,
-    MirrorTopic,
-    PartitionProgress,
-    Phase,
-    Stop,
-    Stored,
-)
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase, Stop
 from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.model.states import ABOUT_RECORDS, Entered, LinkState, MirrorTopicState, MirrorWarning
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.printable import counted
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.state.view import View

@@ -9,7 +9,7 @@ from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model.events import Event, EventKind
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.printable import duration
 
 # Neither a partition without a leader nor the events topic may keep a command from its work.

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from clusterlink_engine.model.lag import TopicLag
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.replication.status import CopyStatus
 

@@ -20,7 +20,8 @@ from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag import MAX_RECORDS
-from clusterlink_engine.model.resources import Direction, MirrorTopic, Phase
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.printable import counted
 from clusterlink_engine.retries import Trouble
 from clusterlink_engine.state.view import View

@@ -11,7 +11,7 @@ from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.lag import SILENT_MS, PartitionLag
-from clusterlink_engine.model.resources import MIRRORED, MirrorTopic
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.replication.lag import Lag
 from clusterlink_engine.replication.metadata import MetadataWatch
 from clusterlink_engine.replication.status import PartitionStatus

@@ -5,8 +5,8 @@ import asyncio
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.names import is_internal
-from clusterlink_engine.model.resources import Direction, Link
 from clusterlink_engine.printable import command_line, some_of
 from clusterlink_engine.state.view import View
 

@@ -17,9 +17,11 @@ from clusterlink_engine.lifecycle.status.history import STEP_SECONDS, History, P
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.lag import Heard, TopicLag, all_heard, combined, total
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
-from clusterlink_engine.model.resources import Link, MirrorTopic, Stored
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.status import CopyStatus
 from clusterlink_engine.retries import Stall
 from clusterlink_engine.state.view import View

@@ -9,7 +9,8 @@ from datetime import UTC, datetime
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.lifecycle.status.chronicle import Chronicle
-from clusterlink_engine.model.resources import Direction, Link, MirrorTopic, Phase
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import (
     Entered,
     LinkState,

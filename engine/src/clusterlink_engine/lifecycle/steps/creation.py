@@ -26,7 +26,7 @@ from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_
 from clusterlink_engine.lifecycle.steps.storing import Change, link_of, store_step, undo_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
-from clusterlink_engine.model.resources import MirrorTopic, Phase, Replacement, Seed
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement, Seed
 from clusterlink_engine.model.setting_limits import tiering
 from clusterlink_engine.model.topic_settings import desired_settings, mirror_settings, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow

@@ -13,8 +13,9 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterUnavailableError, KafkaError
 from clusterlink_engine.lifecycle.steps.storing import store_step
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
 from clusterlink_engine.model.names import OFFSETS_TOPIC
-from clusterlink_engine.model.resources import MirrorTopic, Phase, Replacement, SavedOffsets
+from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.group_offsets import with_restored

@@ -20,7 +20,7 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.replication.write_queue import FILLER_KEY

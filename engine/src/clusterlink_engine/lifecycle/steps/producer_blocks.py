@@ -12,7 +12,7 @@ from functools import partial
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import NotLeadingError
 from clusterlink_engine.lifecycle.steps.storing import store_steps
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.topic_settings import BLOCK
 from clusterlink_engine.retries import Delays
 from clusterlink_engine.runtime.flow import ClusterHandle

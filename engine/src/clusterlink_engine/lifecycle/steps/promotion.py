@@ -24,9 +24,11 @@ from clusterlink_engine.lifecycle.steps.rounds import Round
 from clusterlink_engine.lifecycle.steps.storing import store_steps
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.applications import GroupWatch, Verdict
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS, value_of
-from clusterlink_engine.model.resources import MIRRORED, Direction, MirrorTopic, Phase, Stored
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.switchovers import late_write
 from clusterlink_engine.printable import counted, duration, some_of
 from clusterlink_engine.replication.status import PartitionStatus, silence_of

@@ -10,7 +10,8 @@ from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, Kafk
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.resources import DetachedMirror, Direction, MirrorTopic
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 

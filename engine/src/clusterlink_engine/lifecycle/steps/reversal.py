@@ -11,7 +11,8 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.resources import Direction, MirrorTopic
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import ABOUT_RECORDS
 from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, mirror_settings, own_config
 from clusterlink_engine.runtime.flow import ClusterHandle

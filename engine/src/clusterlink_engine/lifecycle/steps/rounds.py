@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, 
 from typing import Any, TypeVar
 
 from clusterlink_engine.errors import ClusterlinkError
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 
 Result = TypeVar("Result")
 

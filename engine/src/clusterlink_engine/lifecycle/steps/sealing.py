@@ -25,7 +25,7 @@ from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store
 from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, own_settings

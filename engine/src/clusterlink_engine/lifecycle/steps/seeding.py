@@ -44,7 +44,7 @@ from clusterlink_engine.errors import (
     is_retriable,
 )
 from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, RESERVE, TailRelease
-from clusterlink_engine.model.resources import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.seeding_settings import (
     COMPACTED_SETTINGS,
     HEAD_SETTINGS,

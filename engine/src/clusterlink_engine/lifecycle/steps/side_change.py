@@ -5,7 +5,7 @@ import logging
 
 from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.model.active_side import OlderTopics, following
-from clusterlink_engine.model.resources import Direction
+from clusterlink_engine.model.links import Direction
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore

@@ -9,7 +9,8 @@ from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.admin.topics import Topics, read_offsets
 from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError
 from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL
-from clusterlink_engine.model.resources import EARLIEST, LATEST, MirrorTopic
+from clusterlink_engine.model.links import EARLIEST, LATEST
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.seeding_settings import COMPACTED_SETTINGS, NEEDED_FOR_GAPS, trimmable
 from clusterlink_engine.model.topic_settings import has_policy
 from clusterlink_engine.wire.error_codes import Code

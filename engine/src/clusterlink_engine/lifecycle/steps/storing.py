@@ -6,7 +6,9 @@ from typing import NoReturn
 
 from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError, is_retriable
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.resources import FormerMirror, Link, MirrorTopic, Stored
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import FormerMirror, MirrorTopic
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 

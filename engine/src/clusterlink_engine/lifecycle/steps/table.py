@@ -15,7 +15,7 @@ from clusterlink_engine.lifecycle.steps.removal import Removal
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
 from clusterlink_engine.lifecycle.steps.sealing import Sealing
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
-from clusterlink_engine.model.resources import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.state.store import StateStore
 
 Waits = Mapping[str, str | Exception]

@@ -14,8 +14,8 @@ from clusterlink_engine.configs.client import Translation, translate
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, SERVER_NAME
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
-from clusterlink_engine.model.resources import Link, LinkSpec, RemoteCluster
 from clusterlink_engine.web.rest.errors import MALFORMED
 from clusterlink_proto import v1
 

@@ -1,0 +1,145 @@
+"""Stored record of a link."""
+
+from enum import StrEnum
+from typing import Any, Literal
+
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
+
+from clusterlink_engine.model.acls import AclFilter
+from clusterlink_engine.model.filters import Filter
+from clusterlink_engine.model.stored import Named, Stored
+from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
+from clusterlink_engine.security.proxy import Proxy
+from clusterlink_engine.security.sasl import Sasl
+
+DEFAULT_TOPIC_CONFIG_SYNC_MS = 5000
+DEFAULT_CONSUMER_OFFSET_SYNC_MS = 30_000
+DEFAULT_ACL_SYNC_MS = 5000
+
+EARLIEST, LATEST = "earliest", "latest"
+
+
+class LinkMode(StrEnum):
+    """Directions that the mirror topics of a link can have."""
+
+    DESTINATION = "DESTINATION"
+    """Only from the remote cluster to the local one."""
+    BIDIRECTIONAL = "BIDIRECTIONAL"
+    """From the remote cluster to the local one at first. Each mirror topic can be reversed, so no
+    topic prefix is allowed."""
+
+
+class Direction(StrEnum):
+    """Which of the two topics is the mirror."""
+
+    REMOTE_TO_LOCAL = "REMOTE_TO_LOCAL"
+    LOCAL_TO_REMOTE = "LOCAL_TO_REMOTE"
+
+    @property
+    def reversed(self) -> "Direction":
+        """Opposite direction."""
+        return Direction.LOCAL_TO_REMOTE if self is Direction.REMOTE_TO_LOCAL else Direction.REMOTE_TO_LOCAL
+
+
+class RemoteCluster(Stored):
+    """Remote cluster of a link."""
+
+    bootstrap_servers: tuple[str, ...]
+    """Sorted addresses `host:port`, at least one."""
+    cluster_id: str = ""
+    """Cluster id that the remote cluster reported when the link was created, or that a user confirmed after
+    that cluster was built again. A request for a new link may leave it empty to accept any cluster."""
+    security_protocol: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"] = "PLAINTEXT"
+    sasl: Sasl | None = None
+    tls: Tls | None = None
+    proxy: Proxy | None = None
+
+    @model_serializer(mode="wrap")
+    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Leave out a missing proxy, for the reasons of `sasl.LATER_FIELDS`."""
+        return {name: value for name, value in dump(self).items() if value or name != "proxy"}
+
+    @property
+    def security(self) -> Security:
+        """Security settings for connections."""
+        if self.proxy is None:
+            return Security(security_protocol=self.security_protocol, sasl=self.sasl, tls=self.tls)
+        return RemoteSecurity(security_protocol=self.security_protocol, sasl=self.sasl, tls=self.tls, proxy=self.proxy)
+
+
+class TopicConfigSync(Stored):
+    """Synchronization of topic settings from the source topics."""
+
+    interval_ms: int = DEFAULT_TOPIC_CONFIG_SYNC_MS
+    include: tuple[str, ...] = ()
+    """Sorted names of the synchronized settings. Empty means the default list."""
+
+
+class ConsumerOffsetSync(Stored):
+    """Synchronization of the committed offsets of consumer groups."""
+
+    enable: bool = False
+    interval_ms: int = DEFAULT_CONSUMER_OFFSET_SYNC_MS
+    group_prefix: bool = False
+    """Whether the names of groups get the link's topic prefix on the local cluster. Requires a prefix."""
+    group_filters: tuple[Filter, ...] = ()
+    """Sorted filters, with at least one INCLUDE if the synchronization is enabled."""
+
+
+class AclSync(Stored):
+    """Synchronization of ACLs from the source cluster. Mirror topics must have the names of their sources."""
+
+    enable: bool = False
+    interval_ms: int = DEFAULT_ACL_SYNC_MS
+    filters: tuple[AclFilter, ...] = ()
+    """Sorted filters, at least one if the synchronization is enabled."""
+
+
+class AutoCreateMirrorTopics(Stored):
+    """Selection of source topics for which mirror topics are created automatically."""
+
+    enable: bool = False
+    filters: tuple[Filter, ...] = ()
+    """Sorted filters, with at least one INCLUDE if the feature is enabled."""
+
+
+class LinkSpec(Named):
+    """Attributes of a link that its user chooses.
+
+    `model.specs` checks the values. "Where to change what" in docs/contributing/design.md lists
+    everything that a new attribute needs.
+    """
+
+    mode: LinkMode = LinkMode.DESTINATION
+    """It can only change from DESTINATION to BIDIRECTIONAL."""
+    remote: RemoteCluster
+    topic_prefix: str = ""
+    """Immutable, and unique among the links unless it is empty. Empty if the mode is BIDIRECTIONAL."""
+    paused: bool = False
+    mirror_start_offset: str = EARLIEST
+    """Start of new mirror topics: "earliest", "latest" or an RFC 3339 time. Immutable."""
+    topic_config_sync: TopicConfigSync = TopicConfigSync()
+    consumer_offset_sync: ConsumerOffsetSync = ConsumerOffsetSync()
+    acl_sync: AclSync = AclSync()
+    auto_create_mirror_topics: AutoCreateMirrorTopics = AutoCreateMirrorTopics()
+    config: dict[str, str] = Field(default_factory=dict)
+    property_texts: dict[str, str] = Field(default_factory=dict)
+    """Properties as a client of Kafka REST v3 has written them. They have no effect, and may be stale."""
+
+
+class Link(LinkSpec):
+    """Connection from a remote cluster to the local one."""
+
+    link_id: str
+    """Unique id, assigned at creation and never reused."""
+    client_token: str = ""
+    """Token of the create request. A repeated request with the same token returns this link."""
+    producer_id: int
+    """Producer id from the local cluster (InitProducerId). All batches of this link on that cluster
+    contain it. Immutable."""
+    remote_producer_id: int = -1
+    """Producer id from the remote cluster. It is -1 until the link writes there, and changes only with the cluster."""
+
+    def producer_id_of(self, direction: Direction) -> int:
+        """Return the producer id for the cluster that has the mirror topics of a direction."""
+        return self.producer_id if direction is Direction.REMOTE_TO_LOCAL else self.remote_producer_id
