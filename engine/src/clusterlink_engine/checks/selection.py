@@ -2,7 +2,6 @@
 
 import pkgutil
 from collections.abc import Mapping
-from functools import cache
 from importlib import import_module
 from typing import Any
 
@@ -21,12 +20,6 @@ GATHERED: Mapping[str, tuple[type, ...]] = {}
 """Kinds of facts by the command that gathers them."""
 
 
-@cache
-def rules_of(kind: type) -> tuple[Rule[Any], ...]:
-    """Return the rules for a kind of facts."""
-    return tuple(rule for rule in RULES if rule.kind is kind)
-
-
 def judge(*facts: object) -> list[Finding]:
     """Return the findings of all rules for these facts."""
-    return [finding for known in facts for rule in rules_of(type(known)) for finding in rule.judge(known)]
+    return [finding for known in facts for rule in RULES if rule.kind is type(known) for finding in rule.judge(known)]
