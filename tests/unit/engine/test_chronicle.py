@@ -41,7 +41,7 @@ class Scene:
             syncs={"AclSync": [self.task]},
             inbound=SimpleNamespace(replication=SimpleNamespace(watch=watch)),
         )
-        worker: Any = SimpleNamespace(find=lambda _: self.runtime)
+        worker: Any = SimpleNamespace(find=lambda _: self.runtime, source_is_mirror=lambda _: False)
         self.chronicle = Chronicle(self.view, worker, lambda *event: self.occurrences.append(Occurrence(*event)))
 
     def look(self, link: LinkState, state: MirrorTopicState, since: datetime = LONG_AGO) -> None:

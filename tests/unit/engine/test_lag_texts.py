@@ -38,6 +38,12 @@ _MIRROR = MirrorTopic(
             f"1 record of 1 partition is missing as of {_TIME}. The number is unknown for 1 further partition. {_ESTIMATE}",
         ),
         (
+            v1.MirrorLag(as_of=_AS_OF, source_is_mirror=True),
+            "0 records, source is a mirror",
+            f"No records of the source are missing as of {_TIME}. {_ESTIMATE} The source is itself a mirror, and it is "
+            "unknown what it lacks of its own source.",
+        ),
+        (
             v1.MirrorLag(unknown_partitions=3),
             "unknown",
             "It is unknown how many records are missing, because the source has not responded.",

@@ -9,6 +9,7 @@ from typing import Any, cast
 import pytest
 
 from clusterlink_engine.admin.destruction import _removes_records
+from clusterlink_engine.admin.topic_admin import TopicSettings
 from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.steps.promotion import Promotion
 from clusterlink_engine.model import topic_settings
@@ -65,6 +66,10 @@ class _Admin:
     ) -> tuple[dict[str, dict[str, str]], list[Any]]:
         self.asked.append(sorted(topics))
         return {topic: dict(self.topics[topic]) for topic in topics if topic in self.topics}, []
+
+    async def settings_and_own_of_each(self, topics: Collection[str], _: Any = None):
+        found, errors = await self.settings_of_each(topics)
+        return {topic: TopicSettings(settings, settings) for topic, settings in found.items()}, errors
 
     async def unchanged(self, topic_ids: Mapping[str, str]) -> set[str]:
         return topic_ids.keys() - self.replaced
@@ -131,6 +136,27 @@ def mirrors() -> _Mirrors:
 @pytest.fixture
 def task(source: _Admin, mirrors: _Mirrors) -> topic_configs.TopicConfigSync:
     return mirrors.task(source, _Admin())
+
+
+async def test_a_source_that_is_a_mirror_is_remembered_until_it_is_seen_as_a_normal_topic(mirrors: _Mirrors) -> None:
+    chained, other = _MIRRORS[:2]
+    source = _Admin(**{chained.source_topic: dict(topic_settings.FORCED), other.source_topic: {}})
+    task = mirrors.task(source, _Admin())
+    await task.sync(_MIRRORS)
+    assert (task.source_is_mirror(chained), task.source_is_mirror(other)) == (True, False)
+    del source.topics[chained.source_topic]
+    await task.sync(_MIRRORS)
+    assert task.source_is_mirror(chained)
+    source.topics[chained.source_topic] = {}
+    await task.sync(_MIRRORS)
+    assert not task.source_is_mirror(chained)
+
+
+async def test_the_former_source_of_a_reversed_topic_is_not_a_chain(mirrors: _Mirrors) -> None:
+    mirror = mirrors.mirrors.pop(_MIRRORS[0].name)
+    task = mirrors.task(_Admin(**{mirror.source_topic: dict(topic_settings.FORCED)}), _Admin())
+    await task.sync([mirror])
+    assert not task.source_is_mirror(mirror)
 
 
 async def test_mirror_topics_that_begin_one_after_the_other_are_read_alone(

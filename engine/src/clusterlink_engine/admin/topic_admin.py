@@ -78,7 +78,7 @@ class TopicAdmin:
         Raises:
             KafkaError: No broker could be reached.
         """
-        found, errors = await self._described(topics, last)
+        found, errors = await self.settings_and_own_of_each(topics, last)
         return {topic: settings.effective for topic, settings in found.items()}, errors
 
     async def settings_and_own(self, topic: str) -> TopicSettings:
@@ -105,16 +105,17 @@ class TopicAdmin:
         Raises:
             KafkaError: No broker could be reached.
         """
-        found, errors = await self._described(topics)
+        found, errors = await self.settings_and_own_of_each(topics)
         return {topic: settings.own for topic, settings in found.items()}, errors
 
     async def unchanged(self, topic_ids: Mapping[str, str]) -> set[str]:
         """Return the topics that still have these ids. See `Cluster.unchanged`."""
         return await self._cluster.unchanged(topic_ids)
 
-    async def _described(
+    async def settings_and_own_of_each(
         self, topics: Collection[str], last: LastSettings | None = None
     ) -> tuple[dict[str, TopicSettings], list[BrokerRefusedError]]:
+        """Return the effective and the own settings of topics, and the errors of topics that failed."""
         found = await self._describe(dict.fromkeys(topics), last) if topics else {}
         errors = [found[topic] for topic in sorted(found)]
         return (

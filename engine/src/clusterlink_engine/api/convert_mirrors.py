@@ -178,6 +178,7 @@ class MirrorNow:
         waits_for: What a running operation waits for, or what prevents the topic from being
             protected. Empty if nothing does.
         is_moving: Whether its log ends have moved recently.
+        source_is_mirror: Whether its source is itself a mirror topic.
     """
 
     entered: Entered[MirrorTopicState]
@@ -189,6 +190,7 @@ class MirrorNow:
     lost_offsets: Mapping[int, int]
     waits_for: str
     is_moving: bool = True
+    source_is_mirror: bool = False
 
 
 def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool = False) -> v1.MirrorTopic:
@@ -224,7 +226,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         detail = state_detail(state, stored, now.failures.keys(), now.statuses, seconds if now.is_moving else None)
         message.state_detail = now.waits_for or detail
         time_ms = time.time_ns() // 1_000_000
-        lag = total((now.lags.get(index) for index in range(stored.partition_count)), time_ms)
+        lag = total(map(now.lags.get, range(stored.partition_count)), time_ms, source_is_mirror=now.source_is_mirror)
         if stored.phase is Phase.PROMOTING:
             message.state_detail = promoting(now.error, lag.heard_at, time_ms, now.waits_for)
         is_copied = state in (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED)
@@ -247,7 +249,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
             found = missing(
                 source.ends, stored.end_offsets, stored.partition_count, source.heard_at, source.failed_over_at
             )
-            found = found._replace(milliseconds=source.lag_ms)
+            found = found._replace(milliseconds=source.lag_ms, source_is_mirror=now.source_is_mirror)
             message.missing_at_failover.CopyFrom(mirror_lag(found, source.failed_over_at))
         if partitions:
             idle = state if state in _IDLE else "WAITING"
@@ -291,6 +293,7 @@ def mirror_lag(found: TopicLag, time_ms: int) -> v1.MirrorLag:
         partitions=found.partitions,
         unknown_partitions=found.unknown_partitions,
         lag_ms=found.milliseconds,
+        source_is_mirror=found.source_is_mirror,
     )
     if found.heard_at:
         message.as_of.FromMilliseconds(found.heard_at)

@@ -390,6 +390,7 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
         or leader.local_worker.doubts(mirror.name)
         or leader.guard.obstacle(mirror),
         is_moving=not topic.worked_at or now_ms - topic.worked_at < _MOVING_MS,
+        source_is_mirror=leader.local_worker.source_is_mirror(mirror),
     )
     message = convert_mirrors.mirror_topic(mirror, now, partitions=partitions)
     link, is_marked = leader.state.links[mirror.link], bool(now.warnings or topic.lost)

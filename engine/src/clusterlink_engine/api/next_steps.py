@@ -27,6 +27,9 @@ def after_failover(link: LinkNow, local_servers: Sequence[str]) -> v1.FailoverSu
     summary = v1.FailoverSummary(
         mirror_topic_count=len(sources), missing_records=min(lost, MAX_RECORDS), next_steps=steps
     )
+    summary.source_is_mirror = any(
+        topic.lag.source_is_mirror for topic in link.topics if topic.mirror.stopping.source_at_failover
+    )
     summary.time.FromMilliseconds(source.failed_over_at)
     return summary
 

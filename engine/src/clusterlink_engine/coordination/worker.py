@@ -80,6 +80,12 @@ class LocalWorker:
     def __getitem__(self, link: str) -> LinkRuntime:
         return self._runtimes[link]
 
+    def source_is_mirror(self, mirror: MirrorTopic) -> bool:
+        """Return whether the source of a mirror topic is itself a mirror topic, as far as this process has seen."""
+        runtime = self.find(mirror.link)
+        flows = runtime.flows if runtime is not None else ()
+        return any(flow.direction is mirror.direction and flow.config_sync.source_is_mirror(mirror) for flow in flows)
+
     def flow(self, mirror: MirrorTopic) -> ReplicationFlow:
         """Return the replication flow of a mirror topic, whose link must be running."""
         return self._runtimes[mirror.link].flow(mirror.direction)

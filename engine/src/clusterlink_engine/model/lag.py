@@ -49,6 +49,7 @@ class TopicLag(NamedTuple):
         unknown_partitions: Number of partitions whose lag is unknown.
         heard_at: Oldest `heard_at` of all partitions; 0 if no lag is known.
         milliseconds: Longest time by which a partition is behind; -1 if no lag is known.
+        source_is_mirror: Whether a source is itself a mirror topic. The records that it lacks are in none of the numbers.
     """
 
     records: int
@@ -56,6 +57,7 @@ class TopicLag(NamedTuple):
     unknown_partitions: int
     heard_at: int
     milliseconds: int
+    source_is_mirror: bool = False
 
 
 def missing(
@@ -72,7 +74,7 @@ def missing(
     )
 
 
-def total(lags: Iterable[PartitionLag | None], now: int) -> TopicLag:
+def total(lags: Iterable[PartitionLag | None], now: int, *, source_is_mirror: bool = False) -> TopicLag:
     """Add up the lags of all partitions of a mirror topic. None means that the lag of a partition is unknown.
 
     One loop, because the overview of the engine calls this for thousands of mirror topics.
@@ -90,21 +92,23 @@ def total(lags: Iterable[PartitionLag | None], now: int) -> TopicLag:
         if not oldest or heard_at < oldest:
             oldest = heard_at
         since = min(since, behind_since or heard_at)
-    return TopicLag(min(records, MAX_RECORDS), partitions, unknown, oldest, max(now - since, 0) if oldest else -1)
+    milliseconds = max(now - since, 0) if oldest else -1
+    return TopicLag(min(records, MAX_RECORDS), partitions, unknown, oldest, milliseconds, source_is_mirror)
 
 
 def combined(lags: Iterable[TopicLag]) -> TopicLag:
     """Add up the lags of several mirror topics."""
     records = partitions = unknown = oldest = 0
-    milliseconds = -1
+    milliseconds, source_is_mirror = -1, False
     for lag in lags:
         records += lag.records
         partitions += lag.partitions
         unknown += lag.unknown_partitions
         milliseconds = max(milliseconds, lag.milliseconds)
+        source_is_mirror |= lag.source_is_mirror
         if lag.heard_at and (not oldest or lag.heard_at < oldest):
             oldest = lag.heard_at
-    return TopicLag(min(records, MAX_RECORDS), partitions, unknown, oldest, milliseconds)
+    return TopicLag(min(records, MAX_RECORDS), partitions, unknown, oldest, milliseconds, source_is_mirror)
 
 
 class Heard(NamedTuple):

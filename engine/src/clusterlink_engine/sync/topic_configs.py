@@ -25,6 +25,7 @@ from clusterlink_engine.model.topic_settings import (
     desired_settings,
     differing,
     has_policy,
+    is_mirror,
     mirror_settings,
     raised_to_legal,
     retention_of,
@@ -186,7 +187,12 @@ class TopicConfigSync(MirrorSyncTask):
         self._whole_due_at = 0.0
         self._theirs: LastSettings = LastSettings()
         self._ours: LastSettings = LastSettings()
+        self._mirror_sources: set[tuple[str, str]] = set()  # Names and ids.
         self.restored = 0
+
+    def source_is_mirror(self, mirror: MirrorTopic) -> bool:
+        """Return whether the source of a mirror topic was itself a mirror topic when its settings were last read."""
+        return (mirror.source_topic, mirror.source_topic_id) in self._mirror_sources
 
     @property
     def is_enabled(self) -> bool:
@@ -233,7 +239,15 @@ class TopicConfigSync(MirrorSyncTask):
             StateUnavailableError: The state topic is not writable at the moment.
         """
         names = [mirror.source_topic for mirror in mirrors]
-        theirs, not_theirs = await self._source.settings_of_each(names, self._theirs)
+        described, not_theirs = await self._source.settings_and_own_of_each(names, self._theirs)
+        theirs = {name: settings.effective for name, settings in described.items()}
+        for mirror in mirrors:
+            # If the mirror topic was reversed during the request, its former source is its own mirror now.
+            if mirror.source_topic in described and self._access.following(mirror.name) is not None:
+                source = mirror.source_topic, mirror.source_topic_id
+                self._mirror_sources.discard(source)
+                if is_mirror(described[mirror.source_topic].own):
+                    self._mirror_sources.add(source)
         read_at = asyncio.get_running_loop().time()
         ours, not_ours = await self._destination.settings_of_each([mirror.name for mirror in mirrors], self._ours)
         mirrors = [mirror for mirror in mirrors if mirror.source_topic in theirs and mirror.name in ours]

@@ -24,6 +24,8 @@ def short_lag(lag: v1.MirrorLag) -> str:
         parts.append(f"{duration(lag.age_ms / 1000)} ago")
     if lag.unknown_partitions:
         parts.append(f"{counted(lag.unknown_partitions, 'partition')} unknown")
+    if lag.source_is_mirror:
+        parts.append("source is a mirror")
     return ", ".join(parts)
 
 
@@ -36,6 +38,7 @@ def sum_of(lags: Iterable[v1.MirrorLag]) -> v1.MirrorLag:
         partitions=sum(lag.partitions for lag in found),
         unknown_partitions=sum(lag.unknown_partitions for lag in found),
         lag_ms=max((lag.lag_ms for lag in known), default=-1),
+        source_is_mirror=any(lag.source_is_mirror for lag in found),
     )
     if known:
         oldest = max(known, key=lambda lag: lag.age_ms)
@@ -52,5 +55,5 @@ def behind(lag_ms: int) -> str:
 def missing_records(lag: v1.MirrorLag) -> str:
     """Return sentences that say how many records a mirror topic lacks, and what is not known about this."""
     heard_at = lag.as_of.ToMilliseconds()
-    found = TopicLag(lag.records, lag.partitions, lag.unknown_partitions, heard_at, lag.lag_ms)
+    found = TopicLag(lag.records, lag.partitions, lag.unknown_partitions, heard_at, lag.lag_ms, lag.source_is_mirror)
     return lag_text.missing_records(found, heard_at + lag.age_ms)

@@ -16,7 +16,6 @@ from clusterlink_engine.lifecycle.readiness.facts import Facts, Finding, Limits,
 from clusterlink_engine.lifecycle.readiness.survey import Survey
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
-from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.preflight.permissions import Feature
@@ -118,7 +117,7 @@ class Readiness:
         for mirror in (mirror for mirror in mirrors if mirror.phase not in _ENDED):
             await turns.share()
             known = lags[mirror.name] = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
-            lag = total(map(known.get, range(mirror.partition_count)), time.time_ns() // 1_000_000)
+            lag = self._lags.total(mirror, known, time.time_ns() // 1_000_000)
             topics.append(Topic(mirror, lag, bool(state.failures(mirror)), bool(state.warnings(mirror))))
         link, runtime = state.link(name, "link"), self._local_worker.find(name)
         copying = [one.mirror for one in topics if one.mirror.phase in MIRRORED and runtime is not None]

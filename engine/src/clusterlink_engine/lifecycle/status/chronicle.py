@@ -162,6 +162,7 @@ class Chronicle:
             )
             return
         lag = missing(source.ends, mirror.end_offsets, mirror.partition_count, source.heard_at, source.failed_over_at)
+        lag = lag._replace(source_is_mirror=self._local_worker.source_is_mirror(mirror))
         text = (
             f"The failover is complete. The topic is a normal topic now. {missing_records(lag, source.failed_over_at)}"
         )

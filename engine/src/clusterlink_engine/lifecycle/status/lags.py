@@ -10,7 +10,7 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.model.lag import SILENT_MS, PartitionLag
+from clusterlink_engine.model.lag import SILENT_MS, PartitionLag, TopicLag, total
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.replication.lag import Lag
 from clusterlink_engine.replication.metadata import MetadataWatch
@@ -68,6 +68,11 @@ class Lags:
                     found[index].mirror_end, end, found[index].behind_since or asked.at, asked.at
                 )
         return found
+
+    def total(self, mirror: MirrorTopic, known: Mapping[int, PartitionLag], now: int) -> TopicLag:
+        """Add up the lags that `of` has returned."""
+        lags = map(known.get, range(mirror.partition_count))
+        return total(lags, now, source_is_mirror=self._local_worker.source_is_mirror(mirror))
 
     def asked(self, mirror: MirrorTopic) -> AskedEnds:
         """Return what `ask_sources` has found out lately."""

@@ -273,10 +273,12 @@ class Overview:
         heard = all_heard(status.heard for status in found.values())
         if self._lags.is_read(mirror):
             known = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
-            return total(map(known.get, range(mirror.partition_count)), now), heard
+            return self._lags.total(mirror, known, now), heard
         lag = combined(status.lag for status in found.values())
-        known_partitions = sum(status.known_partitions for status in found.values())
-        return lag._replace(unknown_partitions=max(mirror.partition_count - known_partitions, 0)), heard
+        unknown = max(mirror.partition_count - sum(status.known_partitions for status in found.values()), 0)
+        return lag._replace(
+            unknown_partitions=unknown, source_is_mirror=self._local_worker.source_is_mirror(mirror)
+        ), heard
 
     def _link(self, link: Link, topics: Sequence[TopicNow], rate: float, stalls: Sequence[Stall]) -> LinkNow | None:
         runtime, entered = self._local_worker.find(link.name), self._states.link(link)

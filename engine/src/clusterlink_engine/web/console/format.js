@@ -84,6 +84,7 @@ export function shortLag(lag) {
   const parts = [counted(lag.records, "record")];
   if (isOld(lag)) parts.push(`${ageOf(lag)} ago`);
   if (lag.unknown_partitions) parts.push(`${counted(lag.unknown_partitions, "partition")} unknown`);
+  if (lag.source_is_mirror) parts.push("source is a mirror");
   return parts.join(", ");
 }
 
@@ -97,12 +98,15 @@ export function offsetsAge({ offsets_age_ms: age }, at = now()) {
   return age < 0 ? "of unknown age" : `${duration(age + now() - at)} old`;
 }
 
+export const SOURCE_IS_MIRROR = "The source is itself a mirror, and it is unknown what it lacks of its own source.";
+
 /** Return how many records a mirror topic lacked at its failover. The age of such a lag is that at the failover. */
 export function missingAtFailover(lag) {
   if (!lag.as_of) return "unknown, because the source had not responded";
   const before = isOld(lag) ? `, ${duration(lag.age_ms)} before the failover` : "";
-  const more = lag.unknown_partitions ? " or more" : "";
-  return `${counted(lag.records, "record")}${more} as of ${timeOfDay(lag.as_of)}${before}`;
+  const more = lag.unknown_partitions || lag.source_is_mirror ? " or more" : "";
+  const chain = lag.source_is_mirror ? `. ${SOURCE_IS_MIRROR}` : "";
+  return `${counted(lag.records, "record")}${more} as of ${timeOfDay(lag.as_of)}${before}${chain}`;
 }
 
 /** Return sentences that say how many records are missing, and what is not known about this. */
@@ -132,6 +136,7 @@ export function totalLag(lags) {
     records: sum("records"),
     partitions: sum("partitions"),
     unknown_partitions: sum("unknown_partitions"),
+    source_is_mirror: lags.some((lag) => lag?.source_is_mirror),
     as_of: oldest?.as_of,
     age_ms: oldest?.age_ms ?? 0,
     lag_ms: Math.max(-1, ...known.map((lag) => lag.lag_ms)),

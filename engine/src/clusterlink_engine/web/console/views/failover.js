@@ -1,7 +1,7 @@
 /** What to do after a failover, as the engine lists it. */
 
 import { h } from "../dom.js";
-import { ago, counted, timeOfDay } from "../format.js";
+import { SOURCE_IS_MIRROR, ago, counted, timeOfDay } from "../format.js";
 import { commandLine, to } from "../parts.js";
 
 /** Describe the next steps for a link of the status. Nothing if none of its mirror topics was failed over. */
@@ -17,6 +17,7 @@ export function nextSteps(link) {
       { class: "quiet" },
       [`${counted(count, "mirror topic")} of `, to(["links", link.name], link.name), ", ", ago(time), ". "],
       `Known to be missing: ${counted(missing, "record")}.`,
+      link.failover.source_is_mirror ? ` ${SOURCE_IS_MIRROR}` : null,
     ),
     h(
       "ol",

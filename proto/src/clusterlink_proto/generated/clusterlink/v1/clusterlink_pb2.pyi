@@ -1961,6 +1961,7 @@ class MirrorLag(google.protobuf.message.Message):
     AS_OF_FIELD_NUMBER: builtins.int
     AGE_MS_FIELD_NUMBER: builtins.int
     LAG_MS_FIELD_NUMBER: builtins.int
+    SOURCE_IS_MIRROR_FIELD_NUMBER: builtins.int
     records: builtins.int
     """Sum of all partitions whose lag is known."""
     partitions: builtins.int
@@ -1973,6 +1974,10 @@ class MirrorLag(google.protobuf.message.Message):
     """Milliseconds between `as_of` and now. 0 while the source responds regularly."""
     lag_ms: builtins.int
     """Milliseconds by which the mirror is behind, as for a partition. -1 if no lag is known."""
+    source_is_mirror: builtins.bool
+    """Whether a source is itself a mirror topic. The records that it lacks of its own source are unknown,
+    and are in none of the numbers. False until the engine has read the settings of the source.
+    """
     @property
     def as_of(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time at which the source was last heard, for the partition for which this is longest ago. Not
@@ -1988,9 +1993,10 @@ class MirrorLag(google.protobuf.message.Message):
         as_of: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         age_ms: builtins.int = ...,
         lag_ms: builtins.int = ...,
+        source_is_mirror: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["as_of", b"as_of"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "lag_ms", b"lag_ms", "partitions", b"partitions", "records", b"records", "unknown_partitions", b"unknown_partitions"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "lag_ms", b"lag_ms", "partitions", b"partitions", "records", b"records", "source_is_mirror", b"source_is_mirror", "unknown_partitions", b"unknown_partitions"]) -> None: ...
 
 global___MirrorLag = MirrorLag
 
@@ -3191,9 +3197,12 @@ class FailoverSummary(google.protobuf.message.Message):
     TIME_FIELD_NUMBER: builtins.int
     MISSING_RECORDS_FIELD_NUMBER: builtins.int
     NEXT_STEPS_FIELD_NUMBER: builtins.int
+    SOURCE_IS_MIRROR_FIELD_NUMBER: builtins.int
     mirror_topic_count: builtins.int
     missing_records: builtins.int
     """Records that they did not have, as far as the engine knew."""
+    source_is_mirror: builtins.bool
+    """Whether a source was itself a mirror topic. What it lacked is not in `missing_records`."""
     @property
     def time(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time of the last failover."""
@@ -3209,9 +3218,10 @@ class FailoverSummary(google.protobuf.message.Message):
         time: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         missing_records: builtins.int = ...,
         next_steps: collections.abc.Iterable[global___NextStep] | None = ...,
+        source_is_mirror: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["mirror_topic_count", b"mirror_topic_count", "missing_records", b"missing_records", "next_steps", b"next_steps", "time", b"time"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["mirror_topic_count", b"mirror_topic_count", "missing_records", b"missing_records", "next_steps", b"next_steps", "source_is_mirror", b"source_is_mirror", "time", b"time"]) -> None: ...
 
 global___FailoverSummary = FailoverSummary
 
