@@ -1,13 +1,11 @@
-"""Bootstrap servers as users paste them: the engine and the provider have the same rule."""
-
-from collections.abc import Callable
+"""Bootstrap servers as users paste them."""
 
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from clusterlink_engine.address import bootstrap_addresses, parse_address
-from clusterlink_provider.resources import addresses as provider
+from clusterlink_engine.address import parse_address
+from clusterlink_proto.link.addresses import bootstrap_addresses
 
 _PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _PIECES = (
@@ -50,21 +48,15 @@ def test_what_cannot_be_meant_is_refused_with_the_correction(text: str, correcti
         bootstrap_addresses([text], "SASL_SSL")
 
 
-def _outcome(rule: Callable[[list[str], str], tuple[str, ...]], texts: list[str], protocol: str) -> object:
-    try:
-        return rule(texts, protocol)
-    except ValueError as error:
-        return str(error)
-
-
 @given(
     texts=st.lists(st.lists(st.sampled_from(_PIECES), max_size=5).map("".join) | st.text(max_size=20), max_size=3),
     protocol=st.sampled_from(("", *_PROTOCOLS)),
 )
 @example(texts=["SASL_SSL://broker:9092"], protocol="SASL_SSL")
-def test_the_provider_decides_as_the_engine_does(texts: list[str], protocol: str) -> None:
-    ours = _outcome(bootstrap_addresses, texts, protocol)
-    assert _outcome(provider.bootstrap_addresses, texts, protocol) == ours
-    if isinstance(ours, tuple):
-        assert all(host and 0 < port < 65536 for host, port in map(parse_address, ours))
-        assert bootstrap_addresses(ours, protocol) == ours
+def test_accepted_addresses_can_be_split_and_are_accepted_again(texts: list[str], protocol: str) -> None:
+    try:
+        found = bootstrap_addresses(texts, protocol)
+    except ValueError:
+        return
+    assert all(host and 0 < port < 65536 for host, port in map(parse_address, found))
+    assert bootstrap_addresses(found, protocol) == found

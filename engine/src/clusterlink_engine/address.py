@@ -1,46 +1,12 @@
-"""Parse and format addresses. Bootstrap servers are accepted in the forms that users have at hand.
+"""Parse and format network addresses. Bootstrap servers are parsed by `clusterlink_proto.link.addresses`."""
 
-The provider has the same rules in `clusterlink_provider/resources/addresses.py`, so that a plan
-rejects the same addresses as the engine.
-"""
-
-import re
 import sys
-from collections.abc import Iterable
 from ipaddress import IPv6Address, ip_address
+
+from clusterlink_proto.link.addresses import quoted
 
 MAX_SOCKET_PATH_BYTES = 107 if sys.platform == "linux" else 103
 """Longest path that the kernel accepts for a Unix socket."""
-
-_PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
-_SCHEME = re.compile(r"([^:/\[\]]*)://(.*)", re.DOTALL)
-_ADDRESS = re.compile(r"(?P<host>[\w.-]{1,253}|\[[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*(%[\w.-]+)?\]):(?P<port>[0-9]{1,5})")
-_HARMLESS = re.compile(r"(\w*://)?([\w.-]*(:-?[0-9]{0,6})?|\[?[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,}\]?(:[0-9]*)?)/?")
-
-
-def bootstrap_addresses(servers: Iterable[str], protocol: str) -> tuple[str, ...]:
-    """Return the addresses, each as `host:port` or `[IPv6 address]:port`.
-
-    Each text may contain several addresses, separated by commas and optional spaces. An address may
-    begin with the security protocol (`SASL_SSL://`) and end with a slash.
-
-    Args:
-        servers: Addresses as the user wrote them.
-        protocol: Security protocol of the cluster. If it is empty, every protocol is accepted.
-
-    Raises:
-        ValueError: An address is invalid or missing. The message contains the correction.
-    """
-    texts = [part.strip() for server in servers for part in server.split(",")]
-    if any("@" in text for text in texts):  # A password can contain commas, so no part is shown.
-        raise ValueError(
-            'An address with "@" is not of the form host:port; remove the user name and password, and set them as '
-            "SASL credentials"
-        )
-    found = tuple(_address(text, protocol) for text in texts if text)
-    if not found:
-        raise ValueError('The list of addresses is empty; add at least one, such as "broker-1:9092"')
-    return found
 
 
 def parse_address(value: str) -> tuple[str, int]:
@@ -71,35 +37,3 @@ def network_of(host: str) -> str:
     if not isinstance(address, IPv6Address):
         return host
     return str(address.ipv4_mapped or IPv6Address(int(address) >> 64 << 64))
-
-
-def quoted(address: str) -> str:
-    """Return an invalid address for an error message, unless it has parts that could be a secret."""
-    return f'"{address}"' if _HARMLESS.fullmatch(address) else "An address (not shown, because it may contain a secret)"
-
-
-def _address(text: str, protocol: str) -> str:
-    scheme = _SCHEME.fullmatch(text)
-    address = (scheme[2] if scheme is not None else text).removesuffix("/")
-    match = _ADDRESS.fullmatch(address)
-    if match is None or not 0 < int(match["port"]) < 65536:
-        raise ValueError(f"{quoted(text)} is not of the form host:port; {_correction(address)}")
-    if scheme is None:
-        return address
-    name = scheme[1].upper()
-    if name not in _PROTOCOLS:
-        raise ValueError(f'{quoted(text)} does not begin with a security protocol; write "{address}"')
-    if protocol and name != protocol:
-        raise ValueError(
-            f'"{text}" does not fit the security protocol {protocol}; set the security protocol to {name}, or '
-            f'write "{address}"'
-        )
-    return address
-
-
-def _correction(address: str) -> str:
-    if address.count(":") > 1 and not address.startswith("["):
-        return 'write an IPv6 address in brackets, such as "[2001:db8::1]:9092"'
-    if re.fullmatch(r"[\w.-]+", address):
-        return f'add the port, such as "{address}:9092"'
-    return 'write it as "broker-1:9092", with a port from 1 to 65535'

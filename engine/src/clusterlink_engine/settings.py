@@ -14,7 +14,7 @@ from typing import Any, Literal, Self
 
 from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 
-from clusterlink_engine.address import bootstrap_addresses, parse_address
+from clusterlink_engine.address import parse_address
 from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.errors import ClusterlinkError
@@ -24,6 +24,7 @@ from clusterlink_engine.security.sasl import LocalSasl
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings_api import Api, ApiTls, Certificate, Http, ListenAddress, Role, Token
 from clusterlink_engine.settings_errors import first_problem
+from clusterlink_proto.link.addresses import bootstrap_addresses
 
 # Other modules import all settings from here.
 __all__ = ["Api", "ApiTls", "Certificate", "Http", "Limits", "Role", "Token"]

@@ -13,7 +13,8 @@ from clusterlink_engine.model.links import AclSync as SyncSettings
 from clusterlink_engine.sync import acls
 from clusterlink_engine.sync.acls import AclSync, plan
 from clusterlink_engine.wire.error_codes import Code
-from clusterlink_provider.resources.filter_names import mistake_in_acl_filter
+from clusterlink_provider.framework.diagnostics import Diagnostics
+from clusterlink_provider.resources.link import sync_rules
 from tests.unit.engine.test_convert import LINK
 
 
@@ -166,7 +167,13 @@ def test_a_filter_that_no_acl_can_match_is_refused(fields: dict[str, str], advic
     with pytest.raises(InvalidArgumentError, match=re.escape(advice)):
         make_acl_filter(dict(fields), "at")
     # The provider says the same, earlier.
-    assert advice in mistake_in_acl_filter(fields)
+    assert advice in _said_by_provider(fields)
+
+
+def _said_by_provider(fields: dict[str, str]) -> str:
+    diagnostics = Diagnostics()
+    sync_rules.validate({"acl_sync": {"filters": [fields]}}, diagnostics)
+    return "".join(item.detail for item in diagnostics)
 
 
 def test_filters_that_can_match_are_accepted() -> None:
@@ -176,7 +183,7 @@ def test_filters_that_can_match_are_accepted() -> None:
         {"resource_type": "CLUSTER", "resource_name": "kafka-cluster"},
     ):
         make_acl_filter(dict(fields), "at")
-        assert mistake_in_acl_filter(dict(fields)) == ""
+        assert _said_by_provider(dict(fields)) == ""
 
 
 @pytest.mark.parametrize(

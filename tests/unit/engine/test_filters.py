@@ -4,7 +4,8 @@ import pytest
 
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.filters import make_filter
-from clusterlink_provider.resources.filter_names import mistake_in
+from clusterlink_provider.framework.diagnostics import Diagnostics
+from clusterlink_provider.resources.link import sync_rules
 
 
 def _said(name: str, pattern_type: str, *, of_topics: bool) -> str:
@@ -15,7 +16,10 @@ def _said(name: str, pattern_type: str, *, of_topics: bool) -> str:
     except InvalidArgumentError as error:
         said = str(error)
     entry = {"name": name, "pattern_type": pattern_type, "filter_type": "INCLUDE"}
-    assert mistake_in(entry, of_topics=of_topics) == said
+    sync, filters = ("auto_create_mirror_topics", "filters") if of_topics else ("consumer_offset_sync", "group_filters")
+    diagnostics = Diagnostics()
+    sync_rules.validate({sync: {filters: [entry]}}, diagnostics)
+    assert "".join(item.detail for item in diagnostics) == said
     return said
 
 

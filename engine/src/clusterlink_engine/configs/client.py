@@ -8,7 +8,7 @@ from difflib import get_close_matches
 from clusterlink_engine.configs import jaas, logins, names, stores
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, NAMES, SERVER_NAME, UNCHECKED
-from clusterlink_engine.security.mechanisms import AWS_MSK_IAM
+from clusterlink_proto.link.security import AWS_MSK_IAM
 
 _PROTOCOL, _MECHANISM = "security.protocol", "sasl.mechanism"
 _HANDLERS = ("sasl.login.callback.handler.class", "sasl.client.callback.handler.class")

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from clusterlink_engine.configs import jaas
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.configs.link_properties import CLIENT_SECRET, PASSWORD, USERNAME
-from clusterlink_engine.security.mechanisms import AWS_MSK_IAM, GSSAPI, OAUTHBEARER
+from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER
 
 KEYTAB_FILE = "sasl.kerberos.keytab"
 

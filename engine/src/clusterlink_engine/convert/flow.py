@@ -6,9 +6,10 @@ from dataclasses import dataclass, field
 from clusterlink_engine.convert import link_settings, patterns
 from clusterlink_engine.convert.draft import REFERENCE, Draft, MirrorTopic, Setting, Settings, below, link_name
 from clusterlink_engine.model import names, topic_settings
-from clusterlink_engine.model.filters import ANY, Filter, named, select
+from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.properties import REPLICATION_FACTOR
 from clusterlink_proto import v1
+from clusterlink_proto.link.filters import ANY
 
 CONVERTERS = ("key.converter", "value.converter", "header.converter")
 SOURCE_CLUSTER = "source.cluster."

@@ -2,15 +2,14 @@
 
 from collections.abc import Mapping
 
-from clusterlink_engine.address import bootstrap_addresses
 from clusterlink_engine.configs import client, jaas, link_properties
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.convert.draft import REFERENCE, ConvertError, Draft, Settings
 from clusterlink_engine.model import topic_settings
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS
-from clusterlink_engine.security.connection import SECURITY_PROTOCOLS
-from clusterlink_engine.security.mechanisms import AWS_MSK_IAM, GSSAPI, OAUTHBEARER, PASSWORD_MECHANISMS
 from clusterlink_proto import v1
+from clusterlink_proto.link.addresses import bootstrap_addresses
+from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER, PASSWORD_MECHANISMS, SECURITY_PROTOCOLS
 
 # Paths of attributes.
 SERVERS = "remote_cluster.bootstrap_servers"

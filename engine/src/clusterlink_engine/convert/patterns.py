@@ -5,8 +5,9 @@ from collections.abc import Iterator
 
 from clusterlink_engine.convert.draft import Setting
 from clusterlink_engine.errors import InvalidArgumentError
-from clusterlink_engine.model.filters import ANY, Filter, make_filter
+from clusterlink_engine.model.filters import Filter, make_filter
 from clusterlink_engine.model.patterns import check_patterns
+from clusterlink_proto.link.filters import ANY
 
 _NAME = re.compile(r"\^?(?P<name>(?:[A-Za-z0-9_-]|\\[._-]|\[\.\])*)(?P<rest>\.\*)?\$?")
 _GROUPING = re.compile(r"\(|\[[^\]]*\||\\[|Q]")

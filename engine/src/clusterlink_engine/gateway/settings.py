@@ -7,12 +7,13 @@ from typing import Any, Self
 
 from pydantic import Field, field_validator, model_validator
 
-from clusterlink_engine.address import bootstrap_addresses, parse_address
+from clusterlink_engine.address import parse_address
 from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.security.connection import TlsFiles
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings import SettingsError
+from clusterlink_proto.link.addresses import bootstrap_addresses
 
 _MIB = 1024 * 1024
 

@@ -1,12 +1,12 @@
 """ACLs of a Kafka cluster, and filters that select them. Names and numbers come from Kafka's protocol (KIP-140)."""
 
-import re
 from collections.abc import Collection
 from enum import IntEnum
 
 from pydantic import BaseModel, ConfigDict
 
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_proto.link.filters import mistake_in_acl_filter
 
 
 class AclResourceType(IntEnum):
@@ -155,43 +155,9 @@ def make_acl_filter(fields: dict[str, str], at: str) -> AclFilter:
             )
         fields[field] = value
     found = AclFilter.model_validate(fields)
-    mistake = _mistake_in(found)
-    if mistake:
+    if mistake := mistake_in_acl_filter(found.resource_type, found.resource_name, found.principal):
         raise InvalidArgumentError(mistake, field=at)
     return found
-
-
-_CLUSTER = "kafka-cluster"  # Name of the only resource of type CLUSTER.
-_NO_TOPIC = re.compile(r"[^a-zA-Z0-9._-]")
-
-
-def _mistake_in(entry: AclFilter) -> str:
-    """Return why the filter cannot match any ACL, or an empty text if it can."""
-    name, principal = entry.resource_name, entry.principal
-    if "*" in name and name != "*":
-        return (
-            f'The ACL filter has resource_name "{name}", but names are compared character by character. Use the '
-            'name as in the ACL, for example "orders." for an ACL with PREFIXED, or leave it empty to match every '
-            "name."
-        )
-    if entry.resource_type == "TOPIC" and name != "*" and _NO_TOPIC.search(name):
-        return (
-            f'The ACL filter has resource_name "{name}", which is not a valid topic name. Leave it empty to match '
-            "every name."
-        )
-    if entry.resource_type == "CLUSTER" and name not in ("", _CLUSTER):
-        return (
-            f'The ACL filter has resource_name "{name}", but a resource of type CLUSTER is always named '
-            f'"{_CLUSTER}". Use that name.'
-        )
-    if principal and ":" not in principal:
-        return f'The ACL filter has principal "{principal}", which has no type. Write it as "User:{principal}".'
-    if "*" in principal and not principal.endswith(":*"):
-        return (
-            f'The ACL filter has principal "{principal}", but names are compared character by character. Add one '
-            "filter for each principal, or leave it empty to match all."
-        )
-    return ""
 
 
 def check_acl_filters(filters: Collection[AclFilter], at: str) -> None:

@@ -1,6 +1,5 @@
 """Filters for names: LITERAL, PREFIXED or REGEX, and INCLUDE or EXCLUDE. EXCLUDE takes precedence."""
 
-import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Literal, NamedTuple
 
@@ -8,11 +7,7 @@ from pydantic import BaseModel, ConfigDict
 
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.patterns import matcher
-
-PATTERN_TYPES = ("LITERAL", "PREFIXED", "REGEX")
-FILTER_TYPES = ("INCLUDE", "EXCLUDE")
-
-ANY = "*"
+from clusterlink_proto.link.filters import ANY, FILTER_TYPES, PATTERN_TYPES, mistake_in
 
 
 class Filter(BaseModel):
@@ -89,61 +84,9 @@ def make_filter(name: str, pattern_type: str, filter_type: str, field: str, *, o
     made = Filter.model_validate(
         {"name": name, "pattern_type": pattern_type or "LITERAL", "filter_type": filter_type or "INCLUDE"}
     )
-    mistake = _mistake_in(made, of_topics=of_topics)
-    if mistake:
+    if mistake := mistake_in(name, made.pattern_type, of_topics=of_topics):
         raise InvalidArgumentError(mistake, field=field)
     return made
-
-
-# Parts of globs and regular expressions that do not occur in real names. Group names can contain
-# nearly every character, so `$` or brackets alone prove nothing ("$Default", "billing [eu]").
-_PATTERN = re.compile(r"\*|^\^|.\$$|\.\+|\||\\|\[[^\]]*-[^\]]*\]")
-_SPECIAL = re.compile(r"[*^$+?|()\[\]\\]")
-_NO_TOPIC = re.compile(r"[^a-zA-Z0-9._-]")
-_BRACKETS = re.compile(r"\{[^}]*\}|\[[^\]]*\]")
-
-
-def _mistake_in(entry: Filter, *, of_topics: bool) -> str:
-    """Return why a filter cannot match what its author intended, or an empty text if it can."""
-    name = entry.name
-    if entry.pattern_type == "REGEX":
-        return _mistake_in_pattern(name, of_topics=of_topics)
-    if name == ANY:
-        if entry.pattern_type == "LITERAL":
-            return ""
-        return (
-            'The filter "*" with PREFIXED matches only names that begin with an asterisk. Use LITERAL to match '
-            "every name."
-        )
-    if _PATTERN.search(name):
-        beginning = _SPECIAL.split(name.removeprefix("^"), maxsplit=1)[0]
-        advice = (
-            f'"{beginning}" with PREFIXED'
-            if beginning.strip(".")
-            else 'the beginning of the names with PREFIXED, or "*"'
-        )
-        return (
-            f'The filter "{name}" looks like a pattern, but {entry.pattern_type} compares character by character, '
-            f"so it matches nothing. Use {advice}. For a regular expression, use REGEX."
-        )
-    if name != name.strip():
-        return f'The name "{name}" of a filter begins or ends with a space. Remove it.'
-    if of_topics and _NO_TOPIC.search(name):
-        return (
-            f'The filter "{name}" cannot match a topic, because topic names consist of letters, digits, ".", "_" '
-            'and "-". Correct the name.'
-        )
-    return ""
-
-
-def _mistake_in_pattern(pattern: str, *, of_topics: bool) -> str:
-    """Return why a pattern cannot match a topic. Lists of MirrorMaker 2 are valid patterns, but match nothing."""
-    if of_topics and {",", " "}.intersection(_BRACKETS.sub("", pattern)):
-        return (
-            f'The filter "{pattern}" has a comma or a space, which no topic name has. Use one filter for each pattern, '
-            'or join them with "|".'
-        )
-    return ""
 
 
 def check_filters(filters: Collection[Filter], field: str) -> None:

@@ -7,7 +7,6 @@ from datetime import datetime
 from functools import partial
 from typing import NamedTuple
 
-from clusterlink_engine.address import bootstrap_addresses
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model import names, properties, topic_settings
 from clusterlink_engine.model.acls import check_acl_filters
@@ -26,7 +25,9 @@ from clusterlink_engine.model.links import (
 )
 from clusterlink_engine.model.patterns import check_patterns
 from clusterlink_engine.security import pem
-from clusterlink_engine.security.connection import SECURITY_PROTOCOLS
+from clusterlink_proto.link.addresses import bootstrap_addresses
+from clusterlink_proto.link.filters import inclusion_of_internal_topics
+from clusterlink_proto.link.security import SECURITY_PROTOCOLS
 
 # Topics of Kafka itself. Their records are meaningful only in their own cluster.
 _INTERNAL_TOPICS = frozenset({names.OFFSETS_TOPIC, "__transaction_state", "__share_group_state", "__cluster_metadata"})
@@ -190,12 +191,8 @@ def _check_auto_create(auto: AutoCreateMirrorTopics) -> None:
     at = "link.auto_create_mirror_topics.filters"
     check_patterns(patterns_of(auto.filters), at)
     for entry in auto.filters:
-        if entry.filter_type == "INCLUDE" and entry.pattern_type != "REGEX" and names.is_internal(entry.name):
-            raise InvalidArgumentError(
-                f'The filter includes "{entry.name}", but topics whose names begin with "_" are internal to '
-                "their cluster and are not mirrored automatically. Remove the filter.",
-                field=at,
-            )
+        if objection := inclusion_of_internal_topics(entry.name, entry.pattern_type, entry.filter_type):
+            raise InvalidArgumentError(objection, field=at)
     if auto.enable:
         check_filters(auto.filters, at)
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from time import time
 
-from clusterlink_engine.address import bootstrap_addresses, format_address, parse_address
+from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.admin.acls import describe_acls
 from clusterlink_engine.admin.brokers import broker_settings, controller_time
 from clusterlink_engine.admin.markers import may_write_markers, offers_markers
@@ -33,6 +33,7 @@ from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, name_of
 from clusterlink_engine.wire.metadata import Metadata
+from clusterlink_proto.link.addresses import bootstrap_addresses
 
 # A larger difference is reported, because timestamps, retention and `mirror_start_offset` have
 # unexpected effects then.

@@ -9,7 +9,7 @@ from clusterlink_engine.errors import Side
 from clusterlink_engine.preflight.permissions import Permission, Scope
 from clusterlink_engine.printable import printable
 from clusterlink_engine.security.connection import Security
-from clusterlink_engine.security.mechanisms import GSSAPI, PASSWORD_MECHANISMS
+from clusterlink_proto.link.security import GSSAPI, PASSWORD_MECHANISMS
 
 # Maximum number of names in a command.
 _GRANTED = 50

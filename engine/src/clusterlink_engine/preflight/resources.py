@@ -7,12 +7,13 @@ from dataclasses import dataclass, field
 from clusterlink_engine.admin.consumer_groups import list_groups
 from clusterlink_engine.admin.group_offsets import fetch_offsets
 from clusterlink_engine.errors import KafkaError, Side
-from clusterlink_engine.model.filters import ANY, Filter, named, select
+from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.names import is_internal, is_topic_name
 from clusterlink_engine.preflight.permissions import Scope
 from clusterlink_engine.preflight.report import ENGINE_PREFIX
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_proto.link.filters import ANY
 
 # Maximum number of topics, and of groups, to check.
 MAX_RESOURCES = 500

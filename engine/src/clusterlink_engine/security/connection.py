@@ -10,8 +10,6 @@ from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.security.section import Section
 
-SECURITY_PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
-
 # Parts of a TLS identity, by the beginning of the names of their fields.
 _PARTS = {"ca": pem.CERTIFICATE, "certificate": pem.CERTIFICATE, "key": pem.PRIVATE_KEY}
 

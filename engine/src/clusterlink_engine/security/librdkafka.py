@@ -4,13 +4,14 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from clusterlink_engine.address import bootstrap_addresses, format_address, parse_address
+from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.security import pem, tokens, trust
 from clusterlink_engine.security.connection import Security
-from clusterlink_engine.security.mechanisms import GSSAPI
 from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.relay.server import relay_of
 from clusterlink_engine.security.sasl import Sasl
+from clusterlink_proto.link.addresses import bootstrap_addresses
+from clusterlink_proto.link.security import GSSAPI
 
 Settings = dict[str, Any]
 

@@ -5,8 +5,9 @@ from typing import Self
 
 from pydantic import Field, field_validator, model_validator
 
-from clusterlink_engine.address import bootstrap_addresses, parse_address
+from clusterlink_engine.address import parse_address
 from clusterlink_engine.security.section import Section
+from clusterlink_proto.link.addresses import bootstrap_addresses
 
 _URL = re.compile(r"(?P<scheme>socks5h?|http)://(?P<address>[^\s/,@]+)/?")
 # SOCKS5 has one byte for the length (RFC 1929), and proxies do not agree on a character set.

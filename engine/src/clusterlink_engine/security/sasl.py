@@ -18,14 +18,8 @@ from pydantic import (
 )
 
 from clusterlink_engine.security import pem
-from clusterlink_engine.security.mechanisms import (
-    AWS_MSK_IAM,
-    GSSAPI,
-    OAUTHBEARER,
-    PASSWORD_MECHANISMS,
-    SASL_MECHANISMS,
-)
 from clusterlink_engine.security.section import Section
+from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER, PASSWORD_MECHANISMS, SASL_MECHANISMS
 
 # Characters that may be sent to a token endpoint. Control characters are not allowed, so a secret
 # is a single line.

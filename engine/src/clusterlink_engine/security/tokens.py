@@ -21,10 +21,10 @@ from weakref import WeakValueDictionary
 
 from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.security import msk_iam, oauth_client
-from clusterlink_engine.security.mechanisms import AWS_MSK_IAM
 from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import LocalSasl, OAuth, OAuthFiles, Sasl, secret_in
+from clusterlink_proto.link.security import AWS_MSK_IAM
 
 log = logging.getLogger(__name__)
 

@@ -23,13 +23,13 @@ from clusterlink_engine.address import parse_address
 from clusterlink_engine.errors import AuthenticationFailedError, KafkaError, Side, TokenMissingError
 from clusterlink_engine.printable import without_secrets
 from clusterlink_engine.security import kerberos, tokens
-from clusterlink_engine.security.mechanisms import GSSAPI, OAUTHBEARER
 from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.oauthbearer import OAuthBearer
+from clusterlink_proto.link.security import GSSAPI, OAUTHBEARER
 
 log = logging.getLogger(__name__)
 

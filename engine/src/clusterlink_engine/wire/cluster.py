@@ -15,7 +15,7 @@ from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersions
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 
 from clusterlink_engine import __version__
-from clusterlink_engine.address import bootstrap_addresses, format_address, parse_address
+from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.aio import Turns
 from clusterlink_engine.errors import (
     ClusterTimeoutError,
@@ -42,6 +42,7 @@ from clusterlink_engine.wire.metadata import Metadata, TopicInfo, metadata_of, n
 from clusterlink_engine.wire.protocol.primitives import compact_string
 from clusterlink_engine.wire.racing import first_of
 from clusterlink_engine.wire.tls import Contexts
+from clusterlink_proto.link.addresses import bootstrap_addresses
 
 # From this version on, ApiVersions contains the intended broker (KIP-1242, Kafka 4.4). Any other
 # broker responds with this error code.

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from clusterlink_proto.channel import CredentialsError, Tls
+from clusterlink_proto.link.addresses import quoted
 from clusterlink_provider import __version__
 from clusterlink_provider.engine_client import EngineClient
 from clusterlink_provider.framework import cty
@@ -22,7 +23,6 @@ from clusterlink_provider.resources.actions.reverse import ReverseAction
 from clusterlink_provider.resources.actions.truncate_and_restore import TruncateAndRestoreAction
 from clusterlink_provider.resources.actions.unblock_producers import UnblockProducersAction
 from clusterlink_provider.resources.actions.verify import VerifyAction
-from clusterlink_provider.resources.addresses import quoted
 from clusterlink_provider.resources.data_sources.consumer_groups import ConsumerGroupsDataSource
 from clusterlink_provider.resources.data_sources.engine import EngineDataSource
 from clusterlink_provider.resources.data_sources.link import LinkDataSource, LinksDataSource

@@ -4,11 +4,11 @@ import re
 from collections.abc import Sequence
 from datetime import datetime
 
+from clusterlink_proto.link.addresses import bootstrap_addresses
 from clusterlink_provider.framework.cty import Unknown, Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Key, Path
 from clusterlink_provider.framework.schema import Validator
-from clusterlink_provider.resources.addresses import bootstrap_addresses
 
 _LEGAL = re.compile(r"^[a-zA-Z0-9._-]+$")
 # Python's parser accepts more than RFC 3339, such as weeks and times without minutes.

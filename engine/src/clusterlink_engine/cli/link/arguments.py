@@ -13,8 +13,8 @@ from clusterlink_engine.configs import jaas, link_properties, text
 from clusterlink_engine.configs.link_properties import CAS, CLIENT_SECRET, KEY, KEYTAB, PASSWORD, USERNAME
 from clusterlink_engine.configs.properties import Properties
 from clusterlink_engine.security import pem
-from clusterlink_engine.security.mechanisms import AWS_MSK_IAM, GSSAPI, OAUTHBEARER
 from clusterlink_proto import v1
+from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER
 
 PASSWORD_VARIABLE = "CLUSTERLINK_REMOTE_PASSWORD"  # noqa: S105 - the name of the variable
 

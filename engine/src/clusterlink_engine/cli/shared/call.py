@@ -8,7 +8,6 @@ from typing import Any
 import grpc
 
 from clusterlink_engine import __version__
-from clusterlink_engine.address import quoted
 from clusterlink_engine.cli.shared import confluent
 from clusterlink_engine.cli.shared.common import UsageError
 from clusterlink_engine.cli.shared.output import print_error
@@ -22,6 +21,7 @@ from clusterlink_engine.cli.shared.parser import (
 from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_proto.channel import CredentialsError, Tls, open_channel, why_refused, why_unreachable
+from clusterlink_proto.link.addresses import quoted
 from clusterlink_proto.rpc import DETAILS_KEY
 
 EXIT_FAILURE = 1

@@ -13,9 +13,9 @@ from clusterlink_engine.printable import printable
 from clusterlink_engine.retries import Backoff
 from clusterlink_engine.security import pem, tunnels
 from clusterlink_engine.security.connection import Security, Tls
-from clusterlink_engine.security.mechanisms import GSSAPI
 from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.relay.session import ClientGoneError, Session
+from clusterlink_proto.link.security import GSSAPI
 
 log = logging.getLogger(__name__)
 

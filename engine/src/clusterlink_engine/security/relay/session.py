@@ -13,11 +13,11 @@ from kafka.protocol.sasl import (
 
 from clusterlink_engine.printable import printable
 from clusterlink_engine.security import kerberos
-from clusterlink_engine.security.mechanisms import GSSAPI
 from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.relay import messages
 from clusterlink_engine.security.relay.messages import API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE, Header
 from clusterlink_engine.security.sasl import Sasl
+from clusterlink_proto.link.security import GSSAPI
 
 _LOGIN_SECONDS = 10.0
 # Longer than librdkafka waits for a response.

@@ -1,13 +1,15 @@
 """Rules between the mode, the prefix and the syncs of a link. Parts of a configuration may be unknown."""
 
 from collections.abc import Iterator
-from functools import partial
 
+from clusterlink_proto.link.filters import inclusion_of_internal_topics, mistake_in, mistake_in_acl_filter
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.planning import Object, is_known
-from clusterlink_provider.resources.filter_names import mistake_in, mistake_in_acl_filter
 
+_GROUPS = ("consumer_offset_sync", "group_filters")
+_TOPICS = ("auto_create_mirror_topics", "filters")
+_ACLS = ("acl_sync", "filters")
 _EXAMPLE = '{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }'
 
 
@@ -15,7 +17,7 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
     """Report prefixes that are not allowed, missing filters, and filters that cannot match."""
     _validate_prefixes(config, diagnostics)
     _validate_names(config, diagnostics)
-    for name, filters in (("consumer_offset_sync", "group_filters"), ("auto_create_mirror_topics", "filters")):
+    for name, filters in (_GROUPS, _TOPICS):
         sync = config.get(name)
         if isinstance(sync, dict) and sync.get("enable") is True and _includes_nothing(sync.get(filters)):
             diagnostics.error(
@@ -26,9 +28,7 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
     acls = config.get("acl_sync")
     if isinstance(acls, dict) and acls.get("enable") is True:
         if acls.get("filters") is None:
-            diagnostics.error(
-                "Missing filter", "acl_sync is enabled, but has no filters. Add at least one.", ("acl_sync", "filters")
-            )
+            diagnostics.error("Missing filter", "acl_sync is enabled, but has no filters. Add at least one.", _ACLS)
         if isinstance(config.get("topic_prefix"), str):
             diagnostics.error(
                 "ACL sync with a topic prefix",
@@ -36,31 +36,24 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
                 "in the ACLs. Remove acl_sync or topic_prefix.",
                 ("acl_sync", "enable"),
             )
-    topics = config.get("auto_create_mirror_topics")
-    if isinstance(topics, dict):
-        for entry in _entries(topics.get("filters")):
-            name, is_plain = entry["name"], entry["pattern_type"] in ("LITERAL", "PREFIXED")
-            if entry["filter_type"] == "INCLUDE" and is_plain and isinstance(name, str) and name.startswith("_"):
-                diagnostics.error(
-                    "Filter includes internal topics",
-                    f'The filter includes "{name}", but topics whose names begin with "_" are internal to their cluster and '
-                    "are not mirrored automatically. Remove the filter.",
-                    ("auto_create_mirror_topics", "filters"),
-                )
 
 
 def _validate_names(config: Object, diagnostics: Diagnostics) -> None:
-    """Report filters that cannot match anything."""
-    for path, find in (
-        (("consumer_offset_sync", "group_filters"), partial(mistake_in, of_topics=False)),
-        (("auto_create_mirror_topics", "filters"), partial(mistake_in, of_topics=True)),
-        (("acl_sync", "filters"), mistake_in_acl_filter),
-    ):
-        sync = config.get(path[0])
-        for entry in _entries(sync.get(path[1]) if isinstance(sync, dict) else None):
-            mistake = find(entry)
-            if mistake:
+    """Report filters that cannot match anything, or that include internal topics."""
+    for path in (_GROUPS, _TOPICS):
+        for entry in _entries(config, *path):
+            name, pattern_type = entry.get("name"), entry.get("pattern_type")
+            if name is None or pattern_type is None:
+                continue
+            if mistake := mistake_in(name, pattern_type, of_topics=path == _TOPICS):
                 diagnostics.error("Filter matches nothing", mistake, path)
+            objection = inclusion_of_internal_topics(name, pattern_type, entry.get("filter_type", ""))
+            if objection and path == _TOPICS:
+                diagnostics.error("Filter includes internal topics", objection, path)
+    for entry in _entries(config, *_ACLS):
+        parts = (entry.get(part, "") for part in ("resource_type", "resource_name", "principal"))
+        if mistake := mistake_in_acl_filter(*parts):
+            diagnostics.error("Filter matches nothing", mistake, _ACLS)
 
 
 def _validate_prefixes(config: Object, diagnostics: Diagnostics) -> None:
@@ -98,6 +91,9 @@ def _includes_nothing(filters: Value) -> bool:
     return all(entry["filter_type"] == "EXCLUDE" for entry in filters)
 
 
-def _entries(filters: Value) -> Iterator[Object]:
-    if filters is not None and is_known(filters):
-        yield from (entry for entry in filters if isinstance(entry, dict))
+def _entries(config: Object, sync: str, name: str) -> Iterator[dict[str, str]]:
+    """Yield the known parts of each filter of a sync."""
+    filters: Value = config[sync].get(name) if isinstance(config.get(sync), dict) else None
+    for entry in filters if is_known(filters) else ():
+        if isinstance(entry, dict):
+            yield {part: text for part, text in entry.items() if isinstance(text, str)}

@@ -2,13 +2,13 @@
 
 from typing import Final
 
+from clusterlink_proto.link.addresses import bootstrap_addresses
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.schema import Attribute, Schema
 from clusterlink_provider.resources import validators
-from clusterlink_provider.resources.addresses import bootstrap_addresses
 from clusterlink_provider.resources.durations import timeouts_attribute
 from clusterlink_provider.resources.route import switchover
 

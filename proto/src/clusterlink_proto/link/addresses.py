@@ -1,12 +1,10 @@
-"""Parsing of bootstrap server addresses, in the forms that users copy from other tools.
-
-The engine has the same rules (`clusterlink_engine/address.py`), and a test compares the two.
-"""
+"""Parsing of bootstrap server addresses, in the forms that users copy from other tools."""
 
 import re
 from collections.abc import Iterable
 
-_PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+from clusterlink_proto.link.security import SECURITY_PROTOCOLS
+
 _SCHEME = re.compile(r"([^:/\[\]]*)://(.*)", re.DOTALL)
 _ADDRESS = re.compile(r"(?P<host>[\w.-]{1,253}|\[[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*(%[\w.-]+)?\]):(?P<port>[0-9]{1,5})")
 _HARMLESS = re.compile(r"(\w*://)?([\w.-]*(:-?[0-9]{0,6})?|\[?[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,}\]?(:[0-9]*)?)/?")
@@ -52,7 +50,7 @@ def _address(text: str, protocol: str) -> str:
     if scheme is None:
         return address
     name = scheme[1].upper()
-    if name not in _PROTOCOLS:
+    if name not in SECURITY_PROTOCOLS:
         raise ValueError(f'{quoted(text)} does not begin with a security protocol; write "{address}"')
     if protocol and name != protocol:
         raise ValueError(
