@@ -15,6 +15,7 @@ from unittest.mock import Mock
 import yaml
 
 from clusterlink_engine.aio import CallerTurns
+from clusterlink_engine.checks.permissions import RIGHTS
 from clusterlink_engine.cli import main
 from clusterlink_engine.cli.shared.examples import EXAMPLES
 from clusterlink_engine.cli.shared.parser import GLOBAL, Parser
@@ -24,7 +25,6 @@ from clusterlink_engine.observability import metrics
 from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.problems import problem_metric
 from clusterlink_engine.observability.routes import route_metrics
-from clusterlink_engine.preflight.permissions import RIGHTS
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore

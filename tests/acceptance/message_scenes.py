@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import grpc
 
-from clusterlink_engine.preflight.permissions import WITHOUT_MARKERS, Feature
+from clusterlink_engine.checks.permissions import WITHOUT_MARKERS, Feature
 from clusterlink_proto import v1
 from tests.acceptance.printed import Scene
 from tests.support.certificates import Authority

@@ -53,7 +53,6 @@ from clusterlink_engine.observability.former_sources import former_source_metric
 from clusterlink_engine.observability.metrics import describe
 from clusterlink_engine.observability.problems import problem_metric
 from clusterlink_engine.observability.routes import route_metrics
-from clusterlink_engine.preflight.patience import StartPatience
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
 from clusterlink_engine.replication.lease import Lease
@@ -67,6 +66,7 @@ from clusterlink_engine.runtime.link import LinkRuntime, Local, is_mirrored
 from clusterlink_engine.runtime.roles import Listeners
 from clusterlink_engine.security import msk_iam
 from clusterlink_engine.settings import Settings
+from clusterlink_engine.start_retries import StartRetries
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
 from clusterlink_engine.state.records import CLAIM_KEY, Claim
 from clusterlink_engine.state.store import StateStore
@@ -165,7 +165,7 @@ class Process:
         admin = TopicAdmin(self._cluster)
         self._topics = Topics(self._cluster, admin, settings.state.topic)
         self._provisioner = StateTopicProvisioner(self._topics, admin, settings.state)
-        self._patience = StartPatience(settings)
+        self._retries = StartRetries(settings)
         self._journal = Journal()
         self._turns = CallerTurns(current_caller)
         self._event_topic = EventTopic(self._topics, admin, settings, self._turns)
@@ -201,7 +201,7 @@ class Process:
             session_seconds=replication.session_ms / 1000,
             lease=lease,
             has_work=lambda: self._local_worker.has_grants,
-            on_denied=self._patience.tell,
+            on_denied=self._retries.tell,
         )
         self._following = Following(self._local_worker, self._transport.open, self._about, lambda: self._leaving)
         self._journal.write_to(self._following.report_events)
@@ -222,10 +222,10 @@ class Process:
         if self._supervised is None and self._settings.http.listen:
             # Health checks need a response while the engine waits for the local cluster.
             self._tasks.start("listen for http", listen_when_free(self._web.start))
-        (await self._patience.repeat(self._cluster.capabilities)).require(Use.DESTINATION)
-        await self._patience.repeat(self._provisioner.ensure)
+        (await self._retries.repeat(self._cluster.capabilities)).require(Use.DESTINATION)
+        await self._retries.repeat(self._provisioner.ensure)
         await self._server.start()
-        records = await self._patience.repeat(lambda: self._state_topic.read(_STATE_SECONDS))
+        records = await self._retries.repeat(lambda: self._state_topic.read(_STATE_SECONDS))
         await _remove_dead_members(records, self._membership)
         self._members.start("membership in the group of engine processes", self._membership.run())
         takeover_watch = TakeoverWatch(self._cluster, self._settings.state.topic, self._membership.lease)
@@ -241,7 +241,7 @@ class Process:
         else:
             self._tasks.start("listen", listen_when_free(self._listen))
         if self._membership.leads:
-            await self._patience.repeat(self._lead)
+            await self._retries.repeat(self._lead)
         else:
             self._tasks.start("taking the lead", self._follow(group_view))
         code = "compiled" if self._local.splitter is cut_compiled else "Python"
@@ -323,7 +323,7 @@ class Process:
             member_id=self._membership.member_id,
         )
         # Get the topic id before reading the topic. Otherwise it would go unnoticed if the topic is re-created in between.
-        topic_id = await self._patience.repeat(self._provisioner.ensure)
+        topic_id = await self._retries.repeat(self._provisioner.ensure)
         records = await self._state_topic.open(claim, _STATE_SECONDS)
         state = StateStore(self._state_topic, self._provisioner, records, topic_id, self._end)
         # An engine of an earlier version owned all partitions, and may have left pending writes on some of them.

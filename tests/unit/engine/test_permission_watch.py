@@ -7,38 +7,41 @@ from typing import Any
 
 import pytest
 
+from clusterlink_engine.checks import permission_watch
+from clusterlink_engine.checks.finding import Finding, Requirement, Severity
+from clusterlink_engine.checks.link_check import Results, results
+from clusterlink_engine.checks.permission_watch import PermissionWatch
+from clusterlink_engine.checks.permissions import AUTHENTICATION
 from clusterlink_engine.errors import NotFoundError, Side
-from clusterlink_engine.lifecycle import permission_watch
-from clusterlink_engine.lifecycle.permission_watch import PermissionWatch
 from clusterlink_engine.model.links import Link, RemoteCluster
-from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Status
 from tests.support.waiting import wait_until_async
 
 LINK = Link(name="a", link_id="1", producer_id=1, remote=RemoteCluster(bootstrap_servers=("b:1",)))
 
 
-def _row(name: str, status: Status) -> Check:
-    return Check(name, Side.REMOTE, "mirroring", status, command="kafka-acls.sh" if status is Status.MISSING else "")
+def _row(name: str, severity: Severity) -> Finding:
+    command = "kafka-acls.sh" if severity is Severity.ERROR else ""
+    return Requirement(name, Side.REMOTE, "mirroring").found("PERMISSION", severity, command=command)
 
 
-def _watch(check: Callable[[], Sequence[Check]]) -> tuple[PermissionWatch, dict[str, Link]]:
-    async def response(*_: object) -> Sequence[Check]:
-        return check()
+def _watch(check: Callable[[], Sequence[Finding]]) -> tuple[PermissionWatch, dict[str, Link]]:
+    async def response(*_: object) -> Results:
+        return results(check())
 
     stored = {"a": LINK}
-    links: Any = SimpleNamespace(get=stored.__getitem__, check=response)
-    view: Any = SimpleNamespace(links=stored)
-    return PermissionWatch(links, view), stored
+    link_check: Any = SimpleNamespace(check=response)
+    view: Any = SimpleNamespace(links=stored, link=stored.__getitem__)
+    return PermissionWatch(link_check, view), stored
 
 
 def test_a_check_without_a_result_does_not_change_what_is_known() -> None:
-    results = [
-        [_row("READ", Status.MISSING), _row("ALTER", Status.PRESENT)],
-        [_row("READ", Status.UNKNOWN), _row("ALTER", Status.MISSING)],
-        [_row("READ", Status.PRESENT), _row("ALTER", Status.UNKNOWN)],
-        [_row("READ", Status.PRESENT), _row("ALTER", Status.PRESENT)],
+    found = [
+        [_row("READ", Severity.ERROR), _row("ALTER", Severity.OK)],
+        [_row("READ", Severity.UNKNOWN), _row("ALTER", Severity.ERROR)],
+        [_row("READ", Severity.OK), _row("ALTER", Severity.UNKNOWN)],
+        [_row("READ", Severity.OK), _row("ALTER", Severity.OK)],
     ]
-    watch, _ = _watch(lambda: results.pop(0))
+    watch, _ = _watch(lambda: found.pop(0))
 
     async def missing() -> list[str]:
         await watch.check("a", (), 1.0)
@@ -51,7 +54,7 @@ def test_a_check_without_a_result_does_not_change_what_is_known() -> None:
 
 
 def test_a_refused_login_is_remembered_but_other_connection_problems_are_not() -> None:
-    rows = [Check(name, Side.REMOTE, "mirroring", Status.MISSING) for name in ("bootstrap servers", AUTHENTICATION)]
+    rows = [_row(name, Severity.ERROR)._replace(command="") for name in ("bootstrap servers", AUTHENTICATION)]
     watch, _ = _watch(lambda: rows)
     asyncio.run(watch.check("a", (), 1.0))
     assert [row.name for row in watch.missing("a")] == [AUTHENTICATION]
@@ -60,21 +63,21 @@ def test_a_refused_login_is_remembered_but_other_connection_problems_are_not() -
 def test_a_permission_that_is_never_granted_is_checked_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each check reads all consumer groups of the source."""
     monkeypatch.setattr(permission_watch, "_now", lambda: 0.0)
-    results = [*[[_row("READ", Status.MISSING)]] * 6, [_row("ALTER", Status.MISSING)], [_row("ALTER", Status.PRESENT)]]
-    watch, _ = _watch(lambda: results.pop(0))
+    found = [*[[_row("READ", Severity.ERROR)]] * 6, [_row("ALTER", Severity.ERROR)], [_row("ALTER", Severity.OK)]]
+    watch, _ = _watch(lambda: found.pop(0))
 
     async def run() -> list[float]:
-        found = []
-        while results:
+        times = []
+        while found:
             await watch.check("a", (), 1.0)
-            found.append(watch._results["a"].next_at)
-        return found
+            times.append(watch._results["a"].next_at)
+        return times
 
     assert asyncio.run(run()) == [60, 120, 240, 480, 600, 600, 60, 600]
 
 
 def test_topics_that_are_not_mirrored_yet_are_no_problem() -> None:
-    watch, _ = _watch(lambda: [_row("READ", Status.MISSING)])
+    watch, _ = _watch(lambda: [_row("READ", Severity.ERROR)])
     asyncio.run(watch.check("a", ["new"], 1.0))
     assert not watch.missing("a")
 
@@ -83,9 +86,9 @@ def test_topics_that_are_not_mirrored_yet_are_no_problem() -> None:
 def test_regular_checks_go_on_after_an_error(monkeypatch: pytest.MonkeyPatch, error: Exception) -> None:
     for name in ("_FIRST_SECONDS", "_INTERVAL_SECONDS", "_MISSING_SECONDS", "_LOOK_SECONDS"):
         monkeypatch.setattr(permission_watch, name, 0.0)
-    responses: list[Exception | list[Check]] = [error, [_row("READ", Status.MISSING)]]
+    responses: list[Exception | list[Finding]] = [error, [_row("READ", Severity.ERROR)]]
 
-    def check() -> Sequence[Check]:
+    def check() -> Sequence[Finding]:
         response = responses.pop(0) if len(responses) > 1 else responses[0]
         if isinstance(response, Exception):
             raise response

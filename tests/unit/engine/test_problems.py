@@ -9,6 +9,8 @@ import pytest
 
 from clusterlink_engine.api.actions import allowed
 from clusterlink_engine.api.problems import find, worst_first
+from clusterlink_engine.checks.finding import Requirement, Severity
+from clusterlink_engine.checks.permissions import AUTHENTICATION
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import AuthenticationFailedError, ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
@@ -17,7 +19,6 @@ from clusterlink_engine.model.links import Direction, Link, RemoteCluster
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.shards import Worker
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
-from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Status
 from clusterlink_engine.retries import RETRYING, Stall
 from clusterlink_engine.sync.task import TaskError
 from clusterlink_proto import v1
@@ -89,7 +90,7 @@ def without_source(problem: v1.Problem) -> bool:
 
 def seen(*links: LinkNow) -> list[v1.Problem]:
     """Return the problems of links."""
-    found = filter(None, find([], [], Snapshot(NOW_MS, links), lambda _: (), described))
+    found = filter(None, find([], [], Snapshot(NOW_MS, links), lambda _: {}, described))
     return [finding.describe() for finding in worst_first(found)]
 
 
@@ -260,7 +261,7 @@ def test_a_promote_that_waits_for_a_dead_source_needs_a_decision() -> None:
 
 def test_problems_of_the_engine_itself() -> None:
     lost = LostProcess(Worker(slot=1, host="engine-2", pid=7, process=""), NOW)
-    findings = find(["Changes cannot be stored."], [lost], Snapshot(NOW_MS, []), lambda _: (), described)
+    findings = find(["Changes cannot be stored."], [lost], Snapshot(NOW_MS, []), lambda _: {}, described)
     found = [each.describe() for each in filter(None, findings)]
     assert [(problem.kind, problem.state) for problem in found] == [("engine", "WARNING"), ("engine", "PROCESS_GONE")]
     assert found[0].reason == "Changes cannot be stored."
@@ -268,7 +269,8 @@ def test_problems_of_the_engine_itself() -> None:
 
 
 def test_missing_permissions_are_one_problem_of_their_link() -> None:
-    rows = [Check(f"READ on {name}", Side.REMOTE, "mirroring", Status.MISSING) for name in "abcd"]
+    needs = [Requirement(f"READ on {name}", Side.REMOTE, "mirroring") for name in "abcd"]
+    rows = {row: row.found("PERMISSION", Severity.ERROR) for row in needs}
     findings = find([], [], Snapshot(NOW_MS, [link(topic("t"))]), {"a": rows}.__getitem__, described)
     (found,) = [each.describe() for each in filter(None, findings)]
     assert (found.severity, found.state, found.command) == (
@@ -282,10 +284,11 @@ def test_missing_permissions_are_one_problem_of_their_link() -> None:
 
 
 def test_an_expired_password_is_a_problem_although_copying_continues() -> None:
-    row = Check(AUTHENTICATION, Side.REMOTE, "mirroring", Status.MISSING, "The user is rejected.")
+    row = Requirement(AUTHENTICATION, Side.REMOTE, "mirroring")
+    rows = {row: row.found("AUTHENTICATION", Severity.ERROR, "The user is rejected.")}
 
     def found(now: LinkNow) -> list[str]:
-        findings = find([], [], Snapshot(NOW_MS, [now]), lambda _: [row], described)
+        findings = find([], [], Snapshot(NOW_MS, [now]), lambda _: rows, described)
         return [f"{each.describe().state} {each.describe().reason}" for each in filter(None, findings)]
 
     expected = "LOGIN_REFUSED New connections are refused, and the existing ones will not last: The user is rejected."

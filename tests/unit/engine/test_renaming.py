@@ -3,6 +3,8 @@
 import pytest
 
 from clusterlink_engine.api.actions import Action, allowed
+from clusterlink_engine.checks.facts.link.resources import subjects_of
+from clusterlink_engine.checks.permissions import Scope
 from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, Side
 from clusterlink_engine.lifecycle.readiness.facts import Facts, Known, Limits, Topic
 from clusterlink_engine.lifecycle.readiness.rules import findings
@@ -14,8 +16,6 @@ from clusterlink_engine.model.renaming import check_acl_sync, check_new_mirror
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.model.transitions import Command
-from clusterlink_engine.preflight.permissions import Scope
-from clusterlink_engine.preflight.resources import subjects_of
 from clusterlink_proto import v1
 from tests.support.fake_advice import consequences_of
 from tests.support.stored import LINK, mirror_topic

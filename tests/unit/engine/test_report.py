@@ -7,13 +7,13 @@ from typing import Any, cast
 import pytest
 
 from clusterlink_engine.admin.permission_probe import ATTEMPTED, verdict
+from clusterlink_engine.checks.facts.link.gathering import Gathering
+from clusterlink_engine.checks.grants import Grantee
+from clusterlink_engine.checks.permissions import RIGHTS, Feature, Permission, Scope, needed
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.acls import AclFilter, AclOperation
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.links import AclSync, ConsumerOffsetSync, Link, LinkMode, RemoteCluster
-from clusterlink_engine.preflight.link_check import LinkCheck
-from clusterlink_engine.preflight.permissions import RIGHTS, Feature, Permission, Scope, needed
-from clusterlink_engine.preflight.report import Grantee
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.security.connection import Security, Tls
 from clusterlink_engine.security.sasl import Sasl
@@ -95,15 +95,15 @@ async def test_checks_that_viewers_may_have_keep_no_admin_waiting(monkeypatch: p
     begun: list[str] = []
     ended = asyncio.Event()
 
-    async def look(_: LinkCheck, link: str, *__: Any) -> list[Any]:
+    async def look(_: Gathering, link: str, *__: Any) -> list[Any]:
         begun.append(link)
         await ended.wait()
         return []
 
-    monkeypatch.setattr(LinkCheck, "_check", look)
-    preflight = LinkCheck(*cast("Any", (None,)))
-    checks = [preflight.check(*cast("Any", ("old", ()))) for _ in range(20)]
-    running = asyncio.gather(*checks, preflight.check(*cast("Any", ("new", ())), is_new=True))
+    monkeypatch.setattr(Gathering, "_check", look)
+    gathering = Gathering(*cast("Any", (None,)))
+    checks = [gathering.check(*cast("Any", ("old", ())), seconds=1) for _ in range(20)]
+    running = asyncio.gather(*checks, gathering.check(*cast("Any", ("new", ())), seconds=1, is_new=True))
     await until(lambda: "new" in begun, "the check of the admin")
     assert begun.count("old") < 20
     ended.set()

@@ -115,14 +115,13 @@ def _largest(kind: Descriptor) -> Iterator[Message]:
 async def server() -> AsyncIterator[Server]:
     """Provide an engine that is the leader and has no cluster, so that only requests cause work."""
 
-    async def check(*_: Any, **__: Any) -> list[Any]:
-        return []
+    async def check(*_: Any, **__: Any) -> dict[Any, Any]:
+        return {}
 
     state: Any = LinksState()
     local: Any = SimpleNamespace(cluster_id="local")
-    preflight: Any = SimpleNamespace(check=check)
     nothing: Any = SimpleNamespace()
-    links = Links(state, nothing, nothing, local, Limits(), preflight)
+    links = Links(state, nothing, nothing, local, Limits(), "state")
     with tempfile.TemporaryDirectory(prefix="cl-") as directory:
         tokens = [{"name": "a", "role": "admin", "sha256": hash_of("token")}]
         api = Api.model_validate({"listen": "127.0.0.1:0", "tokens": tokens, "max_calls_per_second": 100_000})
@@ -131,6 +130,7 @@ async def server() -> AsyncIterator[Server]:
         )
         leader: Any = MagicMock()
         leader.links, leader.state, leader.limits = links, state, Limits()
+        leader.link_check.check_new = check
         found.lead(leader)
         await found.listen()
         yield found

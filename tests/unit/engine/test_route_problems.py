@@ -73,7 +73,7 @@ def test_the_topics_of_a_stuck_switchover_are_not_reported_again_unless_they_fai
     topics = [topic(name, "PENDING_SYNCHRONIZE", **reversing) for name in ("moving", "other")]
     snapshot = Snapshot(NOW_MS, [link(*topics, topic("bad", "FAILED"))])
     routes = [route_now("COMMITTING", seconds=600, topics=("moving", "bad"))]
-    found = filter(None, find([], [], snapshot, lambda _: (), described, routes=routes))
+    found = filter(None, find([], [], snapshot, lambda _: {}, described, routes=routes))
     assert {one.name: one.code for one in found} == {
         "apps": "SWITCHOVER_STUCK",
         "other": "WAITING",

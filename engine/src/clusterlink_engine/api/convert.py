@@ -7,6 +7,8 @@ from pydantic import ValidationError
 
 from clusterlink_engine import __version__
 from clusterlink_engine.build_info import MODULES
+from clusterlink_engine.checks.finding import Severity
+from clusterlink_engine.checks.link_check import DEFAULT_SECONDS, Results
 from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model.acls import AclFilter, make_acl_filter
 from clusterlink_engine.model.filters import Filter, make_filter
@@ -28,8 +30,6 @@ from clusterlink_engine.model.shards import Worker
 from clusterlink_engine.model.specs import check_security_protocol
 from clusterlink_engine.model.states import Entered, LinkState, WriteGuardMethod
 from clusterlink_engine.model.topic_settings import CONFIGURABLE
-from clusterlink_engine.preflight.link_check import DEFAULT_SECONDS
-from clusterlink_engine.preflight.report import Check
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.security.connection import Tls
@@ -45,6 +45,12 @@ _MODES = {
     v1.LINK_MODE_UNSPECIFIED: LinkMode.DESTINATION,
     v1.LINK_MODE_DESTINATION: LinkMode.DESTINATION,
     v1.LINK_MODE_BIDIRECTIONAL: LinkMode.BIDIRECTIONAL,
+}
+_CHECK_STATUS = {
+    Severity.OK: v1.CHECK_STATUS_PRESENT,
+    Severity.WARNING: v1.CHECK_STATUS_WARNING,
+    Severity.UNKNOWN: v1.CHECK_STATUS_UNKNOWN,
+    Severity.ERROR: v1.CHECK_STATUS_MISSING,
 }
 _GAP_FILLING = {
     None: v1.GAP_FILLING_UNSPECIFIED,
@@ -113,7 +119,7 @@ def check_seconds(timeout_ms: int) -> float:
     return timeout_ms / 1000 or DEFAULT_SECONDS
 
 
-def checks(rows: Iterable[Check]) -> v1.CheckLinkResponse:
+def checks(results: Results) -> v1.CheckLinkResponse:
     """Convert the results of a link check."""
     return v1.CheckLinkResponse(
         checks=[
@@ -121,12 +127,12 @@ def checks(rows: Iterable[Check]) -> v1.CheckLinkResponse:
                 check=row.name,
                 side=v1.LINK_SIDE_LOCAL if row.side is Side.LOCAL else v1.LINK_SIDE_REMOTE,
                 needed_by=row.needed_by,
-                status=v1.CheckStatus.Value(f"CHECK_STATUS_{row.status}"),
-                detail=row.detail,
-                command=row.command,
+                status=_CHECK_STATUS[finding.severity],
+                detail=finding.text,
+                command=finding.command,
                 required=row.is_required,
             )
-            for row in rows
+            for row, finding in results.items()
         ]
     )
 

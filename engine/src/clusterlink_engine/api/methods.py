@@ -118,7 +118,9 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
 
     async def check_new(request: v1.CheckNewLinkRequest) -> v1.CheckLinkResponse:
         spec, seconds = convert.link_spec(request.link), convert.check_seconds(request.timeout_ms)
-        return convert.checks(await links.check_new(spec, request.source_topics, seconds))
+        return convert.checks(
+            await leader.link_check.check_new(await links.validated(spec), request.source_topics, seconds)
+        )
 
     return {
         "CheckLink": check,

@@ -11,6 +11,9 @@ from typing import NamedTuple
 from clusterlink_engine.api.advice import add_advice
 from clusterlink_engine.api.route_problems import RouteNow, of_route
 from clusterlink_engine.api.topic_problems import Diagnosis, diagnose, problem_of, stall_text
+from clusterlink_engine.checks.finding import Requirement
+from clusterlink_engine.checks.link_check import Results
+from clusterlink_engine.checks.permissions import AUTHENTICATION
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import AuthenticationFailedError, WrongClusterError
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
@@ -19,7 +22,6 @@ from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import PARTLY_SILENT, LinkState, MirrorTopicState
-from clusterlink_engine.preflight.report import AUTHENTICATION, Check
 from clusterlink_engine.printable import counted, duration, some_of
 from clusterlink_engine.retries import Stall
 from clusterlink_engine.sync.task import AUTHORIZATION_ERROR
@@ -64,7 +66,7 @@ def find(
     warnings: Iterable[str],
     lost: Iterable[LostProcess],
     snapshot: Snapshot,
-    missing: Callable[[str], Sequence[Check]],
+    missing: Callable[[str], Results],
     describe: Describe,
     *,
     routes: Iterable[RouteNow] = (),
@@ -100,7 +102,7 @@ def find(
         if permissions := [row for row in rows if row.name != AUTHENTICATION]:
             problems.append(_of_permissions(permissions))
         if link_problem is None:  # Otherwise it has the same reason, or is more urgent.
-            problems += [_of_login(row) for row in rows if row.name == AUTHENTICATION]
+            problems += [_of_login(rows[row].text) for row in rows if row.name == AUTHENTICATION]
             if link.stalls and link.entered.state is not LinkState.PAUSED:
                 problems.append(_of_stalls("LINK_RETRYING", link.stalls, snapshot.at))
         yield from (_finding(problem, link) for problem in problems)
@@ -232,14 +234,14 @@ def _time(milliseconds: float) -> datetime:
     return datetime.fromtimestamp(milliseconds / 1000, UTC)
 
 
-def _of_permissions(missing: Sequence[Check]) -> v1.Problem:
+def _of_permissions(missing: Sequence[Requirement]) -> v1.Problem:
     rows = [f"{row.name} on the {row.side} cluster (for {row.needed_by})" for row in missing]
     reason = f"{counted(len(rows), 'permission')} {'is' if len(rows) == 1 else 'are'} missing: {some_of(rows, 3)}."
     return _problem("PERMISSION_MISSING", v1.SEVERITY_PERMISSION, "PERMISSION_MISSING", reason)
 
 
-def _of_login(refused: Check) -> v1.Problem:
-    reason = f"New connections are refused, and the existing ones will not last: {refused.detail}"
+def _of_login(refusal: str) -> v1.Problem:
+    reason = f"New connections are refused, and the existing ones will not last: {refusal}"
     return _problem("LOGIN_REFUSED", v1.SEVERITY_PERMISSION, "LOGIN_REFUSED", reason)
 
 

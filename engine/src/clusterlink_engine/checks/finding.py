@@ -4,6 +4,8 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+from clusterlink_engine.errors import Side
+
 
 class Severity(IntEnum):
     """How bad a finding is. A higher value is worse. `api/` translates it into the scale of each command."""
@@ -18,6 +20,26 @@ class Severity(IntEnum):
     """Something does not work, or would be lost."""
 
 
+class Requirement(NamedTuple):
+    """Something that a link needs from a cluster. The link check has one finding for each.
+
+    Attributes:
+        name: Name for users, such as "READ on source topics".
+        side: The cluster.
+        needed_by: Feature that needs it.
+        is_required: Whether no link can be created without it.
+    """
+
+    name: str
+    side: Side
+    needed_by: str
+    is_required: bool = False
+
+    def found(self, code: str, severity: Severity, text: str = "", command: str = "") -> "Finding":
+        """Return a finding about this requirement."""
+        return Finding(code, severity, text, command, requirement=self)
+
+
 class Finding(NamedTuple):
     """Result of a rule.
 
@@ -28,6 +50,7 @@ class Finding(NamedTuple):
         command: Command that helps. Empty if there is none.
         subject: Names of the topics, groups, users or other things that it is about.
         age: Seconds since the oldest response of a cluster on which it relies.
+        requirement: What a link needs, if the finding is about that.
     """
 
     code: str
@@ -36,6 +59,7 @@ class Finding(NamedTuple):
     command: str = ""
     subject: Sequence[str] = ()
     age: float = 0.0
+    requirement: Requirement | None = None
 
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:

@@ -7,6 +7,9 @@ from datetime import UTC, datetime
 from clusterlink_engine import __version__
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
+from clusterlink_engine.checks.facts.link.gathering import EngineSettings
+from clusterlink_engine.checks.link_check import LinkCheck
+from clusterlink_engine.checks.permission_watch import PermissionWatch
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.group import Membership
 from clusterlink_engine.coordination.messages import WorkerReport
@@ -21,7 +24,6 @@ from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.commands.verifications import Verifications
-from clusterlink_engine.lifecycle.permission_watch import PermissionWatch
 from clusterlink_engine.lifecycle.readiness.report import Readiness
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.chronicle import Chronicle
@@ -35,7 +37,6 @@ from clusterlink_engine.lifecycle.steps.table import all_steps
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.shards import ShardAssignment
-from clusterlink_engine.preflight.link_check import EngineSettings, LinkCheck
 from clusterlink_engine.routes.checks import Checks
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.commands import Routes
@@ -163,15 +164,8 @@ class Leader:
         steps = all_steps(state, local_worker, self.coordinator, guard, creation, destroyed)
         self.reconciler = MirrorTopicReconciler(state, steps, self._tasks)
         self.gateways = Gateways(state)
-        self.links = Links(
-            state,
-            local_worker,
-            self.coordinator,
-            cluster,
-            settings.limits,
-            LinkCheck(engine_settings),
-            self.gateways.clients,
-        )
+        self.links = Links(state, local_worker, self.coordinator, cluster, settings.limits, settings.state.topic)
+        self.link_check = LinkCheck(engine_settings, state, self.gateways.clients)
         self.mirror_topics = MirrorTopics(
             state, local_worker, self.coordinator, topics, self.reconciler, creation, destroyed
         )
@@ -188,9 +182,15 @@ class Leader:
         self.overview = Overview(
             state, local_worker, self.coordinator, self.lags, self.state_tracker, self.former_sources
         )
-        self.permissions = PermissionWatch(self.links, state)
+        self.permissions = PermissionWatch(self.link_check, state)
         self.readiness = Readiness(
-            state, local_worker, self.coordinator, self.lags, self.permissions, turns=turns, tasks=self._tasks
+            state,
+            local_worker,
+            self.coordinator,
+            self.lags,
+            self.permissions.missing_for_failback,
+            turns=turns,
+            tasks=self._tasks,
         )
         self._build_routes()
 

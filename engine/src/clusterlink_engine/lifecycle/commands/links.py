@@ -1,8 +1,8 @@
-"""Commands for links: create, update, pause, resume, delete and check."""
+"""Commands for links: create, update, pause, resume and delete."""
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from typing import Any
 from uuid import uuid4
 
@@ -15,24 +15,17 @@ from clusterlink_engine.errors import (
     FailedPreconditionError,
     InvalidArgumentError,
     LimitExceededError,
-    Side,
 )
 from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact, new_producer_id
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.active_side import following
-from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.links import Direction, Link, LinkMode, LinkSpec, RemoteCluster
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.recipients import new_recipient
 from clusterlink_engine.model.renaming import check_acl_sync
-from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
 from clusterlink_engine.model.topic_settings import synced_names
-from clusterlink_engine.preflight.link_check import LinkCheck
-from clusterlink_engine.preflight.permissions import Feature
-from clusterlink_engine.preflight.report import Check, Status
-from clusterlink_engine.preflight.resources import Routed
 from clusterlink_engine.printable import command_line, some_of
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
@@ -77,16 +70,13 @@ class Links:
         coordinator: Coordinator,
         local: Cluster,
         limits: Limits,
-        preflight: LinkCheck,
-        clients_of: Callable[[Route], Iterable[RouteClient]] = lambda _: (),
+        state_topic: str,
     ) -> None:
-        self._clients_of = clients_of
-        self._preflight = preflight
         self._state = state
         self._local_worker = local_worker
         self._coordinator = coordinator
         self._local = local
-        self._contact = RemoteContact(local, preflight)
+        self._contact = RemoteContact(local, state_topic)
         self._limits = limits
         self._turns = CallerTurns()
 
@@ -116,13 +106,12 @@ class Links:
             RequestError: The request is invalid, a limit is reached, or the name is taken.
             KafkaError: A cluster could not be reached. Nothing was stored.
         """
-        await self._check(spec)
+        wanted = await self.validated(spec)
         async with self._state.locked("link", spec.name, validate_only=validate_only):
             existing = self._state.links.get(spec.name)
             if existing is not None and client_token and existing.client_token == client_token:
                 return existing
             self._check_available(spec, replaces)
-            wanted = _link(spec, link_id="", producer_id=-1)
             self._check_secrets(wanted)
             if validate_only:
                 return wanted
@@ -137,49 +126,14 @@ class Links:
         log.info("link %s to cluster %s created", link.name, link.remote.cluster_id)
         return link
 
-    async def check(self, name: str, topics: Collection[str], seconds: float) -> Sequence[Check]:
-        """Check the requirements of a link without changing anything.
-
-        Args:
-            name: Name of the link.
-            topics: Source topics to check in addition to those that are mirrored.
-            seconds: Time limit for all checks.
-
-        Raises:
-            NotFoundError: The link does not exist.
-        """
-        link = self.get(name)
-        mirrored = {
-            one.source_topic: one.name for one in self._state.mirrors_of(name) if one.phase is not Phase.STOPPED
-        }
-        sources = dict.fromkeys(topics, "") | mirrored
-        return await self._preflight.check(link, sources, seconds=seconds, routed=self._routed(name))
-
-    def _routed(self, link: str) -> Routed | None:
-        routes = [route for route in self._state.routes.values() if route.link == link]
-        if not routes:
-            return None
-        mirrors = [mirror for route in routes for mirror in route.mirrors_among(self._state.mirrors_of(link))]
-        clients = [client for route in routes for client in self._clients_of(route)]
-        return Routed(
-            frozenset(mirror.source_topic for mirror in mirrors),
-            frozenset(group for client in clients for group in client.groups if group),
-            frozenset(name for client in clients for name in client.transactional_ids if name),
-        )
-
-    async def check_new(self, spec: LinkSpec, topics: Collection[str], seconds: float) -> Sequence[Check]:
-        """Check the requirements of a link that does not exist yet.
+    async def validated(self, spec: LinkSpec) -> Link:
+        """Return a link that is not stored and has no ids yet.
 
         Raises:
             InvalidArgumentError: A value of the link is invalid.
         """
         await self._check(spec)
-        link = _link(spec, link_id="", producer_id=-1)
-        found = await self._preflight.check(link, dict.fromkeys(topics, ""), seconds=seconds, is_new=True)
-        if self._state.can_encrypt or not secrets_of(link):
-            return found
-        key = Check("key for the link's secrets", Side.LOCAL, Feature.STATE, Status.MISSING, is_required=True)
-        return [*found, key.found(Status.MISSING, HOW_TO_MAKE_ONE)]
+        return _link(spec, link_id="", producer_id=-1)
 
     async def update(self, spec: LinkSpec, fields: Collection[str], *, validate_only: bool) -> Link:
         """Change some fields of a link.

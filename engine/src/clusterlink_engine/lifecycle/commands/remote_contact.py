@@ -3,6 +3,8 @@
 import asyncio
 import logging
 
+from clusterlink_engine.admin.cluster_identity import HOW_TO_TELL, is_local_cluster
+from clusterlink_engine.admin.connectivity import require_a_broker
 from clusterlink_engine.admin.partitions import init_producer_id
 from clusterlink_engine.errors import (
     AuthenticationFailedError,
@@ -14,9 +16,6 @@ from clusterlink_engine.errors import (
     WrongClusterError,
 )
 from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster
-from clusterlink_engine.preflight.cluster_identity import HOW_TO_TELL, is_local_cluster
-from clusterlink_engine.preflight.connectivity import require_a_broker
-from clusterlink_engine.preflight.link_check import LinkCheck
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
@@ -32,9 +31,9 @@ _BOOTSTRAP = "link.remote_cluster.bootstrap_servers"
 class RemoteContact:
     """Short connections to remote clusters. The local cluster and its state topic show whether one is the local one."""
 
-    def __init__(self, local: Cluster, preflight: LinkCheck) -> None:
+    def __init__(self, local: Cluster, state_topic: str) -> None:
         self._local = local
-        self._preflight = preflight
+        self._state_topic = state_topic
 
     async def with_cluster_id(self, spec: LinkSpec) -> RemoteCluster:
         """Contact the remote cluster, and return its description with the cluster id.
@@ -104,7 +103,7 @@ class RemoteContact:
         return False
 
     async def _check_is_another(self, remote: Cluster) -> None:
-        is_local = await is_local_cluster(self._local, remote, self._preflight.state_topic)
+        is_local = await is_local_cluster(self._local, remote, self._state_topic)
         if is_local is None:
             raise FailedPreconditionError(
                 f"The remote cluster may be the local cluster: {HOW_TO_TELL}.",

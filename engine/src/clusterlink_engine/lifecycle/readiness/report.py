@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -10,7 +10,6 @@ from clusterlink_engine.aio import CallerTurns, Tasks
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import Side
-from clusterlink_engine.lifecycle.permission_watch import PermissionWatch
 from clusterlink_engine.lifecycle.readiness import rules
 from clusterlink_engine.lifecycle.readiness.facts import Facts, Finding, Limits, Topic
 from clusterlink_engine.lifecycle.readiness.survey import Survey
@@ -18,7 +17,6 @@ from clusterlink_engine.lifecycle.status.affected_groups import copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
-from clusterlink_engine.preflight.permissions import Feature
 from clusterlink_engine.state.store import StateStore
 
 # The clusters are also read without a caller, so that there are results when the source goes down.
@@ -47,7 +45,7 @@ class Readiness:
         local_worker: LocalWorker,
         coordinator: Coordinator,
         lags: Lags,
-        permissions: PermissionWatch,
+        missing_for_failback: Callable[[str], list[str]],
         *,
         turns: CallerTurns,
         tasks: Tasks,
@@ -57,7 +55,7 @@ class Readiness:
         self._local_worker = local_worker
         self._coordinator = coordinator
         self._lags = lags
-        self._permissions = permissions
+        self._missing_for_failback = missing_for_failback
         self._turns = turns
         self._tasks = tasks
         self._surveys: dict[str, Survey] = {}  # By the id of the link.
@@ -123,7 +121,7 @@ class Readiness:
         copying = [one.mirror for one in topics if one.mirror.phase in MIRRORED and runtime is not None]
         syncs = runtime.syncs if runtime is not None else {}
         failback = survey.known(Side.REMOTE, "failback")
-        if lacking := [row.name for row in self._permissions.missing(name) if Feature.FAILBACK in row.needed_by]:
+        if lacking := self._missing_for_failback(name):
             failback = replace(failback, value=sorted({*lacking, *(failback.value or ())}))
         return Facts(
             link,

@@ -3,12 +3,17 @@
 import asyncio
 import socket
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import grpc
 import pytest
 from confluent_kafka.admin import AclOperation, ConfigResource, ResourceType
 
+from clusterlink_engine.checks.facts.link.gathering import EngineSettings, Gathering
+from clusterlink_engine.checks.facts.link.resources import Routed
+from clusterlink_engine.checks.finding import Severity
+from clusterlink_engine.checks.link_check import results
+from clusterlink_engine.checks.permissions import RIGHTS, Feature, Permission, Scope, needed
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import Listener
@@ -18,10 +23,6 @@ from clusterlink_engine.model.acls import AclFilter
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.links import AclSync, ConsumerOffsetSync, Link, LinkMode, RemoteCluster
 from clusterlink_engine.model.states import WriteGuardMethod
-from clusterlink_engine.preflight.link_check import EngineSettings, LinkCheck
-from clusterlink_engine.preflight.permissions import RIGHTS, Feature, Permission, Scope, needed
-from clusterlink_engine.preflight.report import Check, Status, row_of
-from clusterlink_engine.preflight.resources import Routed
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from tests.support import groups, rights, topics
@@ -62,6 +63,18 @@ Clusters = dict[Side, KafkaCluster]
 
 # These permissions are not needed, because the topics exist.
 _MOOT = [right for right in RIGHTS if right.scope in (Scope.STATE_TOPIC, Scope.EVENTS_TOPIC) and right.is_for_creation]
+
+
+class Row(NamedTuple):
+    """A requirement with its finding."""
+
+    name: str
+    side: Side
+    needed_by: str
+    is_required: bool
+    severity: Severity
+    detail: str
+    command: str
 
 
 @pytest.fixture(scope="module")
@@ -114,28 +127,28 @@ def _check(
     seconds: float = 10.0,
     routed: Routed | None = None,
     **more: Any,
-) -> list[Check]:
+) -> list[Row]:
     engine = EngineSettings([local], security or Security(), _STATE, f"{_STATE}-events", **more)
 
-    async def check() -> list[Check]:
-        found = await LinkCheck(engine).check(link, dict.fromkeys(sources, ""), seconds=seconds, routed=routed)
+    async def check() -> list[Row]:
+        found = await Gathering(engine).check(link, dict.fromkeys(sources, ""), seconds=seconds, routed=routed)
         await asyncio.sleep(0.1)  # connections close a moment later
-        return found
+        return [Row(*row, finding.severity, finding.text, finding.command) for row, finding in results(found).items()]
 
     return asyncio.run(check())
 
 
-def _check_least(clusters: Clusters, kind: str, *sources: str) -> dict[tuple[Side, str], set[Status]]:
+def _check_least(clusters: Clusters, kind: str, *sources: str) -> dict[tuple[Side, str], set[Severity]]:
     """Return the check results of users with the permissions of the table, by side and row."""
     local = clusters[Side.LOCAL].sasl_bootstrap_servers
-    found: dict[tuple[Side, str], set[Status]] = {}
+    found: dict[tuple[Side, str], set[Severity]] = {}
     for row in _check(local, _link(clusters, kind), *(sources or (_SOURCE,)), security=_security(kind)):
-        found.setdefault((row.side, row.name), set()).add(row.status)
+        found.setdefault((row.side, row.name), set()).add(row.severity)
     return found
 
 
 def _rows(wanted: Iterable[Permission]) -> set[tuple[Side, str]]:
-    return {(right.side, row_of(right).name) for right in wanted if right not in _MOOT}
+    return {(right.side, right.requirement.name) for right in wanted if right not in _MOOT}
 
 
 @pytest.mark.parametrize("kind", _KINDS)
@@ -148,10 +161,10 @@ def test_with_the_least_rights_nothing_is_missing_and_nothing_is_changed(
     wanted = _rows(needed(_link(clusters, kind)))
     if source != _SOURCE and kind == _BOTH_WAYS:  # no group is on it, whose offsets a restore would keep
         kept = next(right for right in RIGHTS if right.scope is Scope.KEPT_GROUPS)
-        assert found[kept.side, row_of(kept).name] == {Status.UNKNOWN}
+        assert found[kept.side, kept.requirement.name] == {Severity.UNKNOWN}
         wanted -= _rows([kept])
-    assert {row: found[row] for row in wanted} == {row: {Status.PRESENT} for row in wanted}
-    assert not [row for row, statuses in found.items() if Status.MISSING in statuses]
+    assert {row: found[row] for row in wanted} == {row: {Severity.OK} for row in wanted}
+    assert not [row for row, statuses in found.items() if Severity.ERROR in statuses]
     assert {side: _everything(cluster.bootstrap_servers) for side, cluster in clusters.items()} == before
 
 
@@ -159,7 +172,7 @@ def test_with_the_least_rights_nothing_is_missing_and_nothing_is_changed(
 @pytest.mark.parametrize(
     ("kind", "right"),
     [
-        pytest.param(kind, right, id=f"{kind}-{right.side}-{row_of(right).name}".replace(" ", "-"))
+        pytest.param(kind, right, id=f"{kind}-{right.side}-{right.requirement.name}".replace(" ", "-"))
         for kind, features in _KINDS.items()
         for right in RIGHTS
         if right not in _MOOT and right.feature in (features if kind == _BOTH_WAYS else _ALL - set(_KINDS[_BOTH_WAYS]))
@@ -170,19 +183,19 @@ def test_each_right_that_is_taken_away_is_named_and_no_other(clusters: Clusters,
     rights.take_away(cluster, kind, acl)
     lacking = _rows([right])
 
-    def found() -> dict[tuple[Side, str], set[Status]]:
+    def found() -> dict[tuple[Side, str], set[Severity]]:
         rows = _rows(needed(_link(clusters, kind)))
         return {row: statuses for row, statuses in _check_least(clusters, kind).items() if row in rows}
 
     try:
         wait_until(
-            lambda: {row for row, statuses in found().items() if statuses != {Status.PRESENT}} == lacking,
+            lambda: {row for row, statuses in found().items() if statuses != {Severity.OK}} == lacking,
             30,
             f"exactly {lacking} to be missing",
         )
         statuses = found()[next(iter(lacking))]
         uses = [one for one in needed(_link(clusters, kind)) if _rows([one]) == lacking]
-        assert statuses == {Status.WARNING if one.has_substitute else Status.MISSING for one in uses}
+        assert statuses == {Severity.WARNING if one.has_substitute else Severity.ERROR for one in uses}
         rows = _check(
             clusters[Side.LOCAL].sasl_bootstrap_servers, _link(clusters, kind), _SOURCE, security=_security(kind)
         )
@@ -194,7 +207,7 @@ def test_each_right_that_is_taken_away_is_named_and_no_other(clusters: Clusters,
     finally:
         rights.grant(cluster, kind, [acl])
     wait_until(
-        lambda: all(statuses == {Status.PRESENT} for statuses in found().values()), 30, "everything to be there again"
+        lambda: all(statuses == {Severity.OK} for statuses in found().values()), 30, "everything to be there again"
     )
 
 
@@ -203,20 +216,20 @@ def test_a_link_with_a_route_needs_the_rights_of_a_switchover(clusters: Clusters
     routed = Routed(frozenset({_SOURCE}), frozenset({"app-group"}), frozenset({"app-id"}))
     local, link = clusters[Side.LOCAL].sasl_bootstrap_servers, _link(clusters, _BOTH_WAYS)
 
-    def lacking() -> dict[tuple[Side, str], Check]:
+    def lacking() -> dict[tuple[Side, str], Row]:
         rows = _check(local, link, _SOURCE, security=_security(_BOTH_WAYS), routed=routed)
         found = [row for row in rows if row.needed_by == Feature.SWITCHOVER]
         assert len(found) == sum(right.feature is Feature.SWITCHOVER for right in RIGHTS)
-        return {(row.side, row.name): row for row in found if row.status is not Status.PRESENT}
+        return {(row.side, row.name): row for row in found if row.severity is not Severity.OK}
 
     before = lacking()
-    assert {key: row.status for key, row in before.items()} == {
+    assert {key: row.severity for key, row in before.items()} == {
         (side, name): status
         for side in Side
         for name, status in (
-            (f"READ on {Scope.CLIENT_GROUPS}", Status.MISSING),
-            (f"WRITE on {Scope.CLIENT_TRANSACTIONS}", Status.MISSING),
-            ("DESCRIBE_CONFIGS on the cluster", Status.WARNING),
+            (f"READ on {Scope.CLIENT_GROUPS}", Severity.ERROR),
+            (f"WRITE on {Scope.CLIENT_TRANSACTIONS}", Severity.ERROR),
+            ("DESCRIBE_CONFIGS on the cluster", Severity.WARNING),
         )
     }
     # The second group is not known to a gateway, but has offsets on the route's topic.
@@ -240,12 +253,12 @@ def test_a_link_with_a_route_needs_the_rights_of_a_switchover(clusters: Clusters
 def test_what_cannot_be_told_is_unknown(clusters: Clusters) -> None:
     """Without topics and without an authorizer, the permissions are unknown."""
     found = _check_least(clusters, _ONE_WAY, "checked-orders")
-    assert found[Side.LOCAL, "auto.create.topics.enable"] == {Status.UNKNOWN}
+    assert found[Side.LOCAL, "auto.create.topics.enable"] == {Severity.UNKNOWN}
     local = clusters[Side.LOCAL].sasl_bootstrap_servers
     rows = _check(local, _link(clusters, _ONE_WAY), security=_security(_ONE_WAY))
     topical = [row for row in rows if row.name.endswith(("source topics", "mirror topics"))]
-    assert {(row.status, row.detail.split(";")[0]) for row in topical} == {
-        (Status.UNKNOWN, "no source topic is mirrored or selected by a filter yet")
+    assert {(row.severity, row.detail.split(";")[0]) for row in topical} == {
+        (Severity.UNKNOWN, "no source topic is mirrored or selected by a filter yet")
     }
 
 
@@ -259,22 +272,22 @@ def test_clusters_without_authorizers_and_their_settings(start_cluster: Callable
     link = Link(name="link", link_id="", remote=remote, producer_id=-1, acl_sync=acls, topic_prefix="far.")
     rows = _check(here, link, _SOURCE, write_guard=lambda: WriteGuardMethod.DETECTION_ONLY)
     found = {(row.side, row.name): row for row in rows}
-    statuses = {row: check.status for row, check in found.items() if check.status is not Status.PRESENT}
+    statuses = {row: check.severity for row, check in found.items() if check.severity is not Severity.OK}
     assert statuses == {
-        (Side.REMOTE, "an authorizer"): Status.MISSING,
-        (Side.LOCAL, "an authorizer"): Status.MISSING,
-        (Side.LOCAL, "auto.create.topics.enable"): Status.WARNING,
-        (Side.LOCAL, "socket.request.max.bytes"): Status.WARNING,
-        (Side.LOCAL, "super user"): Status.WARNING,
+        (Side.REMOTE, "an authorizer"): Severity.ERROR,
+        (Side.LOCAL, "an authorizer"): Severity.ERROR,
+        (Side.LOCAL, "auto.create.topics.enable"): Severity.WARNING,
+        (Side.LOCAL, "socket.request.max.bytes"): Severity.WARNING,
+        (Side.LOCAL, "super user"): Severity.WARNING,
     }
     assert "3000000" in found[Side.LOCAL, "socket.request.max.bytes"].detail
-    assert found[Side.REMOTE, "clock"].status is Status.PRESENT
+    assert found[Side.REMOTE, "clock"].severity is Severity.OK
     assert found[Side.REMOTE, "cluster id"].detail == cluster.cluster_id
     itself = link.model_copy(update={"topic_prefix": ""})
     other = link.model_copy(update={"remote": remote.model_copy(update={"cluster_id": "another"})})
     for wrong, text in ((itself, "is the local cluster itself"), (other, "another was expected")):
         row = next(row for row in _check(here, wrong) if row.name == "cluster id")
-        assert (row.status, row.is_required) == (Status.MISSING, True)
+        assert (row.severity, row.is_required) == (Severity.ERROR, True)
         assert text in row.detail
 
 
@@ -289,9 +302,9 @@ def test_brokers_that_advertise_what_leads_nowhere(
     remote = RemoteCluster(bootstrap_servers=(cluster.servers("FAR"),), cluster_id="")
     link = Link(name="link", link_id="", remote=remote, producer_id=-1)
     found = {(row.side, row.name): row for row in _check(cluster.bootstrap_servers, link, _SOURCE)}
-    assert found[Side.REMOTE, "bootstrap servers"].status is Status.PRESENT
+    assert found[Side.REMOTE, "bootstrap servers"].severity is Severity.OK
     row = found[Side.REMOTE, "advertised brokers"]
-    assert (row.status, row.is_required) == (Status.MISSING, True)
+    assert (row.severity, row.is_required) == (Severity.ERROR, True)
     assert f"broker {cluster.nodes[0].node_id} is advertised at 127.0.0.1:{nowhere}" in row.detail
     assert "advertised.listeners" in row.detail
     with pytest.raises(grpc.RpcError) as refused:
@@ -310,11 +323,11 @@ def test_a_source_that_swallows_everything_does_not_hold_up_the_rest(clusters: C
             clusters[Side.LOCAL].sasl_bootstrap_servers, link, _SOURCE, security=_security(_ONE_WAY), seconds=3
         )
     found = {(row.side, row.name): row for row in rows}
-    assert found[Side.REMOTE, "bootstrap servers"].status is Status.MISSING
+    assert found[Side.REMOTE, "bootstrap servers"].severity is Severity.ERROR
     assert "did not respond in time" in found[Side.REMOTE, "bootstrap servers"].detail
-    others = [row.status for row in rows if row.side is Side.REMOTE and row.name != "bootstrap servers"]
-    assert set(others) == {Status.UNKNOWN}
-    assert found[Side.LOCAL, "WRITE on mirror topics"].status is Status.PRESENT
+    others = [row.severity for row in rows if row.side is Side.REMOTE and row.name != "bootstrap servers"]
+    assert set(others) == {Severity.UNKNOWN}
+    assert found[Side.LOCAL, "WRITE on mirror topics"].severity is Severity.OK
 
 
 def _everything(bootstrap: str) -> dict[str, object]:

@@ -9,19 +9,17 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from clusterlink_engine.admin.brokers import topic_settings
+from clusterlink_engine.admin.cluster_identity import HOW_TO_TELL, is_local_cluster
+from clusterlink_engine.checks.facts.link.cluster import STEP, ClusterCheck
+from clusterlink_engine.checks.facts.link.resources import ResourceNames, Routed, Subjects, subjects_of
+from clusterlink_engine.checks.facts.link.topic_limits import check_topic_limits
+from clusterlink_engine.checks.finding import Finding, Requirement, Severity
+from clusterlink_engine.checks.permissions import WITHOUT_MARKERS, Feature, Permission, Scope, needed
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.states import WriteGuardMethod
-from clusterlink_engine.preflight.cluster_check import STEP, ClusterCheck
-from clusterlink_engine.preflight.cluster_identity import HOW_TO_TELL, is_local_cluster
-from clusterlink_engine.preflight.permissions import WITHOUT_MARKERS, Feature, Permission, Scope, needed
-from clusterlink_engine.preflight.report import Check, Status
-from clusterlink_engine.preflight.resources import ResourceNames, Routed, Subjects, subjects_of
-from clusterlink_engine.preflight.topic_limits_check import check_topic_limits
 from clusterlink_engine.security.connection import Security
-
-DEFAULT_SECONDS = 10.0
 
 # Maximum number of concurrent checks of existing links, and also of new ones, because each has its
 # own connections. Viewers can only check existing links, so they cannot delay admins.
@@ -54,27 +52,22 @@ class EngineSettings:
     write_guard: Callable[[], WriteGuardMethod | None] = lambda: None
 
 
-class LinkCheck:
+class Gathering:
     """Checks links against both clusters."""
 
     def __init__(self, engine: EngineSettings) -> None:
         self._engine = engine
         self._room = {is_new: asyncio.Semaphore(_AT_ONCE) for is_new in (False, True)}
 
-    @property
-    def state_topic(self) -> str:
-        """Name of the engine's state topic."""
-        return self._engine.state_topic
-
     async def check(
         self,
         link: Link,
         topics: Mapping[str, str],
         *,
-        seconds: float = DEFAULT_SECONDS,
+        seconds: float,
         is_new: bool = False,
         routed: Routed | None = None,
-    ) -> list[Check]:
+    ) -> list[Finding]:
         """Check everything that a link needs. The link need not exist.
 
         Args:
@@ -89,7 +82,9 @@ class LinkCheck:
         async with self._room[is_new]:
             return await self._check(link, topics, routed, seconds)
 
-    async def _check(self, link: Link, topics: Mapping[str, str], routed: Routed | None, seconds: float) -> list[Check]:
+    async def _check(
+        self, link: Link, topics: Mapping[str, str], routed: Routed | None, seconds: float
+    ) -> list[Finding]:
         engine = self._engine
         remote = ClusterCheck(Side.REMOTE, link.remote.bootstrap_servers, link.remote.security, seconds)
         local = ClusterCheck(Side.LOCAL, engine.bootstrap_servers, engine.security, seconds)
@@ -114,8 +109,8 @@ class LinkCheck:
             local.close()
         guard = [_write_guard(engine.write_guard(), uses_iam=engine.security.uses_iam)]
         if engine.gap_filling == "transactions":
-            row = Check("replication.gap_filling", Side.LOCAL, Feature.MARKERS)
-            found[1].append(row.found(Status.WARNING, f"with this setting, {WITHOUT_MARKERS}"))
+            row = Requirement("replication.gap_filling", Side.LOCAL, Feature.MARKERS)
+            found[1].append(row.found("LINK_CHECK", Severity.WARNING, f"with this setting, {WITHOUT_MARKERS}"))
         return [*remote.connection, identity, *found[0], *local.connection, *found[1], *guard]
 
     async def _subjects(
@@ -130,8 +125,8 @@ class LinkCheck:
 
     def _rights(
         self, inspection: ClusterCheck, link: Link, rights: Sequence[Permission], subjects: Subjects
-    ) -> list[Awaitable[Check]]:
-        looks: list[Awaitable[Check]] = [
+    ) -> list[Awaitable[Finding]]:
+        looks: list[Awaitable[Finding]] = [
             inspection.right(self._as_set(right), subjects.get((right.side, right.scope), _NOTHING))
             for right in rights
             if right.side is inspection.side and not self._is_moot(right)
@@ -155,41 +150,44 @@ class LinkCheck:
         return right.feature is Feature.MARKERS and self._engine.gap_filling == "transactions"
 
 
-async def _identity(link: Link, local: ClusterCheck, remote: ClusterCheck, state_topic: str) -> Check:
-    row = Check("cluster id", Side.REMOTE, Feature.RECORDS, is_required=True)
+async def _identity(link: Link, local: ClusterCheck, remote: ClusterCheck, state_topic: str) -> Finding:
+    row = Requirement("cluster id", Side.REMOTE, Feature.RECORDS, is_required=True)
     if remote.metadata is None:
-        return row.found(Status.UNKNOWN, "the remote cluster is unreachable")
+        return row.found("LINK_CHECK", Severity.UNKNOWN, "the remote cluster is unreachable")
     found, wanted = remote.metadata.cluster_id, link.remote.cluster_id
     if wanted and found != wanted:
         return row.found(
-            Status.MISSING,
+            "LINK_CHECK",
+            Severity.ERROR,
             f"the cluster id is {found or '(none)'}, but {wanted} was expected; check the bootstrap servers",
         )
     here, there = local.cluster, remote.cluster
     if here is None or there is None or link.topic_prefix:
-        return row.found(Status.PRESENT, found)
+        return row.found("LINK_CHECK", Severity.OK, found)
 
-    async def compare(row: Check) -> Check:
+    async def compare(row: Requirement) -> Finding:
         is_local = await is_local_cluster(here, there, state_topic)
         if is_local is None:
-            return row.found(Status.MISSING, f"{found} may be the local cluster itself: {HOW_TO_TELL}")
+            return row.found("LINK_CHECK", Severity.ERROR, f"{found} may be the local cluster itself: {HOW_TO_TELL}")
         if is_local:
             return row.found(
-                Status.MISSING, f"{found} is the local cluster itself; a mirror topic would have the name of its source"
+                "LINK_CHECK",
+                Severity.ERROR,
+                f"{found} is the local cluster itself; a mirror topic would have the name of its source",
             )
-        return row.found(Status.PRESENT, found)
+        return row.found("LINK_CHECK", Severity.OK, found)
 
     return await remote.bounded(row, compare)
 
 
-def _settings(local: ClusterCheck, remote: ClusterCheck, sources: Collection[str]) -> list[Awaitable[Check]]:
+def _settings(local: ClusterCheck, remote: ClusterCheck, sources: Collection[str]) -> list[Awaitable[Finding]]:
     async def largest() -> int:
         if remote.cluster is None or not sources:
             return 0
         found = await topic_settings(remote.cluster, sources, [_MAX_MESSAGE_BYTES])
         return max((whole_number(settings.get(_MAX_MESSAGE_BYTES)) for settings in found.values()), default=0)
 
-    async def requests(row: Check) -> Check:
+    async def requests(row: Requirement) -> Finding:
         most = await largest()
 
         def judge(value: str) -> str:
@@ -212,7 +210,7 @@ def _settings(local: ClusterCheck, remote: ClusterCheck, sources: Collection[str
     def keeps(value: str) -> str:
         return "the engine cannot delete mirror topics" if value == "false" else ""
 
-    bytes_row = Check("socket.request.max.bytes", Side.LOCAL, Feature.RECORDS)
+    bytes_row = Requirement("socket.request.max.bytes", Side.LOCAL, Feature.RECORDS)
     return [
         local.setting("auto.create.topics.enable", creates, Feature.RECORDS),
         local.setting("delete.topic.enable", keeps, Feature.RECORDS),
@@ -220,20 +218,22 @@ def _settings(local: ClusterCheck, remote: ClusterCheck, sources: Collection[str
     ]
 
 
-def _write_guard(way: WriteGuardMethod | None, *, uses_iam: bool) -> Check:
-    row = Check("super user", Side.LOCAL, "write guard")
+def _write_guard(way: WriteGuardMethod | None, *, uses_iam: bool) -> Finding:
+    row = Requirement("super user", Side.LOCAL, "write guard")
     if uses_iam:
         return row.found(
-            Status.WARNING,
+            "LINK_CHECK",
+            Severity.WARNING,
             "foreign writes to mirror topics are detected, not prevented, because ACLs have no effect on IAM identities; "
             "to prevent them, deny kafka-cluster:WriteData on these topics in the policies of other clients",
         )
     if way is WriteGuardMethod.ACL:
-        return row.found(Status.PRESENT, "an ACL denies foreign writes to mirror topics")
+        return row.found("LINK_CHECK", Severity.OK, "an ACL denies foreign writes to mirror topics")
     if way is None:
-        return row.found(Status.UNKNOWN, "unknown until the first link exists")
+        return row.found("LINK_CHECK", Severity.UNKNOWN, "unknown until the first link exists")
     return row.found(
-        Status.WARNING,
+        "LINK_CHECK",
+        Severity.WARNING,
         "foreign writes to mirror topics are detected, not prevented; to prevent them, add the engine's user to "
         "super.users",
     )

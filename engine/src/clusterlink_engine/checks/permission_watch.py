@@ -2,15 +2,15 @@
 
 import asyncio
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from typing import NamedTuple
 
+from clusterlink_engine.checks.finding import Finding, Requirement, Severity
+from clusterlink_engine.checks.link_check import DEFAULT_SECONDS, LinkCheck, Results
+from clusterlink_engine.checks.permissions import AUTHENTICATION, Feature
 from clusterlink_engine.errors import ClusterlinkError
-from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.model.links import Link
-from clusterlink_engine.preflight.link_check import DEFAULT_SECONDS
-from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Status
-from clusterlink_engine.state.view import View
+from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
 
@@ -32,13 +32,13 @@ class _Result(NamedTuple):
 
     Attributes:
         link: Link as it was checked.
-        missing: Rows of missing permissions.
+        missing: Findings about missing permissions.
         next_at: Time of the next check on the clock of the event loop.
         interval: Seconds between the last check and the next one.
     """
 
     link: Link
-    missing: Sequence[Check]
+    missing: Results
     next_at: float
     interval: float = 0.0
 
@@ -46,46 +46,50 @@ class _Result(NamedTuple):
 class PermissionWatch:
     """Checks the permissions of all links from time to time, and remembers which are missing."""
 
-    def __init__(self, links: Links, view: View) -> None:
-        self._links = links
-        self._view = view
+    def __init__(self, link_check: LinkCheck, state: StateStore) -> None:
+        self._link_check = link_check
+        self._state = state
         self._results: dict[str, _Result] = {}
 
-    def missing(self, link: str) -> Sequence[Check]:
-        """Return the permissions that a link lacked at the last check."""
+    def missing(self, link: str) -> Results:
+        """Return the permissions and logins that a link lacked at the last check."""
         result = self._results.get(link)
-        return result.missing if result is not None else ()
+        return result.missing if result is not None else {}
 
-    async def check(self, name: str, topics: Collection[str], seconds: float) -> Sequence[Check]:
-        """Check a link. See `Links.check`.
+    def missing_for_failback(self, link: str) -> list[str]:
+        """Return the names of the missing permissions that a reverse or restore needs."""
+        return [row.name for row in self.missing(link) if row.needed_by == Feature.FAILBACK]
+
+    async def check(self, name: str, topics: Collection[str], seconds: float) -> Results:
+        """Check a link. See `LinkCheck.check`.
 
         The result is remembered, unless `topics` names further topics, which can need more permissions.
         """
-        link = self._links.get(name)
-        rows = await self._links.check(name, topics, seconds)
+        link = self._state.link(name)
+        results = await self._link_check.check(link, topics, seconds)
         if not topics:
-            unknown = {_key(row) for row in rows if row.status is Status.UNKNOWN}
-            before = [row for row in self.missing(name) if _key(row) in unknown]
-            missing = [*before, *(row for row in rows if row.status is Status.MISSING and _is_permission(row))]
+            before = self.missing(name)
+            unknown = {row for row, finding in results.items() if finding.severity is Severity.UNKNOWN}
+            missing = {row: finding for row, finding in before.items() if row in unknown}
+            missing |= {row: finding for row, finding in results.items() if _is_missing_permission(row, finding)}
             interval = _INTERVAL_SECONDS
             if missing:
-                is_known = set(map(_key, missing)) == set(map(_key, self.missing(name)))
-                doubled = 2 * self._results[name].interval if is_known else 0.0
+                doubled = 2 * self._results[name].interval if missing.keys() == before.keys() else 0.0
                 interval = min(max(doubled, _MISSING_SECONDS), _INTERVAL_SECONDS)
             self._results[name] = _Result(link, missing, _now() + interval, interval)
-        return rows
+        return results
 
     async def run(self) -> None:
         """Check all links, one after the other, again and again."""
         while True:
             await asyncio.sleep(_LOOK_SECONDS)
-            links = dict(self._view.links)
+            links = dict(self._state.links)
             for gone in self._results.keys() - links.keys():
                 del self._results[gone]
             for name, link in links.items():
                 result = self._results.get(name)
                 if result is None or result.link.link_id != link.link_id:
-                    self._results[name] = _Result(link, (), _now() + _FIRST_SECONDS)
+                    self._results[name] = _Result(link, {}, _now() + _FIRST_SECONDS)
                 elif result.link != link:
                     self._results[name] = _Result(link, result.missing, min(result.next_at, _now() + _MISSING_SECONDS))
                 elif _now() >= result.next_at and not link.paused:
@@ -105,16 +109,12 @@ class PermissionWatch:
         self._results[link.name] = _Result(link, self.missing(link.name), _now() + _INTERVAL_SECONDS)
 
 
-def _is_permission(row: Check) -> bool:
-    """Return whether a row is about a permission or the login. The state of the link shows other problems.
+def _is_missing_permission(row: Requirement, finding: Finding) -> bool:
+    """Return whether a permission is missing or the login is refused. The state of the link shows other problems.
 
     It does not show a password that has expired, because existing connections continue.
     """
-    return bool(row.command) or row.name == AUTHENTICATION
-
-
-def _key(row: Check) -> tuple[str, str, str]:
-    return row.name, row.side, row.needed_by
+    return finding.severity is Severity.ERROR and (bool(finding.command) or row.name == AUTHENTICATION)
 
 
 def _now() -> float:

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from clusterlink_engine.errors import BrokerRefusedError, Side
-from clusterlink_engine.preflight.patience import StartPatience
 from clusterlink_engine.settings import Settings
+from clusterlink_engine.start_retries import StartRetries
 from clusterlink_engine.wire.error_codes import Code
 
 
@@ -15,11 +15,11 @@ def _refusal(code: Code) -> BrokerRefusedError:
 
 
 @pytest.fixture
-def patience() -> StartPatience:
-    return StartPatience(Settings.model_validate({"local_cluster": {"bootstrap_servers": ["127.0.0.1:1"]}}))
+def retries() -> StartRetries:
+    return StartRetries(Settings.model_validate({"local_cluster": {"bootstrap_servers": ["127.0.0.1:1"]}}))
 
 
-async def test_brokers_that_have_not_registered_yet_are_waited_for(patience: StartPatience) -> None:
+async def test_brokers_that_have_not_registered_yet_are_waited_for(retries: StartRetries) -> None:
     """While a cluster starts, it refuses to create any topic."""
     refusals = [_refusal(Code.INVALID_REPLICATION_FACTOR)] * 2
 
@@ -28,12 +28,12 @@ async def test_brokers_that_have_not_registered_yet_are_waited_for(patience: Sta
             raise refusals.pop()
         return "created"
 
-    assert await asyncio.wait_for(patience.repeat(create), 30) == "created"
+    assert await asyncio.wait_for(retries.repeat(create), 30) == "created"
 
 
-async def test_a_refusal_that_no_retry_can_change_is_raised(patience: StartPatience) -> None:
+async def test_a_refusal_that_no_retry_can_change_is_raised(retries: StartRetries) -> None:
     async def create() -> None:
         raise _refusal(Code.POLICY_VIOLATION)
 
     with pytest.raises(BrokerRefusedError):
-        await asyncio.wait_for(patience.repeat(create), 30)
+        await asyncio.wait_for(retries.repeat(create), 30)

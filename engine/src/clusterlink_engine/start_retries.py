@@ -5,6 +5,8 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+from clusterlink_engine.checks.grants import Grantee
+from clusterlink_engine.checks.permissions import RIGHTS, Feature
 from clusterlink_engine.errors import (
     BrokerRefusedError,
     ClusterlinkError,
@@ -13,8 +15,6 @@ from clusterlink_engine.errors import (
     is_retriable,
     lacks_permission,
 )
-from clusterlink_engine.preflight.permissions import RIGHTS, Feature
-from clusterlink_engine.preflight.report import Grantee
 from clusterlink_engine.retries import Delays
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.wire.error_codes import Code
@@ -30,7 +30,7 @@ _NEEDED = (Feature.STATE, Feature.WORK, Feature.TRANSACTIONS)
 Result = TypeVar("Result")
 
 
-class StartPatience:
+class StartRetries:
     """Repeats the first steps of an engine process while the local cluster does not permit them."""
 
     def __init__(self, settings: Settings) -> None:

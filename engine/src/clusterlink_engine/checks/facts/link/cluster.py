@@ -12,9 +12,14 @@ from time import time
 from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.admin.acls import describe_acls
 from clusterlink_engine.admin.brokers import broker_settings, controller_time
+from clusterlink_engine.admin.connectivity import HOW_TO_ADVERTISE, Address, advertised, reach_all, unreached
 from clusterlink_engine.admin.markers import may_write_markers, offers_markers
 from clusterlink_engine.admin.open_resources import is_open
 from clusterlink_engine.admin.permission_probe import attempt, cluster_operations, verdict
+from clusterlink_engine.checks.facts.link.resources import ResourceNames
+from clusterlink_engine.checks.finding import Finding, Requirement, Severity
+from clusterlink_engine.checks.grants import Grantee
+from clusterlink_engine.checks.permissions import AUTHENTICATION, Feature, Permission, Scope
 from clusterlink_engine.errors import (
     AuthenticationFailedError,
     BrokerRefusedError,
@@ -23,10 +28,6 @@ from clusterlink_engine.errors import (
     UnsupportedClusterError,
 )
 from clusterlink_engine.model.acls import AclFilter, AclOperation
-from clusterlink_engine.preflight.connectivity import HOW_TO_ADVERTISE, Address, advertised, reach_all, unreached
-from clusterlink_engine.preflight.permissions import Feature, Permission, Scope
-from clusterlink_engine.preflight.report import AUTHENTICATION, Check, Grantee, Status, row_of
-from clusterlink_engine.preflight.resources import ResourceNames
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.capabilities import Use
@@ -74,7 +75,7 @@ class ClusterCheck:
     def __init__(self, side: Side, bootstrap_servers: Sequence[str], security: Security, seconds: float) -> None:
         """Start the time limit of the check. Nothing is contacted yet."""
         self.side = side
-        self.connection: list[Check] = []
+        self.connection: list[Finding] = []
         self.cluster: Cluster | None = None
         self.metadata: Metadata | None = None
         self._servers = bootstrap_addresses(bootstrap_servers, security.security_protocol)
@@ -93,7 +94,7 @@ class ClusterCheck:
         if unsupported and all(results.values()):
             self._unusable = f"the {self.side} cluster is not supported"
             row = self._row(_VERSION, Feature.RECORDS, is_required=True)
-            self.connection.append(row.found(Status.MISSING, str(unsupported[0])))
+            self.connection.append(row.found("LINK_CHECK", Severity.ERROR, str(unsupported[0])))
             return
         self.connection += [self._bootstrap(results), self._authentication(results)]
         good = [server for server in self._servers if results[parse_address(server)] is None]
@@ -112,7 +113,7 @@ class ClusterCheck:
         if self.cluster is not None:
             self.cluster.close()
 
-    async def bounded(self, row: Check, look: Callable[[Check], Awaitable[Check]]) -> Check:
+    async def bounded(self, row: Requirement, look: Callable[[Requirement], Awaitable[Finding]]) -> Finding:
         """Run a check. The result is UNKNOWN if the cluster is unreachable, too slow, or rejects the request."""
         if self.cluster is None:
             return self._not_reached(row)
@@ -120,37 +121,37 @@ class ClusterCheck:
             async with asyncio.timeout_at(self._deadline):
                 return await look(row)
         except TimeoutError:
-            return row.found(Status.UNKNOWN, f"no response within {self._seconds:g} s")
+            return row.found("LINK_CHECK", Severity.UNKNOWN, f"no response within {self._seconds:g} s")
         except KafkaError as error:
-            return row.found(Status.UNKNOWN, str(error))
+            return row.found("LINK_CHECK", Severity.UNKNOWN, str(error))
 
-    async def unsupported(self, is_used: Callable[[Feature], bool]) -> list[Check]:
+    async def unsupported(self, is_used: Callable[[Feature], bool]) -> list[Finding]:
         """Return a row for each used feature for which the cluster lacks requests."""
 
-        async def look(row: Check) -> Check:
+        async def look(row: Requirement) -> Finding:
             lacks = (await self._connected.capabilities()).refusal(_USES[self.side][Feature(row.needed_by)])
-            return row.found(Status.MISSING if lacks else Status.PRESENT, lacks)
+            return row.found("LINK_CHECK", Severity.ERROR if lacks else Severity.OK, lacks)
 
-        rows = [await self.bounded(self._row(_VERSION, one), look) for one in _USES[self.side] if is_used(one)]
-        return [row for row in rows if row.status is Status.MISSING]
+        rows = [await self.bounded(self._row(_VERSION, use), look) for use in _USES[self.side] if is_used(use)]
+        return [row for row in rows if row.severity is Severity.ERROR]
 
     # Permissions.
 
-    async def right(self, right: Permission, subject: ResourceNames) -> Check:
+    async def right(self, right: Permission, subject: ResourceNames) -> Finding:
         """Test a permission on the resources that need it."""
 
-        async def look(row: Check) -> Check:
+        async def look(row: Requirement) -> Finding:
             if right.scope is Scope.CLUSTER:
                 if right.feature in _WITH_MARKERS and not await offers_markers(self._connected):
                     # No permission helps, so there is no command.
-                    return replace(self._judged(row, right, False, _NO_MARKERS), command="")
+                    return self._judged(row, right, False, _NO_MARKERS)._replace(command="")
                 allowed, detail = await self._cluster_right(right)
                 if not allowed and right.feature in _WITH_MARKERS and await self._may_alter():
                     right_now = replace(right, operation=AclOperation.CLUSTER_ACTION)
                     return self._judged(row, right_now, False, "before Kafka 3.8, markers need CLUSTER_ACTION")
                 return self._judged(row, right, allowed, detail)
             if not subject.names:
-                return row.found(Status.UNKNOWN, subject.note)
+                return row.found("LINK_CHECK", Severity.UNKNOWN, subject.note)
             codes = await attempt(self._connected, right.scope.resource_type, right.operation, subject.names)
             missing = [name for name in subject.names if verdict(codes.get(name, -1)) is False]
             unclear = [name for name in subject.names if verdict(codes.get(name, -1)) is None]
@@ -158,56 +159,66 @@ class ClusterCheck:
                 return self._judged(row, right, False, some_of(sorted(missing)), missing)
             if unclear:
                 error = name_of(codes.get(unclear[0], -1))
-                return row.found(Status.UNKNOWN, f"{some_of(sorted(unclear))}: the cluster returned {error}")
+                return row.found(
+                    "LINK_CHECK", Severity.UNKNOWN, f"{some_of(sorted(unclear))}: the cluster returned {error}"
+                )
             detail = "; ".join(filter(None, [some_of(sorted(subject.names)), subject.note]))
-            return row.found(Status.PRESENT, detail)
+            return row.found("LINK_CHECK", Severity.OK, detail)
 
-        return await self.bounded(row_of(right), look)
+        return await self.bounded(right.requirement, look)
 
-    async def authorizer(self) -> Check:
+    async def authorizer(self) -> Finding:
         """Check whether the cluster has an authorizer, and therefore ACLs."""
 
-        async def look(row: Check) -> Check:
+        async def look(row: Requirement) -> Finding:
             try:
                 await describe_acls(self._connected, _SOME_ACL)
             except BrokerRefusedError as error:
                 if error.code == Code.SECURITY_DISABLED:
                     return row.found(
-                        Status.MISSING,
+                        "LINK_CHECK",
+                        Severity.ERROR,
                         "the brokers have no authorizer, so ACLs cannot be synchronized; set authorizer.class.name",
                     )
                 if error.code != Code.CLUSTER_AUTHORIZATION_FAILED:  # This error shows that there is an authorizer.
                     raise
-            return row.found(Status.PRESENT)
+            return row.found("LINK_CHECK", Severity.OK)
 
         return await self.bounded(self._row("an authorizer", Feature.ACLS), look)
 
-    async def closed_by_default(self) -> Check:
+    async def closed_by_default(self) -> Finding:
         """Check whether the first ACL of a resource would close it for other clients."""
 
-        async def look(row: Check) -> Check:
+        async def look(row: Requirement) -> Finding:
             if self._grantee.uses_iam:
-                return row.found(Status.WARNING, "copied ACLs have no effect on clients that log in with IAM")
+                return row.found(
+                    "LINK_CHECK", Severity.WARNING, "copied ACLs have no effect on clients that log in with IAM"
+                )
             try:
                 present = await describe_acls(self._connected)
             except BrokerRefusedError:
-                return row.found(Status.PRESENT)  # Other rows show that there is no authorizer, or no permission.
+                return row.found(
+                    "LINK_CHECK", Severity.OK
+                )  # Other rows show that there is no authorizer, or no permission.
             if not await is_open(self._connected, present):
-                return row.found(Status.PRESENT)
+                return row.found("LINK_CHECK", Severity.OK)
             return row.found(
-                Status.WARNING,
+                "LINK_CHECK",
+                Severity.WARNING,
                 "resources without ACLs seem to be open to all (allow.everyone.if.no.acl.found), and the first copied ACL "
                 "closes one for the others; unless the engine is a super user, it waits until the resource has an ACL",
             )
 
         return await self.bounded(self._row("effect of ACLs", Feature.ACLS), look)
 
-    def _judged(self, row: Check, right: Permission, allowed: bool, detail: str, names: Sequence[str] = ()) -> Check:
+    def _judged(
+        self, row: Requirement, right: Permission, allowed: bool, detail: str, names: Sequence[str] = ()
+    ) -> Finding:
         if allowed:
-            return row.found(Status.PRESENT, detail)
+            return row.found("LINK_CHECK", Severity.OK, detail)
         text = "; ".join(filter(None, [detail, right.why]))
-        status = Status.WARNING if right.has_substitute else Status.MISSING
-        return row.found(status, text, self._grantee.command(right, names))
+        status = Severity.WARNING if right.has_substitute else Severity.ERROR
+        return row.found("LINK_CHECK", status, text, self._grantee.command(right, names))
 
     async def _may_alter(self) -> bool:
         return AclOperation.ALTER in (await cluster_operations(self._connected) or ())
@@ -225,57 +236,71 @@ class ClusterCheck:
 
     # Clock and settings.
 
-    async def clock(self) -> Check:
+    async def clock(self) -> Finding:
         """Compare the controller's clock with the clock of this machine."""
 
-        async def look(row: Check) -> Check:
+        async def look(row: Requirement) -> Finding:
             before = time()
             try:
                 reported = await controller_time(self._connected) / 1000
             except BrokerRefusedError:
                 return row.found(
-                    Status.UNKNOWN, "unknown, because the engine has no DESCRIBE permission on the cluster"
+                    "LINK_CHECK",
+                    Severity.UNKNOWN,
+                    "unknown, because the engine has no DESCRIBE permission on the cluster",
                 )
             except UnsupportedClusterError:
-                return row.found(Status.UNKNOWN, "unknown, because only Kafka 3.3 or newer with KRaft reports its time")
+                return row.found(
+                    "LINK_CHECK",
+                    Severity.UNKNOWN,
+                    "unknown, because only Kafka 3.3 or newer with KRaft reports its time",
+                )
             now = time()
             # The clock was read at an unknown time between request and response.
             difference = max(reported - now, before - reported, 0.0)
             way = "ahead of" if reported > now else "behind"
             if difference > _CLOCK_SECONDS:
-                return row.found(Status.WARNING, f"the controller's clock is {difference:.0f} s {way} the engine's")
+                return row.found(
+                    "LINK_CHECK", Severity.WARNING, f"the controller's clock is {difference:.0f} s {way} the engine's"
+                )
             return row.found(
-                Status.PRESENT, f"the clocks of the controller and the engine differ by less than {_CLOCK_SECONDS:g} s"
+                "LINK_CHECK",
+                Severity.OK,
+                f"the clocks of the controller and the engine differ by less than {_CLOCK_SECONDS:g} s",
             )
 
         return await self.bounded(self._row("clock", Feature.RECORDS), look)
 
-    async def setting(self, name: str, judge: Callable[[str], str], feature: Feature) -> Check:
+    async def setting(self, name: str, judge: Callable[[str], str], feature: Feature) -> Finding:
         """Check a setting of a broker. `judge` returns what is wrong with the value, or an empty text."""
 
-        async def look(row: Check) -> Check:
+        async def look(row: Requirement) -> Finding:
             # The cluster responded too late, or sent unexpected data.
             if self.metadata is None or not self.metadata.brokers:
-                return row.found(Status.UNKNOWN, "the cluster has not returned a list of its brokers")
+                return row.found("LINK_CHECK", Severity.UNKNOWN, "the cluster has not returned a list of its brokers")
             node = min(self.metadata.brokers)
             settings = await broker_settings(self._connected, node, [name])
             if settings is None:
                 return row.found(
-                    Status.UNKNOWN, "unknown, because the engine has no DESCRIBE_CONFIGS permission on the cluster"
+                    "LINK_CHECK",
+                    Severity.UNKNOWN,
+                    "unknown, because the engine has no DESCRIBE_CONFIGS permission on the cluster",
                 )
             value = settings.get(name)
             if value is None:
-                return row.found(Status.UNKNOWN, f"broker {node} does not return this setting")
+                return row.found("LINK_CHECK", Severity.UNKNOWN, f"broker {node} does not return this setting")
             trouble = judge(value)
             return row.found(
-                Status.WARNING if trouble else Status.PRESENT, f"{value}" + (f": {trouble}" if trouble else "")
+                "LINK_CHECK",
+                Severity.WARNING if trouble else Severity.OK,
+                f"{value}" + (f": {trouble}" if trouble else ""),
             )
 
         return await self.bounded(self._row(name, feature), look)
 
     # Connections.
 
-    def _bootstrap(self, results: dict[Address, KafkaError | None]) -> Check:
+    def _bootstrap(self, results: dict[Address, KafkaError | None]) -> Finding:
         row = self._row("bootstrap servers", Feature.RECORDS, is_required=True)
         failures = [
             str(error)
@@ -283,41 +308,47 @@ class ClusterCheck:
             if error is not None and not isinstance(error, AuthenticationFailedError)
         ]
         if not failures:
-            return row.found(Status.PRESENT, ", ".join(self._servers))
-        return row.found(Status.WARNING if len(failures) < len(results) else Status.MISSING, " ".join(failures))
+            return row.found("LINK_CHECK", Severity.OK, ", ".join(self._servers))
+        return row.found(
+            "LINK_CHECK", Severity.WARNING if len(failures) < len(results) else Severity.ERROR, " ".join(failures)
+        )
 
-    def _authentication(self, results: dict[Address, KafkaError | None]) -> Check:
+    def _authentication(self, results: dict[Address, KafkaError | None]) -> Finding:
         row = self._row(AUTHENTICATION, Feature.RECORDS, is_required=True)
         refusals = [error for error in results.values() if isinstance(error, AuthenticationFailedError)]
         if refusals:
-            return row.found(Status.MISSING, str(refusals[0]))
+            return row.found("LINK_CHECK", Severity.ERROR, str(refusals[0]))
         if all(results.values()):
             return self._not_reached(row)
-        return row.found(Status.PRESENT, f"as {self._grantee.principal}")
+        return row.found("LINK_CHECK", Severity.OK, f"as {self._grantee.principal}")
 
-    async def _understood(self, row: Check) -> Check:
+    async def _understood(self, row: Requirement) -> Finding:
         capabilities = await self._connected.capabilities()
         lacks = capabilities.refusal(capabilities.main_use)
-        return row.found(Status.MISSING if lacks else Status.PRESENT, lacks)
+        return row.found("LINK_CHECK", Severity.ERROR if lacks else Severity.OK, lacks)
 
-    async def _advertised(self, row: Check) -> Check:
+    async def _advertised(self, row: Requirement) -> Finding:
         self.metadata = await self._connected.metadata([])
         addresses = advertised(self.metadata)
         results = await reach_all(self._connected, addresses)
         failures = unreached(self.metadata, results)
         if not failures:
-            return row.found(Status.PRESENT, ", ".join(format_address(host, port) for host, port in sorted(addresses)))
-        found = row.found(Status.MISSING, f"{failures} {HOW_TO_ADVERTISE[0].upper()}{HOW_TO_ADVERTISE[1:]}.")
+            return row.found(
+                "LINK_CHECK", Severity.OK, ", ".join(format_address(host, port) for host, port in sorted(addresses))
+            )
+        found = row.found(
+            "LINK_CHECK", Severity.ERROR, f"{failures} {HOW_TO_ADVERTISE[0].upper()}{HOW_TO_ADVERTISE[1:]}."
+        )
         # A link can start as long as one broker is reachable.
-        return found if all(results.values()) else found.optional()
+        return found if all(results.values()) else found._replace(requirement=row._replace(is_required=False))
 
     @property
     def _connected(self) -> Cluster:
         assert self.cluster is not None  # noqa: S101 - `bounded` looks
         return self.cluster
 
-    def _row(self, name: str, feature: Feature, *, is_required: bool = False) -> Check:
-        return Check(name, self.side, feature, is_required=is_required)
+    def _row(self, name: str, feature: Feature, *, is_required: bool = False) -> Requirement:
+        return Requirement(name, self.side, feature, is_required=is_required)
 
-    def _not_reached(self, row: Check) -> Check:
-        return row.found(Status.UNKNOWN, self._unusable)
+    def _not_reached(self, row: Requirement) -> Finding:
+        return row.found("LINK_CHECK", Severity.UNKNOWN, self._unusable)

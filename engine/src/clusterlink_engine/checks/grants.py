@@ -1,12 +1,10 @@
-"""Result rows of a link check, and the commands that fix problems. Pure."""
+"""Commands that grant permissions. Pure."""
 
 import shlex
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
-from enum import StrEnum
+from dataclasses import dataclass
 
-from clusterlink_engine.errors import Side
-from clusterlink_engine.preflight.permissions import Permission, Scope
+from clusterlink_engine.checks.permissions import Permission, Scope
 from clusterlink_engine.printable import printable
 from clusterlink_engine.security.connection import Security
 from clusterlink_proto.link.security import GSSAPI, PASSWORD_MECHANISMS
@@ -29,53 +27,6 @@ _IAM_ACTIONS = {
     ("CLUSTER", "DESCRIBE_CONFIGS"): "DescribeClusterDynamicConfiguration",
     ("CLUSTER", "CLUSTER_ACTION"): "AlterCluster",
 }
-
-AUTHENTICATION = "authentication"
-"""Name of the row that says whether a cluster accepts the credentials."""
-
-
-class Status(StrEnum):
-    """Result of a check."""
-
-    PRESENT = "PRESENT"
-    """The requirement is met."""
-    MISSING = "MISSING"
-    """The requirement is not met, so the feature does not work."""
-    WARNING = "WARNING"
-    """The feature works, but perhaps not as intended."""
-    UNKNOWN = "UNKNOWN"
-    """The result could not be determined. The detail contains the reason."""
-
-
-@dataclass(frozen=True, slots=True)
-class Check:
-    """Result row.
-
-    Attributes:
-        name: Checked requirement.
-        side: Checked cluster.
-        needed_by: Feature that needs it.
-        status: Result.
-        detail: Explanation for users.
-        command: Command that fixes the problem. Empty if there is none.
-        is_required: Whether no link can be created without it.
-    """
-
-    name: str
-    side: Side
-    needed_by: str
-    status: Status = Status.UNKNOWN
-    detail: str = ""
-    command: str = ""
-    is_required: bool = False
-
-    def found(self, status: Status, detail: str = "", command: str = "") -> "Check":
-        """Return the row with a result."""
-        return replace(self, status=status, detail=detail, command=command)
-
-    def optional(self) -> "Check":
-        """Return the row with the requirement marked as optional."""
-        return replace(self, is_required=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,8 +87,3 @@ def _resource(scope: Scope, names: Sequence[str]) -> list[str]:
     if scope in (Scope.ENGINE_GROUP, Scope.ENGINE_TRANSACTIONS):
         return [option, ENGINE_PREFIX, "--resource-pattern-type", "prefixed"]
     return [part for name in names for part in (option, name)]
-
-
-def row_of(right: Permission) -> Check:
-    """Return the row for a permission, without a result."""
-    return Check(f"{right.operation.name} on {right.scope}", right.side, right.feature)

@@ -8,9 +8,13 @@ transactional id requires WRITE on any topic (KIP-679).
 from dataclasses import dataclass
 from enum import StrEnum
 
+from clusterlink_engine.checks.finding import Requirement
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.links import Link, LinkMode
+
+AUTHENTICATION = "authentication"
+"""Name of the requirement that a cluster accepts the credentials."""
 
 WITHOUT_MARKERS = (
     "gaps are filled by empty transactions, so a restart of a broker or a leader change can make partitions of "
@@ -92,6 +96,11 @@ class Permission:
     feature: Feature
     why: str = ""
     has_substitute: bool = False
+
+    @property
+    def requirement(self) -> Requirement:
+        """The permission as a requirement of a link."""
+        return Requirement(f"{self.operation.name} on {self.scope}", self.side, self.feature)
 
     @property
     def is_for_creation(self) -> bool:

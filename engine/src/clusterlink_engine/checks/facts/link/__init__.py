@@ -1,0 +1,1 @@
+"""What the link check observes on both clusters of a link."""

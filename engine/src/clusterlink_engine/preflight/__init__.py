@@ -1,1 +1,0 @@
-"""Checks of everything that a link needs. They change nothing."""
