@@ -1,6 +1,7 @@
 """The result of a rule. Pure."""
 
 from collections.abc import Iterable, Sequence
+from datetime import datetime
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -50,6 +51,8 @@ class Finding(NamedTuple):
         command: Command that helps. Empty if there is none.
         subject: Names of the topics, groups, users or other things that it is about.
         age: Seconds since the oldest response of a cluster on which it relies.
+        state: Short name of the state that `status` shows for it.
+        since: Time at which this state began, if it is known.
         requirement: What a link needs, if the finding is about that.
     """
 
@@ -59,6 +62,8 @@ class Finding(NamedTuple):
     command: str = ""
     subject: Sequence[str] = ()
     age: float = 0.0
+    state: str = ""
+    since: datetime | None = None
     requirement: Requirement | None = None
 
 
