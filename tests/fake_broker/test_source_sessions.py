@@ -1,6 +1,7 @@
 """Fetching in a session from a broker that forgets it, refuses it, or has no room for it; and from one whose mirror stalls."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -144,6 +145,24 @@ async def test_a_response_without_partitions_confirms_that_nothing_is_missing(ru
     left = first.lag.heard_at
     await until(lambda: second.lag.heard_at > left, "another response")
     assert first.lag.heard_at == left
+
+
+async def test_a_long_poll_counts_for_the_time_of_its_request_and_is_confirmed_at_once(
+    cluster: Cluster, sessions: SessionBroker
+) -> None:
+    await cluster.metadata([TOPIC])
+    sessions.responses_after = 1.2
+    made = Running(cluster, max_wait_ms=4000)
+    task = asyncio.ensure_future(made.source.run())
+    try:
+        lag = made.cursors[0].lag
+        await until(lambda: lag.heard_at, "a response")
+        assert time.time() - lag.heard_at / 1000 > 1.1
+        await until(lambda: len(sessions.requests) > 1, "the next request")
+        assert [request.max_wait_ms for request in sessions.requests[:2]] == [4000, 10]
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
 
 
 async def test_a_session_that_the_broker_forgot_is_started_again(

@@ -1,6 +1,7 @@
 """What operators see of the lag while the source does not respond, and while a mirror topic is paused."""
 
 import re
+import time
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
@@ -26,6 +27,32 @@ def _figures(lag: v1.MirrorLag) -> tuple[int, ...]:
 def _metric(engine: EngineProcess, name: str, labels: str) -> float:
     """Return the highest value of a metric's series with these labels."""
     return max(float(value) for value in re.findall(rf"(?m)^{name}\{{{labels}[^}}]*\}} (\S+)$", engine.metrics()))
+
+
+def test_an_engine_that_wakes_up_does_not_claim_to_know_what_the_source_received_meanwhile(
+    source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
+) -> None:
+    """The response to the last fetch waits in the socket of the frozen engine, and the source is gone when it wakes."""
+    topics.create(source_cluster.bootstrap_servers, topic_name, partitions=1)
+    engine = start_engine()
+    engine.create_link("link", source_cluster.bootstrap_servers)
+    engine.create_mirror("link", topic_name)
+    wait_until(lambda: _figures(engine.mirror(topic_name).lag) == (0, 0, 0, 0, 0), 30, "nothing to be behind")
+    (broker,) = source_cluster.nodes
+    try:
+        with engine.asleep():
+            time.sleep(1)  # The broker ends its long poll.
+            written_at = time.time() * 1000
+            produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(10, 1))
+            broker.suspend()
+        for _ in range(10):
+            for lag in (engine.mirror(topic_name).lag, engine.status().links[0].lag):
+                assert lag.records == 0
+                assert lag.as_of.ToMilliseconds() < written_at
+            time.sleep(0.1)
+    finally:
+        broker.resume()
+    wait_until(lambda: engine.mirror(topic_name).lag.as_of.ToMilliseconds() > written_at, 30, "a later response")
 
 
 @pytest.mark.slow

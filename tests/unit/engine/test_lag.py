@@ -49,31 +49,46 @@ def test_many_ends_take_little_room_and_it_is_never_said_to_be_less(seed: int) -
     assert lag.since(end) == 0
 
 
+def _fetch(contact: Contact, sent_at: int) -> None:
+    contact.asked_at = sent_at
+    contact.responded()
+
+
+def test_a_late_response_counts_for_the_time_of_its_request_but_a_write_for_the_time_at_which_it_is_seen() -> None:
+    """Both err on the safe side: the lag seems older, and the source seems to be quiet for a shorter time."""
+    lag, contact = Lag(), Contact()
+    lag.follow(contact)
+    contact.asked_at = 1000
+    assert lag.heard_at == 0
+    lag.seen(9000, 5)
+    assert (lag.heard_at, lag.end_since) == (1000, 9000)
+
+
 def test_a_response_confirms_the_log_ends_of_all_partitions_that_were_asked_for() -> None:
     """A broker names a partition in its response only if it has changed."""
     lag, idle, contact = Lag(), Lag(), Contact()
-    contact.responded(500)
+    _fetch(contact, 500)
     for each in (lag, idle):
         each.follow(contact)
         assert each.heard_at == 0, "the response came before the partition was asked for"
     lag.seen(1000, 5)
-    contact.responded(1000)
-    contact.responded(1500)
+    _fetch(contact, 1000)
+    _fetch(contact, 1500)
     assert (lag.heard_at, idle.heard_at) == (1500, 1500)
 
 
 def test_a_partition_that_is_not_asked_for_is_not_heard() -> None:
     lag, contact, next_contact = Lag(), Contact(), Contact()
     lag.follow(contact)
-    contact.responded(1000)
+    _fetch(contact, 1000)
     lag.unfollow(contact)
-    contact.responded(2000)
+    _fetch(contact, 2000)
     assert lag.heard_at == 1000
-    next_contact.responded(2500)
+    _fetch(next_contact, 2500)
     lag.follow(next_contact)
     assert lag.heard_at == 1000
     lag.unfollow(contact)  # The former leader forgets the partition later.
-    next_contact.responded(3000)
+    _fetch(next_contact, 3000)
     assert lag.heard_at == 3000
 
 
@@ -84,11 +99,12 @@ NOW = 100_000
     ("lag", "records", "milliseconds"),
     [
         (PartitionLag(5, 5, 0, NOW), 0, 0),
+        (PartitionLag(5, 5, 0, NOW - 1000), 0, 0),
         (PartitionLag(5, 5, 0, NOW - 62_000), 0, 62_000),
         (PartitionLag(5, 9, NOW - 70_000, NOW - 62_000), 4, 70_000),
         (PartitionLag(6, 5, 0, NOW), 0, 0),
     ],
-    ids=["complete", "complete, but the source is silent", "behind", "ahead, because the source was truncated"],
+    ids=["complete", "idle", "complete, but the source is silent", "behind", "ahead, because the source was truncated"],
 )
 def test_lag_in_time_grows_while_records_are_missing_or_the_source_is_silent(
     lag: PartitionLag, records: int, milliseconds: int
@@ -97,8 +113,9 @@ def test_lag_in_time_grows_while_records_are_missing_or_the_source_is_silent(
 
 
 def test_the_lag_of_a_topic_is_as_old_as_that_of_its_oldest_partition() -> None:
-    lags = [PartitionLag(5, 9, 70, 80), PartitionLag(5, 5, 0, 60), None, PartitionLag(0, 1, 90, 95)]
-    assert total(lags, 100) == TopicLag(5, 2, 1, 60, 40)
+    lags = [PartitionLag(5, 9, 70_000, 80_000), PartitionLag(5, 5, 0, 60_000), None, PartitionLag(0, 1, 90_000, 95_000)]
+    assert total(lags, NOW) == TopicLag(5, 2, 1, 60_000, 40_000)
+    assert total([PartitionLag(5, 5, 0, NOW - 1000)], NOW) == TopicLag(0, 0, 0, NOW - 1000, 0)
     assert total([None], 100) == TopicLag(0, 0, 1, 0, -1)
     assert total([], 100) == TopicLag(0, 0, 0, 0, -1)
 

@@ -22,7 +22,7 @@ async def test_metrics_of_thousands_of_partitions_do_not_delay_the_mirroring(mon
             log_end=5, blocked_by=Blocker.OPEN_TRANSACTION, is_held=True, has_failed=False, offsets_filled=0
         ),
     )
-    status.lag = lambda now: PartitionLag(5, 7, now, now)
+    status.lag = lambda: PartitionLag(5, 7, 1, 1)
     view.mirrors[MIRROR.name] = MIRROR
     keys = [(MIRROR.name, index) for index in range(10_000)]
     worker: Any = SimpleNamespace(

@@ -100,10 +100,13 @@ def _copying(*, log_end: int, source_end: int, heard_at: int, is_followed: bool 
     made = cursor()
     made.core.probed(ProbeResult(0, log_end, log_end, None, None, settled=True))
     made.core.log_end, made.core.source_high_watermark = log_end, source_end
+    contact = Contact()
+    contact.asked_at = heard_at
+    made.lag.follow(contact)
     if heard_at:
         made.lag.seen(heard_at, source_end)
-    if is_followed:
-        made.lag.follow(Contact())
+    if not is_followed:
+        made.lag.unfollow()
     made.records_written = log_end
     return made
 
@@ -125,6 +128,7 @@ def test_sums_are_the_same_for_cursors_and_for_their_statuses() -> None:
     assert found.heard is not None
     assert found.heard.oldest == 0
     assert copy_status_at(cursors[1:2], now).heard is None
+    assert copy_status_at(cursors[1:2], now).lag == (0, 0, 0, now - 100, 0)
 
 
 def test_a_source_that_denies_a_partition_has_responded() -> None:

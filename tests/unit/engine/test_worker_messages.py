@@ -2,7 +2,8 @@
 
 import pytest
 
-from clusterlink_engine.coordination.messages import Command, ShardGrant, WorkerReport, report_pauses
+from clusterlink_engine.coordination.members import MemberProcess
+from clusterlink_engine.coordination.messages import Command, ShardGrant, WorkerReport, for_report, report_pauses
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from tests.support.statuses import STATUS
 
@@ -39,9 +40,32 @@ def test_a_report() -> None:
         claimed=(1, 2**40),
         undrained=(3,),
         leaving=True,
+        recently={"a": 2**40},
     )
     assert WorkerReport.decode(report.encode()) == report
     assert WorkerReport.decode(WorkerReport("m", "h", 1, "p").encode()) == WorkerReport("m", "h", 1, "p")
+
+
+def test_the_leader_learns_when_a_source_was_heard_although_idle_partitions_are_not_reported_again() -> None:
+    def heard(*times: int):
+        return {("a", index): STATUS._replace(heard_at=time) for index, time in enumerate(times)}
+
+    first, recently = for_report(heard(99_000, 99_500, 60_000, 0), 100_000)
+    report = WorkerReport("m", "h", 1, "p", changed=first, recently=recently)
+    member = MemberProcess(report, lambda _: None)
+    member.update(report)
+    second, recently = for_report(heard(101_500, 101_000, 60_000, 0), 102_000)
+    assert second == first
+    member.update(WorkerReport("m", "h", 1, "p", recently=recently))
+    assert [status.heard_at for status in member.statuses("a").values()] == [101_000, 101_000, 60_000, 0]
+
+
+def test_the_lag_in_a_process_that_stops_reporting_grows_old() -> None:
+    changed, recently = for_report({("a", 0): STATUS._replace(heard_at=99_000)}, 100_000)
+    report = WorkerReport("m", "h", 1, "p", changed=changed, recently=recently)
+    member = MemberProcess(report, lambda _: None)
+    member.update(report)
+    assert member.copy_status(MirrorTopic.model_construct(name="a"), 108_000).lag.heard_at == 99_000
 
 
 @pytest.mark.parametrize(

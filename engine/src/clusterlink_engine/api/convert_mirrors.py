@@ -11,7 +11,7 @@ from clusterlink_engine.errors import InvalidArgumentError, KafkaError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
-from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, missing, total
+from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, missing, silence_ms, total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase, Stop, Terms, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
@@ -297,7 +297,7 @@ def mirror_lag(found: TopicLag, time_ms: int) -> v1.MirrorLag:
     )
     if found.heard_at:
         message.as_of.FromMilliseconds(found.heard_at)
-        message.age_ms = max(time_ms - found.heard_at, 0)
+        message.age_ms = silence_ms(found.heard_at, time_ms)
     return message
 
 

@@ -197,7 +197,8 @@ class Coordinator:
     def hold(self, holds: Mapping[Key, int]) -> None:
         """Tell the owners of these partitions up to which offset they may be written while they are seeded."""
         for member in self._members.values():
-            owned = {key: holds[key] for key in holds if key[1] in member.statuses(key[0])}
+            indexes = {topic: member.statuses(topic).keys() for topic in {topic for topic, _ in holds}}
+            owned = {key: holds[key] for key in holds if key[1] in indexes[key[0]]}
             if owned:
                 member.send(holds=owned)
 

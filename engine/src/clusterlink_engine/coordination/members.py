@@ -7,6 +7,7 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.shards import Worker
 from clusterlink_engine.replication.status import (
+    RECENTLY,
     CopyStatus,
     Glance,
     PartitionStatus,
@@ -46,6 +47,7 @@ class MemberProcess:
         self.outranked_by = 0
         self.stalls: Sequence[Stall] = ()
         self._send = send
+        self._recently: Mapping[str, int] = {}
         self._statuses: dict[str, dict[int, PartitionStatus]] = {}  # By mirror topic and partition.
 
     def is_connected_by(self, send: Callable[[Command], None]) -> bool:
@@ -64,6 +66,7 @@ class MemberProcess:
             self._statuses.setdefault(topic, {})[index] = status
         for topic, index in report.gone:
             self._statuses.get(topic, {}).pop(index, None)
+        self._recently = report.recently
         self.applied, self.leaving, self.stalls = report.number, report.leaving, report.stalls
         self.claimed, self.undrained, self.outranked_by = report.claimed, report.undrained, report.outranked_by
 
@@ -78,19 +81,23 @@ class MemberProcess:
 
     def statuses(self, topic: str) -> Mapping[int, PartitionStatus]:
         """Return the status of its partitions of a topic."""
-        return self._statuses.get(topic, {})
+        return {
+            index: status._replace(heard_at=self._recently[topic]) if status.heard_at == RECENTLY else status
+            for index, status in self._statuses.get(topic, {}).items()
+        }
 
     def settled(self, topic: str) -> set[int]:
         """Return its settled partitions of a topic. See `PartitionStatus.is_settled`."""
-        return {index for index, status in self.statuses(topic).items() if status.is_settled}
+        return {index for index, status in self._statuses.get(topic, {}).items() if status.is_settled}
 
     def glance(self, topic: str) -> Glance:
         """Return the summary of its partitions of a topic."""
-        return glance_over(self.statuses(topic).values())
+        return glance_over(self._statuses.get(topic, {}).values())
 
     def copy_status(self, mirror: MirrorTopic, now: int) -> CopyStatus:
         """Return the sum of its partitions of a mirror topic. `now` is in milliseconds since 1970."""
-        return copy_status_over(self.statuses(mirror.name).values(), now)
+        statuses = self._statuses.get(mirror.name, {})
+        return copy_status_over(statuses.values(), now, self._recently.get(mirror.name, 0))
 
 
 class ThisProcess(MemberProcess):

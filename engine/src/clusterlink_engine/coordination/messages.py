@@ -5,8 +5,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from clusterlink_engine.model.lag import silence_ms
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.replication.status import PartitionStatus
+from clusterlink_engine.replication.status import RECENTLY, PartitionStatus
 from clusterlink_engine.retries import Stall
 
 Key = tuple[str, int]
@@ -33,6 +34,16 @@ def report_pauses(partitions: int, mirrors: Collection[MirrorTopic]) -> tuple[fl
         of_all = sum(mirror.partition_count for mirror in mirrors if mirror.phase is not Phase.STOPPED)
         regular = min(max(partitions * _SECONDS_EACH, of_all * _SECONDS_EACH_OF_ALL, regular), _LONGEST_SECONDS)
     return min(partitions * _URGENT_SECONDS_EACH, regular), regular
+
+
+def for_report(statuses: Mapping[Key, PartitionStatus], now: int) -> tuple[dict[Key, PartitionStatus], dict[str, int]]:
+    """Return statuses with `RECENTLY` if the source responds, and by topic the oldest of the times that it replaces."""
+    reported, oldest = dict(statuses), dict[str, int]()
+    for key, status in statuses.items():
+        if not silence_ms(status.heard_at, now):
+            reported[key] = status._replace(heard_at=RECENTLY)
+            oldest[key[0]] = min(oldest.get(key[0], now), status.heard_at)
+    return reported, oldest
 
 
 class ShardGrant(NamedTuple):
@@ -107,6 +118,7 @@ class WorkerReport:
         outranked_by: Highest generation that a partition remembers, if it is above the grants of
             the process; else 0.
         stalls: What has been failing in the process for too long.
+        recently: By topic, the time for which `RECENTLY` stands in its statuses, also in unchanged ones.
     """
 
     member_id: str
@@ -121,6 +133,7 @@ class WorkerReport:
     leaving: bool = False
     outranked_by: int = 0
     stalls: tuple[Stall, ...] = ()
+    recently: Mapping[str, int] = field(default_factory=dict)
 
     def encode(self) -> bytes:
         """Encode the report for another process."""

@@ -1,6 +1,7 @@
 """Lag of mirror topics: the records that are missing, and the time at which the source was last heard.
 
-All times are in milliseconds since 1970.
+All times are in milliseconds since 1970. A source counts as heard at the time at which the request was sent to which
+it has responded.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,6 +15,11 @@ MAX_RECORDS = 2**48
 many must fit into the 64 bits of an API field."""
 
 
+def silence_ms(heard_at: int, now: int) -> int:
+    """Return the time since the source was last heard, or 0 while it counts as responding."""
+    return now - heard_at if now - heard_at > SILENT_MS else 0
+
+
 class PartitionLag(NamedTuple):
     """Lag of a partition, as far as it is known.
 
@@ -22,7 +28,7 @@ class PartitionLag(NamedTuple):
         source_end: High watermark of the source.
         behind_since: Time at which the source was first seen with records that the mirror does not
             have. 0 if there are none.
-        heard_at: Time at which the source last reported the end of its log.
+        heard_at: Time as of which the end of the source is known.
     """
 
     mirror_end: int
@@ -37,7 +43,7 @@ class PartitionLag(NamedTuple):
 
     def milliseconds(self, now: int) -> int:
         """Return the time since the mirror last had all records, as far as this is known."""
-        return max(now - (self.behind_since or self.heard_at), 0)
+        return max(now - self.behind_since, 0) if self.behind_since else silence_ms(self.heard_at, now)
 
 
 class TopicLag(NamedTuple):
@@ -91,7 +97,7 @@ def total(lags: Iterable[PartitionLag | None], now: int, *, source_is_mirror: bo
             partitions += 1
         if not oldest or heard_at < oldest:
             oldest = heard_at
-        since = min(since, behind_since or heard_at)
+        since = min(since, behind_since or now - silence_ms(heard_at, now))
     milliseconds = max(now - since, 0) if oldest else -1
     return TopicLag(min(records, MAX_RECORDS), partitions, unknown, oldest, milliseconds, source_is_mirror)
 

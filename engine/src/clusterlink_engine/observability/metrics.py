@@ -13,7 +13,7 @@ from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
-from clusterlink_engine.model.lag import SILENT_MS, PartitionLag
+from clusterlink_engine.model.lag import PartitionLag, silence_ms
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.status import Blocker
@@ -298,7 +298,7 @@ async def _partitions(
         if mirror is None:
             continue
         labels = [mirror.link, topic, str(index)]
-        known = status.lag(now)
+        known = status.lag()
         if known is not None:
             lags[topic, index] = known
         end.add_metric(labels, status.log_end)
@@ -321,6 +321,5 @@ async def _partitions(
             records.add_metric(labels, record_count)
             size.add_metric(labels, byte_count)
     for link, heard_at in local_worker.heard_at().items():
-        silence = now - heard_at
-        heard.add_metric([link], silence / 1000 if silence > SILENT_MS else 0)
+        heard.add_metric([link], silence_ms(heard_at, now) / 1000)
     return (lag, behind, heard, end, blocked, held, failed, filled, lost, records, size)

@@ -7,20 +7,27 @@ _MAX_SEEN = 64
 
 
 class Contact:
-    """Contact with a source broker: the time of its last response to a fetch, in milliseconds since 1970.
+    """Contact with a source broker: the times of its last fetches, in milliseconds since 1970.
 
     A response names only partitions that changed. It confirms the log ends of all other partitions
     that the fetch asked for, so one time is enough for all of them.
+
+    A response proves the log ends only for the time at which its request was sent. It may have waited
+    in a buffer while this process was frozen, and the source may have received more records meanwhile.
+
+    Attributes:
+        asked_at: Time at which the last fetch was sent.
+        heard_at: Time at which the last fetch that got a response was sent.
     """
 
     def __init__(self) -> None:
         self.responses = 0
-        self.heard_at = 0
+        self.asked_at = self.heard_at = 0
 
-    def responded(self, now_ms: int) -> None:
-        """Register a response."""
+    def responded(self) -> None:
+        """Register the response to the last fetch."""
         self.responses += 1
-        self.heard_at = now_ms
+        self.heard_at = self.asked_at
 
 
 class Lag:
@@ -49,7 +56,7 @@ class Lag:
 
     @property
     def heard_at(self) -> int:
-        """Time at which the source last reported or confirmed its log end. 0 if it never did."""
+        """Time at which the last fetch was sent whose response reported or confirmed the log end. 0 if none did."""
         contact = self._contact
         if contact is not None and contact.responses > self._responses_before:
             return max(self._heard_at, contact.heard_at)
@@ -73,7 +80,8 @@ class Lag:
 
     def seen(self, now_ms: int, end: int) -> None:
         """Register the current log end of the source."""
-        self._heard_at = now_ms
+        if self._contact is not None:
+            self._heard_at = self._contact.asked_at
         if end != self._end:
             self.has_moved = self._end >= 0
             self._end, self.end_since = end, now_ms

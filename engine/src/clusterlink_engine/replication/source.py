@@ -47,6 +47,10 @@ _COMING_SECONDS = 1.0
 # is this much longer for each of them. Otherwise empty responses would take a whole core of the broker.
 _COMING_WAIT_MS_EACH = 0.025
 
+# A fetch that took longer is followed by one with a short wait. The source counts as heard when a fetch is sent, so
+# the lag of an idle partition would otherwise become as old as two long polls.
+_CONFIRM_SECONDS = 1.0
+
 # A response is decoded in a thread if it may contain more partitions than this. The second value is the
 # minimum size of a partition in a response.
 _DECODED_AT_ONCE = 5000
@@ -121,6 +125,7 @@ class Source:
         self._backlogs: set[Cursor] = set()
         self._work = asyncio.Event()
         self._contact = Contact()
+        self._needs_confirmation = False
         self._session: FetchSession[Cursor] = FetchSession(fetch.HIGHEST)
         self._version = fetch.HIGHEST
         # A broker without new records delays its response. If a broker does not do this, the loop backs
@@ -306,12 +311,13 @@ class Source:
             forgotten=request.forgotten,
         )
         asked_at = monotonic()
+        self._contact.asked_at = time_ns() // 1_000_000
         most = fetch.largest_response(max_bytes)
         flexible = self._version >= fetch.FLEXIBLE
         view = await connection.send(fetch.API_KEY, self._version, [body], flexible=flexible, most=most)
         response = await self._decoded(connection, view, max_bytes)
         came_at = monotonic()
-        responded_at = time_ns() // 1_000_000
+        self._needs_confirmation = came_at - asked_at > _CONFIRM_SECONDS
         sizes = [len(entry.records) for entry in response.partitions if entry.records]
         self._throttle.consume(sum(sizes))
         self._sizes.responded(
@@ -335,7 +341,7 @@ class Source:
                 waited = min(connection.response_began_at - asked_at, max_wait_ms / 1000)
                 has_moved = await self._process_response(response, frame, waited)
                 # Afterwards, because a partition with an error has not been heard.
-                self._contact.responded(responded_at)
+                self._contact.responded()
         finally:
             frame.count(-extra)
             frame.finish()
@@ -349,7 +355,7 @@ class Source:
 
     def _longest_wait_ms(self) -> int:
         """Return how long the broker may hold the next request without delaying partitions that are not in it."""
-        if self._crowded or self._session.is_behind:
+        if self._crowded or self._session.is_behind or self._needs_confirmation:
             return _SHORT_WAIT_MS
         if monotonic() < self._short_until:
             return _SHORT_WAIT_MS + int(_COMING_WAIT_MS_EACH * self._session.sent)

@@ -1,14 +1,16 @@
 """Status of a partition that this process mirrors."""
 
-import time
 from collections.abc import Collection, Iterable
 from enum import StrEnum
 from functools import reduce
 from typing import NamedTuple
 
 from clusterlink_engine.core.events import LogState
-from clusterlink_engine.model.lag import SILENT_MS, Heard, PartitionLag, TopicLag, total
+from clusterlink_engine.model.lag import Heard, PartitionLag, TopicLag, silence_ms, total
 from clusterlink_engine.replication.cursor import Cursor
+
+RECENTLY = -1
+"""Replaces a recent `heard_at` in reports, so that the status of an idle partition does not change all the time."""
 
 
 class Blocker(StrEnum):
@@ -57,9 +59,7 @@ class PartitionStatus(NamedTuple):
         behind_since: Time since which the mirror has been behind, in milliseconds since 1970. 0 if it is not
             behind.
         waits_for_state: Whether writes wait because required data cannot be stored in the state topic.
-        silent_since: Time at which the source was last heard, in milliseconds since 1970. 0 while it
-            responds regularly, so that the status of an idle partition does not change all the time.
-            -1 if it was never heard.
+        heard_at: Time at which the source was last heard, in milliseconds since 1970. 0 if it was never heard.
         records_written: Number of records that this process has written to the mirror.
         asks_source: Whether the source is asked for records. See `Cursor.asks_source`.
         end_since: Time since which the source has had its log end, as far as this process has seen. 0 if unknown.
@@ -91,7 +91,7 @@ class PartitionStatus(NamedTuple):
     fillers_may_return: bool
     behind_since: int
     waits_for_state: bool = False
-    silent_since: int = -1
+    heard_at: int = 0
     records_written: int = 0
     asks_source: bool = True
     end_since: int = 0
@@ -104,12 +104,12 @@ class PartitionStatus(NamedTuple):
         """Whether the log end of the mirror is known, and batches are appended."""
         return self.log_state == LogState.COPYING.value
 
-    def lag(self, now: int) -> PartitionLag | None:
-        """Return the lag at this time in milliseconds since 1970, or None if it is unknown."""
-        if self.log_end < 0 or self.source_high_watermark < 0 or self.silent_since < 0:
+    def lag(self, recently: int = 0) -> PartitionLag | None:
+        """Return the lag, or None if it is unknown. `recently` is the time for which `RECENTLY` stands."""
+        heard_at = recently if self.heard_at == RECENTLY else self.heard_at
+        if self.log_end < 0 or self.source_high_watermark < 0 or not heard_at:
             return None
-        mirror_end = self.log_end - self.has_seal
-        return PartitionLag(mirror_end, self.source_high_watermark, self.behind_since, self.silent_since or now)
+        return PartitionLag(self.log_end - self.has_seal, self.source_high_watermark, self.behind_since, heard_at)
 
     @property
     def has_failed(self) -> bool:
@@ -190,10 +190,9 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         log_end, source_end, heard_at = core.log_end, core.source_high_watermark, lag.heard_at
         position += log_end
         unwritable += not _has_sink(cursor)
-        if now - heard_at <= SILENT_MS:
-            heard_at = now
+        silent_since = now - silence_ms(heard_at, now)
         if cursor.asks_source:
-            first_heard, last_heard = min(first_heard, heard_at), max(last_heard, heard_at)
+            first_heard, last_heard = min(first_heard, silent_since), max(last_heard, silent_since)
         if log_end < 0 or source_end < 0 or not heard_at:
             unknown += 1
             continue
@@ -206,17 +205,19 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
             partitions += 1
             held += core.is_held
             slowed += _is_slowed(cursor)
-        since = min(since, lag.since(log_end) or heard_at)
+        since = min(since, lag.since(log_end) or silent_since)
     total_lag = TopicLag(records, partitions, unknown, oldest, now - since if known else -1)
     heard = Heard(first_heard, last_heard) if last_heard >= 0 else None
     return CopyStatus(total_lag, known, written, heard, position, held, unwritable, slowed)
 
 
-def copy_status_over(statuses: Collection[PartitionStatus], now: int) -> CopyStatus:
-    """Add up the lags of statuses. `now` is in milliseconds since 1970."""
-    lag = total((status.lag(now) for status in statuses), now)
+def copy_status_over(statuses: Collection[PartitionStatus], now: int, recently: int = 0) -> CopyStatus:
+    """Add up the lags of statuses. `now` is in milliseconds since 1970. See `PartitionStatus.lag` for `recently`."""
+    lag = total((status.lag(recently) for status in statuses), now)
     written = sum(status.records_written for status in statuses)
-    times = [max(status.silent_since or now, 0) for status in statuses if status.asks_source]
+    # Late reports say nothing about the source, so it does not count as silent because of them.
+    asked = (status.heard_at for status in statuses if status.asks_source)
+    times = [now if heard_at == RECENTLY else now - silence_ms(heard_at, now) for heard_at in asked]
     heard = Heard(min(times), max(times)) if times else None
     position, held = sum(status.log_end for status in statuses), sum(status.is_held for status in statuses)
     unwritable = sum(not status.has_sink for status in statuses)
@@ -290,7 +291,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         fillers_may_return=cursor.fillers_may_return,
         behind_since=cursor.lag.since(core.log_end),
         waits_for_state=core.waits_for_store and cursor.is_unstorable,
-        silent_since=_silent_since(cursor.lag.heard_at),
+        heard_at=cursor.lag.heard_at,
         records_written=cursor.records_written,
         asks_source=cursor.asks_source,
         end_since=cursor.lag.end_since,
@@ -308,9 +309,3 @@ def _has_sink(cursor: Cursor) -> bool:
 
 def _is_slowed(cursor: Cursor) -> bool:
     return cursor.sink is not None and cursor.sink.clients.slows(cursor)
-
-
-def _silent_since(heard_at: int) -> int:
-    if not heard_at:
-        return -1
-    return heard_at if time.time_ns() // 1_000_000 - heard_at > SILENT_MS else 0

@@ -6,6 +6,7 @@ This is not a public API. Processes of different versions refuse to work togethe
 import asyncio
 import json
 import logging
+import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
@@ -15,7 +16,7 @@ from grpc import aio
 from clusterlink_engine import __version__
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.messages import Command, Key, WorkerReport, report_pauses
+from clusterlink_engine.coordination.messages import Command, Key, WorkerReport, for_report, report_pauses
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError, StateFencedError
 from clusterlink_engine.model import events
@@ -207,8 +208,8 @@ class Following:
             await wait_for(changed, regular - urgent)
 
     def _report(self) -> WorkerReport:
-        statuses, reported = self._local_worker.statuses(), self._reported
-        self._reported = statuses
+        statuses, recently = for_report(self._local_worker.statuses(), time.time_ns() // 1_000_000)
+        reported, self._reported = self._reported, statuses
         about = self._about()
         return WorkerReport(
             member_id=about.member_id,
@@ -223,6 +224,7 @@ class Following:
             leaving=self._is_leaving(),
             outranked_by=self._local_worker.outranked_by,
             stalls=tuple(stalls()),
+            recently=recently,
         )
 
     async def store(self, records: Sequence[PartitionProgress]) -> None:

@@ -65,7 +65,7 @@ class Reading:
 
     Attributes:
         ends: High watermarks by partition. Empty if the topic was deleted or re-created.
-        read_at: Time of the last complete read.
+        read_at: Time at which the last complete read began.
         error: Why the last read was not complete. Empty if it was.
         grew_at: Time at which a log end was last seen to move.
         since: See `FormerSource`.
@@ -155,6 +155,7 @@ class FormerSources:
             self._readings.setdefault(_key(mirror), Reading()).error = error
 
     async def _read(self, cluster: Cluster, mirrors: Collection[MirrorTopic]) -> None:
+        asked_at = datetime.now(UTC)
         topics = await asyncio.wait_for(cluster.topics([mirror.source_topic for mirror in mirrors]), _REQUEST_SECONDS)
         same = {
             mirror.source_topic: topic
@@ -168,10 +169,11 @@ class FormerSources:
             if mirror.source_topic in same:
                 reading.error = errors.get(mirror.source_topic, "")
                 self._note(self._view.mirrors.get(mirror.name, mirror), reading, ends[mirror.source_topic])
+                reading.read_at = reading.read_at if reading.error else asked_at
             elif topic is not None and topic.error not in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION):
                 reading.error = str(broker_error(topic.error, f'Reading the topic "{topic.name}"', cluster.side))
             else:
-                self._readings[_key(mirror)] = Reading(read_at=datetime.now(UTC))
+                self._readings[_key(mirror)] = Reading(read_at=asked_at)
 
     def _note(self, mirror: MirrorTopic, reading: Reading, ends: Mapping[int, int]) -> None:
         """Take new log ends, and report an event if they are the first with unacknowledged records."""
@@ -180,7 +182,6 @@ class FormerSources:
         if any(end > reading.ends.get(index, unseen) for index, end in ends.items()):
             reading.grew_at = now
         reading.ends = {**reading.ends, **ends}
-        reading.read_at = reading.read_at if reading.error else now
         if reading.since is None and offsets_beyond(mirror, reading.ends, {}):
             reading.since = now
         if not before and (records := _unacknowledged(mirror, reading)) and mirror.phase is Phase.STOPPED:

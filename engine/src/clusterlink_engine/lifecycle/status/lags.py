@@ -32,7 +32,7 @@ _Reader = Callable[[Cluster, int, Collection[TopicPartition]], Awaitable[Mapping
 
 
 class AskedEnds(NamedTuple):
-    """High watermarks of a source topic by partition, and the time at which they were read in milliseconds since 1970."""
+    """High watermarks of a source topic by partition, and the time of the request in milliseconds since 1970."""
 
     ends: Mapping[int, int]
     at: int
@@ -54,16 +54,15 @@ class Lags:
 
     def of(self, mirror: MirrorTopic, statuses: Mapping[int, PartitionStatus]) -> dict[int, PartitionLag]:
         """Return the lag of each partition of a mirror topic. Partitions whose lag is unknown are missing."""
-        now = time.time_ns() // 1_000_000
         found = dict(self._read.get(_key(mirror), {}))
         for index, status in statuses.items():
-            lag = status.lag(now)
+            lag = status.lag()
             if lag is not None and (index not in found or lag.heard_at >= found[index].heard_at):
                 found[index] = lag
         asked = self.asked(mirror)
         for index, end in asked.ends.items():
-            # A fetch counts as current for a while after the last one, and then it is the newer knowledge.
-            if index in found and end > found[index].source_end and found[index].heard_at <= asked.at + 2 * SILENT_MS:
+            # A lower end in a clearly later fetch means that the source was truncated.
+            if index in found and end > found[index].source_end and found[index].heard_at <= asked.at + SILENT_MS:
                 found[index] = PartitionLag(
                     found[index].mirror_end, end, found[index].behind_since or asked.at, asked.at
                 )
@@ -86,12 +85,12 @@ class Lags:
 
         async def ask(flow: ReplicationFlow, some: Collection[MirrorTopic]) -> None:
             sources = {mirror.source_topic: mirror.source_topic_id for mirror in some}
+            asked_at = time.time_ns() // 1_000_000
             ends = await _ends(flow.replication.watch, sources, logs.high_watermarks, _CALLER_SECONDS)
-            now = time.time_ns() // 1_000_000
             for mirror in some:
                 keys = ((mirror.source_topic, index) for index in range(mirror.partition_count))
                 if found := {key[1]: ends[key] for key in keys if key in ends}:
-                    self._asked[_source_key(mirror)] = AskedEnds(found, now)
+                    self._asked[_source_key(mirror)] = AskedEnds(found, asked_at)
 
         flows = self._by_flow([mirror for mirror in mirrors if mirror.phase in MIRRORED])
         await asyncio.gather(
@@ -155,10 +154,10 @@ class Lags:
 
     async def _read_ends(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic], seconds: float) -> None:
         sources = {mirror.source_topic: mirror.source_topic_id for mirror in mirrors}
+        heard_at = time.time_ns() // 1_000_000
         source_ends = await _ends(flow.replication.watch, sources, logs.high_watermarks, seconds)
         if not source_ends:
             return
-        heard_at = time.time_ns() // 1_000_000
         copies = {mirror.name: mirror.topic_id for mirror in mirrors}
         mirror_ends = await _ends(flow.replication.destination_watch, copies, logs.log_ends, seconds)
         for mirror in mirrors:
