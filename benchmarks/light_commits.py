@@ -15,7 +15,7 @@ from kafka.record.default_records import DefaultRecordBatchBuilder
 from benchmarks.baseline import Topic
 from benchmarks.clusters import Topics
 from benchmarks.writing import SENT
-from clusterlink_engine.admin.partitions import init_producer_id
+from clusterlink_engine.admin.own_producer import init_producer_id
 from clusterlink_engine.wire.protocol import produce, write_txn_markers
 from clusterlink_engine.wire.protocol.primitives import compact_string
 

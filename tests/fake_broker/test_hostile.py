@@ -12,6 +12,7 @@ import pytest
 from kafka.protocol.consumer.fetch import FetchResponse
 
 from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin import single_batches
 from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.errors import ClusterUnavailableError, KafkaError, ProtocolViolationError, WrongClusterError
 from clusterlink_engine.replication.cursor import Cursor
@@ -128,7 +129,7 @@ async def test_a_response_that_is_too_large_is_not_received(
 
     async def ask() -> None:
         await cluster.metadata([TOPIC])
-        await logs.batches_at(cluster, NODE, [logs.LogOffset(TOPIC, "0" * 32, 0, 0)])
+        await single_batches.batches_at(cluster, NODE, [single_batches.LogOffset(TOPIC, "0" * 32, 0, 0)])
 
     with pytest.raises(ProtocolViolationError, match=f"{broker.address} announced a response of {size} bytes"):
         await ask()
@@ -363,7 +364,9 @@ async def test_a_log_that_goes_back_is_not_read_for_ever(broker: FakeBroker, clu
     await cluster.metadata([TOPIC])
     broker.handlers[FETCH] = fetched({}, bytes(batch(0)))
     with pytest.raises(ProtocolViolationError, match="batches below the requested offset"):
-        await asyncio.wait_for(logs.find_key(cluster, NODE, logs.LogOffset(TOPIC, "0" * 32, 0, 0), 10, b"?"), _PATIENCE)
+        await asyncio.wait_for(
+            single_batches.find_key(cluster, NODE, single_batches.LogOffset(TOPIC, "0" * 32, 0, 0), 10, b"?"), _PATIENCE
+        )
 
 
 @pytest.mark.parametrize("seed", range(20))

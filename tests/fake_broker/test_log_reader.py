@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from clusterlink_engine.admin.log_reader import committed_batches
-from clusterlink_engine.admin.partitions import LogOffset
+from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.records import portions

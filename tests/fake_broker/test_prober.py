@@ -11,7 +11,7 @@ from kafka.protocol.consumer.fetch import FetchRequest
 from kafka.protocol.consumer.offsets import ListOffsetsRequest
 
 from clusterlink_engine import replication
-from clusterlink_engine.admin.partitions import producer_states
+from clusterlink_engine.admin.own_producer import producer_states
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import AppendError, LogState
 from clusterlink_engine.core.partition import Partition

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin import own_producer
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
@@ -148,7 +148,7 @@ async def test_a_broker_takes_another_cut_of_the_same_records_at_its_place_only(
     cluster = Cluster(Side.LOCAL, [destination_cluster.bootstrap_servers], Security())
     await cluster.metadata([])
     connection = await cluster.open(destination_cluster.nodes[0].node_id)
-    producer_id = await logs.init_producer_id(cluster)
+    producer_id = await own_producer.init_producer_id(cluster)
     for first, end, error, base in [
         (0, 4, 0, 0),
         (0, 4, 0, 0),  # the same one: a duplicate

@@ -19,7 +19,7 @@ from kio.schema.types import GroupId, TopicName
 from kio.serial import entity_writer
 from kio.static.primitive import i32
 
-from clusterlink_engine.admin import consumer_groups, group_membership, permission_probe, transactions
+from clusterlink_engine.admin import consumer_groups, group_membership, own_producer, permission_probe, transactions
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.group_membership import GroupConnection, Joined
 from clusterlink_engine.admin.markers import may_write_markers
@@ -249,7 +249,7 @@ async def test_markers_fill_one_offset_each(
     kafka: KafkaCluster, cluster: Cluster, leader: Connection, topic_name: str
 ) -> None:
     await create(kafka, cluster, topic_name, partitions=3)
-    producer_id = await logs.init_producer_id(cluster)
+    producer_id = await own_producer.init_producer_id(cluster)
     both = ((topic_name, 0), (topic_name, 2))
     entries = [Marker(producer_id, 4, 7, both), Marker(producer_id, 4, 7, both[:1]), Marker(producer_id, 4, 8, both)]
     assert await write_markers(leader, entries) == dict.fromkeys(both, 0)
@@ -258,8 +258,8 @@ async def test_markers_fill_one_offset_each(
     many = [Marker(producer_id, 4, 8, both[:1])] * 500
     assert await write_markers(leader, many) == {both[0]: 0}
     assert await log_end(cluster, topic_name, 0) == 503
-    states = await logs.producer_states(cluster, NODE, {both[0]: producer_id})
-    assert states == {both[0]: logs.ProducerState(4, -1, 8)}
+    states = await own_producer.producer_states(cluster, NODE, {both[0]: producer_id})
+    assert states == {both[0]: own_producer.ProducerState(4, -1, 8)}
     assert_nothing_is_seen(kafka, topic_name, {0: 503, 1: 0, 2: 2})
 
 
@@ -267,7 +267,7 @@ async def test_markers_are_fenced(kafka: KafkaCluster, cluster: Cluster, leader:
     """By the producer's epoch and by the generation; and a response is one for all entries of a partition."""
     await create(kafka, cluster, topic_name)
     key = (topic_name, 0)
-    producer_id = await logs.init_producer_id(cluster)
+    producer_id = await own_producer.init_producer_id(cluster)
 
     async def write(*owners: tuple[int, int]) -> int:
         return (await write_markers(leader, [Marker(producer_id, *owner, (key,)) for owner in owners]))[key]
@@ -292,7 +292,7 @@ async def test_data_between_markers(kafka: KafkaCluster, cluster: Cluster, leade
     """A marker of the same epoch lets the sequence go on; one of a higher epoch fences data and begins at 0."""
     await create(kafka, cluster, topic_name)
     key = (topic_name, 0)
-    producer_id = await logs.init_producer_id(cluster)
+    producer_id = await own_producer.init_producer_id(cluster)
 
     async def mark(epoch: int) -> int:
         return (await write_markers(leader, [Marker(producer_id, epoch, 7, (key,))]))[key]
@@ -302,7 +302,9 @@ async def test_data_between_markers(kafka: KafkaCluster, cluster: Cluster, leade
     assert await append(leader, topic_name, (producer_id, 0, 2)) == (0, 3)
     assert await append(leader, topic_name, (producer_id, 0, 2)) == (0, 3), "a duplicate is told its first offset"
     assert await mark(1) == 0
-    assert (await logs.producer_states(cluster, NODE, {key: producer_id})) == {key: logs.ProducerState(1, -1, 7)}
+    assert (await own_producer.producer_states(cluster, NODE, {key: producer_id})) == {
+        key: own_producer.ProducerState(1, -1, 7)
+    }
     assert (await append(leader, topic_name, (producer_id, 0, 4)))[0] == INVALID_PRODUCER_EPOCH
     assert (await append(leader, topic_name, (producer_id, 1, 4)))[0] == 45  # OUT_OF_ORDER_SEQUENCE_NUMBER
     assert await append(leader, topic_name, (producer_id, 1, 0)) == (0, 6)

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin import own_producer
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
@@ -67,7 +67,7 @@ async def test_encoded_again(
     write(source, topic_name, codec)
     (end,) = topics.log_ends(source, topic_name).values()
     (leader,) = raw.leaders(source, topic_name).values()
-    producer_id, key = await partitions.init_producer_id(cluster), (topic_name, 0)
+    producer_id, key = await own_producer.init_producer_id(cluster), (topic_name, 0)
     left_out: list[int] = []
     sequence = 0
     codecs: set[int] = set()

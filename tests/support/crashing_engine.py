@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from clusterlink_engine.admin import destruction, partitions
+from clusterlink_engine.admin import destruction, own_producer, topic_creation
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.cli.main import main
 from clusterlink_engine.lifecycle import write_guard
@@ -22,9 +22,9 @@ STEPS: dict[str, tuple[Any, str]] = {
     "write": (StateTopic, "write"),
     "write_denial": (StateTopic, "write"),
     "write_releasing": (StateTopic, "write"),
-    "create_topic": (partitions, "create_topics"),
+    "create_topic": (topic_creation, "create_topics"),
     "delete_topic": (destruction, "delete_topic"),
-    "producer_id": (partitions, "init_producer_id"),
+    "producer_id": (own_producer, "init_producer_id"),
     "log_ends": (Topics, "log_ends"),
     "create_acls": (acls, "create_acls"),
     "delete_acls": (acls, "delete_acls"),
@@ -69,7 +69,7 @@ def arm(point: str) -> None:
     setattr(owner, name, deadly)
 
 
-def _is_compacted(topic: partitions.NewTopic) -> bool:
+def _is_compacted(topic: topic_creation.NewTopic) -> bool:
     return topic.settings.get("cleanup.policy") == "compact"
 
 

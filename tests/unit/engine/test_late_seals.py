@@ -5,8 +5,9 @@ from typing import Any, cast
 
 import pytest
 
-from clusterlink_engine.admin import destruction, partitions
-from clusterlink_engine.admin.partitions import LogEnd, LogOffset
+from clusterlink_engine.admin import destruction, partitions, single_batches
+from clusterlink_engine.admin.partitions import LogEnd
+from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals, _end_of_writers, _Partition
@@ -48,8 +49,8 @@ async def test_exactly_the_fillers_that_were_written_are_deleted(
         found.extend(offset for offset, _ in wanted.values())
         return {key: LogEnd(offset, 0) for key, (offset, _) in wanted.items()}
 
-    for function in (log_starts, find_key):
-        monkeypatch.setattr(partitions, function.__name__, function)
+    monkeypatch.setattr(partitions, "log_starts", log_starts)
+    monkeypatch.setattr(single_batches, "find_key", find_key)
     monkeypatch.setattr(destruction, "delete_records", delete_records)
     state = SimpleNamespace(progress=lambda *_: SimpleNamespace(fillers=(100, 150), trimmed_to=trimmed_to))
     mirror = mirror_topic()
@@ -88,7 +89,7 @@ async def test_only_what_the_engine_wrote_came_from_the_source(
         attributes = CONTROL_BIT if first == last else 0
         return {("t", 0): BatchHeader(first, last, last - first + 1, attributes, 2, 100, writer, 0, 0)}
 
-    for function in (log_starts, batches_at):
-        monkeypatch.setattr(partitions, function.__name__, function)
+    monkeypatch.setattr(partitions, "log_starts", log_starts)
+    monkeypatch.setattr(single_batches, "batches_at", batches_at)
     end = log[-1][1] + 1 if log else log_start
     assert await _end_of_writers(cast("Any", None), _Partition("t", 0, 1), "m", {_OURS}, 0, end) == expected

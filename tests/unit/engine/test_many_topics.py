@@ -6,8 +6,9 @@ from typing import Any, cast
 
 import pytest
 
-from clusterlink_engine.admin import partitions
-from clusterlink_engine.admin.partitions import LogEnd, NewTopic
+from clusterlink_engine.admin import partitions, topic_creation
+from clusterlink_engine.admin.partitions import LogEnd
+from clusterlink_engine.admin.topic_creation import NewTopic
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import AlreadyExistsError, BrokerRefusedError, Side
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
@@ -71,7 +72,7 @@ async def _log_ends(cluster: _Cluster, node: int, asked: Collection[TopicPartiti
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> _Cluster:
-    monkeypatch.setattr(partitions, "create_topics", _create_topics)
+    monkeypatch.setattr(topic_creation, "create_topics", _create_topics)
     monkeypatch.setattr(partitions, "log_starts", _log_ends)
     monkeypatch.setattr(partitions, "log_ends", _log_ends)
     # The number of requests must not depend on how far apart a slow machine lets the timers of 1,000 tasks expire.

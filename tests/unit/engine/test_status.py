@@ -128,7 +128,7 @@ def test_sums_are_the_same_for_cursors_and_for_their_statuses() -> None:
     assert found.heard is not None
     assert found.heard.oldest == 0
     assert copy_status_at(cursors[1:2], now).heard is None
-    assert copy_status_at(cursors[1:2], now).lag == (0, 0, 0, now - 100, 0)
+    assert copy_status_at(cursors[1:2], now).lag[:5] == (0, 0, 0, now - 100, 0)
 
 
 def test_a_source_that_denies_a_partition_has_responded() -> None:

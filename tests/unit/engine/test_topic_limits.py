@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin import topic_creation
 from clusterlink_engine.admin.topic_limits import NO_CEILING, Candidate, TopicLimits
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import BrokerRefusedError, Side
@@ -26,7 +26,7 @@ class _Cluster:
         self.profile = Profile("", "", **limits)
         self.requests = 0
         self.created = {}
-        monkeypatch.setattr(partitions, "_create_topics", self._create)
+        monkeypatch.setattr(topic_creation, "_create_topics", self._create)
 
     async def _create(self, _, topics, *, validate_only):
         self.requests += 1

@@ -17,7 +17,8 @@ from kafka.protocol.admin.topics import (
 )
 
 from clusterlink_engine.admin.brokers import TOPIC, by_name
-from clusterlink_engine.admin.partitions import TOPIC_TIMEOUT_MS, LogEnd
+from clusterlink_engine.admin.partitions import LogEnd
+from clusterlink_engine.admin.topic_creation import TOPIC_TIMEOUT_MS
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, RETENTION, has_policy, same_value

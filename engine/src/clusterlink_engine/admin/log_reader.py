@@ -4,13 +4,11 @@ import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from itertools import chain
 
-from clusterlink_engine.admin.partitions import LogOffset, fetch_version
+from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
 from clusterlink_engine.core.copy_plan import Copy, Recode, read
 from clusterlink_engine.errors import ClusterTimeoutError
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import broker_error
-from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.records import batch, old_formats
 from clusterlink_engine.wire.records.portions import Portions
@@ -51,7 +49,7 @@ async def committed_batches(
     try:
         empty, moved_at = 0, loop.time()
         while at.offset < end and empty < _EMPTY_RESPONSES:
-            response = await _fetch(connection, at)
+            response = await fetch_one(connection, at, _BYTES, fetch.READ_COMMITTED)
             entry = next(iter(response.partitions), None)
             await obey(len(entry.records) if entry is not None else 0, response.throttle_ms)
             code = response.error or (entry.error if entry is not None else 0)
@@ -96,16 +94,3 @@ def _portions(entry: fetch.FetchedPartition | None) -> Iterator[tuple[list[batch
             batches, has_more = batches[:-1], False
         if batches:
             yield batches, list(portion.aborted)
-
-
-async def _fetch(connection: Connection, at: LogOffset) -> fetch.FetchResponse:
-    version = fetch_version(connection, by_id=at.topic_id != NO_TOPIC_ID)
-    wanted = fetch.FetchPartition(at.topic, at.topic_id, at.partition, at.offset, _BYTES)
-    body = fetch.encode(version, [wanted], max_wait_ms=0, min_bytes=0, max_bytes=_BYTES)
-    await connection.drain()
-    most = fetch.largest_response(_BYTES)
-    frame = await connection.send(fetch.API_KEY, version, [body], flexible=version >= fetch.FLEXIBLE, most=most)
-    try:
-        return fetch.decode(version, frame, 1)
-    except Exception as error:
-        raise connection.violated(f"sent an undecodable Fetch response ({error})") from error

@@ -2,7 +2,7 @@
 
 from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 
-from clusterlink_engine.admin.partitions import LogOffset, fetch_one
+from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
 from clusterlink_engine.core.batch_header import CONTROL_BIT
 from clusterlink_engine.core.events import NO_MARKER
 from clusterlink_engine.wire.cluster import Cluster, as_many

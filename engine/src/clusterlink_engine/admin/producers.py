@@ -15,7 +15,8 @@ from kafka.protocol.admin.transactions import (
 from clusterlink_engine.admin.coordinators import at_all_brokers, at_coordinators, at_leaders
 from clusterlink_engine.admin.group_membership import TRANSACTION
 from clusterlink_engine.admin.open_transactions import DESCRIBE_TRANSACTIONS, LIST_TRANSACTIONS, UNFINISHED
-from clusterlink_engine.admin.partitions import DESCRIBE_PRODUCERS, log_ends
+from clusterlink_engine.admin.own_producer import DESCRIBE_PRODUCERS
+from clusterlink_engine.admin.partitions import log_ends
 from clusterlink_engine.model.route_tables import PartitionProducer, TransactionState
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error

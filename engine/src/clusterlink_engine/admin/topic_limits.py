@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import NamedTuple
 
-from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin import topic_creation
 from clusterlink_engine.admin.destruction import Changes
 from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin, apply_allowed
 from clusterlink_engine.errors import BrokerRefusedError
@@ -104,5 +104,5 @@ class TopicLimits:
         return differing({key: value for key, value in settings.items() if key in shown}, shown)
 
     async def _shown(self, new: Candidate, settings: Settings) -> Settings:
-        topic = logs.NewTopic(new.partitions, new.replication_factor, settings)
-        return await logs.settings_of_new(self._cluster, new.name, topic)
+        topic = topic_creation.NewTopic(new.partitions, new.replication_factor, settings)
+        return await topic_creation.settings_of_new(self._cluster, new.name, topic)

@@ -8,13 +8,13 @@ from dataclasses import replace
 from functools import partial
 from weakref import WeakValueDictionary
 
-from clusterlink_engine.admin import destruction
+from clusterlink_engine.admin import destruction, topic_creation
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.joint_requests import JointRequests
-from clusterlink_engine.admin.partitions import NewTopic
 from clusterlink_engine.admin.reassignments import after_moves
 from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.admin.topic_admin import TopicAdmin, apply_allowed
+from clusterlink_engine.admin.topic_creation import NewTopic
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.errors import (
     AlreadyExistsError,
@@ -100,15 +100,15 @@ class Topics:
     async def _create_all(
         self, topics: Mapping[str, NewTopic], *, validate_only: bool = False
     ) -> dict[str, str | BrokerRefusedError]:
-        """Create topics with as few requests as possible. See `partitions.create_topics`."""
+        """Create topics with as few requests as possible. See `topic_creation.create_topics`."""
         results: dict[str, str | BrokerRefusedError] = {}
         some: dict[str, NewTopic] = {}
         for name, topic in topics.items():
             if some and topic.partitions + sum(each.partitions for each in some.values()) > _MAX_PARTITIONS:
-                results |= await logs.create_topics(self.cluster, some, validate_only=validate_only)
+                results |= await topic_creation.create_topics(self.cluster, some, validate_only=validate_only)
                 some = {}
             some[name] = topic
-        return results | await logs.create_topics(self.cluster, some, validate_only=validate_only)
+        return results | await topic_creation.create_topics(self.cluster, some, validate_only=validate_only)
 
     async def described(self, name: str) -> TopicInfo | None:
         """Return a topic as any broker describes it: with an error code or None if the broker does not know it.
@@ -194,7 +194,7 @@ class Topics:
         return floor if floor > 1 and await self._defaults.ask(name, None) < floor else -1
 
     async def _default_replicas(self, names: Mapping[str, None]) -> dict[str, int]:
-        return dict.fromkeys(names, await logs.default_replication_factor(self.cluster, next(iter(names))))
+        return dict.fromkeys(names, await topic_creation.default_replication_factor(self.cluster, next(iter(names))))
 
     async def create_own(self, name: str, replication_factor: int, settings: Mapping[str, str]) -> bool:
         """Create a topic of the engine itself, with one partition. Return False if it already exists.

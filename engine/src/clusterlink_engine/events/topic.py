@@ -8,7 +8,7 @@ from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.destruction import EngineTopic
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.log_writer import LogWriter
-from clusterlink_engine.admin.partitions import LogOffset
+from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics, read_offsets
 from clusterlink_engine.aio import CallerTurns

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from time import monotonic
 
-from clusterlink_engine.admin.partitions import LogOffset, fetch_one
+from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.core import failures
 from clusterlink_engine.core.batch_header import CONTROL_BIT, TIMESTAMP_TYPE_BIT

@@ -19,7 +19,7 @@ from functools import partial
 from math import inf
 from typing import NamedTuple
 
-from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin import partitions, single_batches
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT
@@ -72,7 +72,7 @@ class _Log(NamedTuple):
 
     cluster: Cluster
     node: int
-    start: partitions.LogOffset
+    start: single_batches.LogOffset
     end: int
 
 
@@ -267,8 +267,8 @@ class DeletedKeys:
         if start.error or end.error:
             raise ClusterUnavailableError(f"The log ends of {key[0]}-{key[1]} cannot be read.", side=self._source.side)
         first = max(start.offset, cursor.core.log_start)
-        ours = partitions.LogOffset(cursor.topic, cursor.topic_id, cursor.index, first)
-        theirs = partitions.LogOffset(cursor.source_topic, cursor.source_topic_id, cursor.index, start.offset)
+        ours = single_batches.LogOffset(cursor.topic, cursor.topic_id, cursor.index, first)
+        theirs = single_batches.LogOffset(cursor.source_topic, cursor.source_topic_id, cursor.index, start.offset)
         return (
             _Log(self._mirror, local_node, ours, cursor.core.log_end),
             _Log(self._source, node, theirs, end.offset),

@@ -8,7 +8,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable
 
-from clusterlink_engine.admin import destruction, partitions
+from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.markers import marker_ids
 from clusterlink_engine.aio import wait_for
@@ -161,7 +161,7 @@ class Prober:
         if not settled:
             return
         keys = [cursor.key for cursor in settled]
-        producers = await partitions.producer_states(
+        producers = await own_producer.producer_states(
             self._cluster, self.node, {cursor.key: cursor.producer_id for cursor in settled}
         )
         starts = await partitions.log_starts(self._cluster, self.node, keys)
@@ -180,7 +180,7 @@ class Prober:
                 self._retry_later(cursor, state, "DescribeProducers")
                 continue
             producer = None
-            if isinstance(state, partitions.ProducerState):
+            if isinstance(state, own_producer.ProducerState):
                 producer = Producer(state.epoch, state.last_sequence)
                 cursor.grant.saw(state.coordinator_epoch)
             end = second[key].offset
@@ -212,11 +212,11 @@ class Prober:
     async def _read(self, readings: Collection[tuple[Cursor, ProbeResult]]) -> None:
         """Pass the results to the core. Read batches first if only they show who wrote the log end."""
         wanted = [
-            partitions.LogOffset(cursor.topic, cursor.topic_id, cursor.index, result.log_end - 1)
+            single_batches.LogOffset(cursor.topic, cursor.topic_id, cursor.index, result.log_end - 1)
             for cursor, result in readings
             if result.log_end > result.log_start and cursor.core.needs_last_batch(result.producer, result.log_end)
         ]
-        batches = await partitions.batches_at(self._cluster, self.node, wanted)
+        batches = await single_batches.batches_at(self._cluster, self.node, wanted)
         markers = {cursor: await self._marker_ids(cursor, result) for cursor, result in readings}
         for_good = await self._refused_for_good(
             [cursor for cursor, _ in readings if cursor.core.batch_refusal is not None]
@@ -236,7 +236,7 @@ class Prober:
         first = cursor.core.markers_from(result)
         if first is None:
             return None
-        at = partitions.LogOffset(cursor.topic, cursor.topic_id, cursor.index, first)
+        at = single_batches.LogOffset(cursor.topic, cursor.topic_id, cursor.index, first)
         return await marker_ids(self._cluster, self.node, at, result.log_end)
 
     async def _refused_for_good(self, cursors: Collection[Cursor]) -> set[Cursor]:

@@ -12,6 +12,7 @@ from time import monotonic, time_ns
 from typing import NamedTuple
 
 from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin import single_batches
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, ProtocolViolationError
 from clusterlink_engine.replication.continuity import Continuity
@@ -193,7 +194,7 @@ class Source:
     async def _use_connection(self) -> None:
         connection = await self._cluster.open(self.node, self._budget.frames)
         try:
-            self._version = logs.fetch_version(connection, by_id=not self._lacks_ids)
+            self._version = single_batches.fetch_version(connection, by_id=not self._lacks_ids)
             self._interrupt(self._cursors.values())
             self._begin_session()
             while True:

@@ -1,6 +1,7 @@
 """Attach a detached topic again: check that only the engine has written to it."""
 
 from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin import single_batches
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import AlreadyExistsError
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD
@@ -64,8 +65,8 @@ async def _is_ours(topics: Topics, detached: DetachedMirror, index: int, end: in
     if end <= detached.unread[index]:
         return end == detached.unread[index]
     leader = (await topics.visible(detached.name)).partitions[index].leader
-    at = logs.LogOffset(detached.name, detached.topic_id, index, end - 1)
-    last = (await logs.batches_at(topics.cluster, leader, [at]))[detached.name, index]
+    at = single_batches.LogOffset(detached.name, detached.topic_id, index, end - 1)
+    last = (await single_batches.batches_at(topics.cluster, leader, [at]))[detached.name, index]
     if isinstance(last, int):
         raise broker_error(last, f"Reading the last batch of {detached.name}-{index}", topics.cluster.side)
     if last is None:

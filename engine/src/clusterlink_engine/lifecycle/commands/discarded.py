@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from contextlib import aclosing
 
 from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin import single_batches
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, ProtocolViolationError
@@ -54,7 +55,7 @@ async def read_discarded(
             reason="MIRROR_TOPIC_NOT_READY",
         )
     start = max(start, (await source.topics.log_starts(topic))[partition])
-    at, page = logs.LogOffset(topic.name, topic.topic_id, partition, start), _Page(start, end)
+    at, page = single_batches.LogOffset(topic.name, topic.topic_id, partition, start), _Page(start, end)
 
     async def obey(_size: int, throttle_ms: int) -> None:
         await asyncio.sleep(pause(throttle_ms))

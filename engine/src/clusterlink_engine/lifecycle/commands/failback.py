@@ -1,6 +1,6 @@
 """Check that a link can write to the cluster on which a reverse, a restore or a new mirror topic puts the mirror."""
 
-from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin import own_producer
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -81,7 +81,7 @@ async def prepare_outbound(
             reason="CLUSTER_AUTHORIZATION_FAILED",
         )
     if link.remote_producer_id < 0 and not validate_only:
-        producer_id = await partitions.init_producer_id(cluster)
+        producer_id = await own_producer.init_producer_id(cluster)
         await state.change(
             state.links,
             link.name,

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 from uuid import uuid4
 
-from clusterlink_engine.admin import partitions
+from clusterlink_engine.admin import own_producer
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -120,7 +120,7 @@ class Links:
                 remote=await self._contact.with_cluster_id(spec),
                 link_id=uuid4().hex,
                 client_token=client_token,
-                producer_id=await partitions.init_producer_id(self._local),
+                producer_id=await own_producer.init_producer_id(self._local),
             )
             await self._state.write(link, guard=lambda: self._check_available(spec, replaces))
         log.info("link %s to cluster %s created", link.name, link.remote.cluster_id)

@@ -5,7 +5,7 @@ import logging
 
 from clusterlink_engine.admin.cluster_identity import HOW_TO_TELL, is_local_cluster
 from clusterlink_engine.admin.connectivity import require_a_broker
-from clusterlink_engine.admin.partitions import init_producer_id
+from clusterlink_engine.admin.own_producer import init_producer_id
 from clusterlink_engine.errors import (
     AuthenticationFailedError,
     BrokerRefusedError,

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from clusterlink_engine.admin.consumer_groups import SHARE, assigned_topics, describe_listed
 from clusterlink_engine.admin.group_offsets import by_topic, fetch_offsets
 from clusterlink_engine.admin.log_reader import committed_batches
-from clusterlink_engine.admin.partitions import LogOffset
 from clusterlink_engine.admin.share_offsets import fetch_positions, has_share_groups
+from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.applications import Activity

@@ -13,7 +13,7 @@ import logging
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from clusterlink_engine.admin import destruction, partitions
+from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
 from clusterlink_engine.admin.markers import offers_markers, write_marker
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.coordination.coordinator import Coordinator
@@ -101,7 +101,7 @@ class LateSeals:
         if end.error:
             raise broker_error(end.error, f"Reading the log end of {at.topic}-{at.index}", cluster.side)
         producer_id = self._state.links[mirror.link].producer_id_of(mirror.direction)
-        known = (await partitions.producer_states(cluster, at.leader, {key: producer_id}))[key]
+        known = (await own_producer.producer_states(cluster, at.leader, {key: producer_id}))[key]
         if isinstance(known, int):
             raise broker_error(known, f"Reading the producers of {at.topic}-{at.index}", cluster.side)
         # If the broker does not know the producer id, it was last used a day ago, or the log was
@@ -207,8 +207,8 @@ async def _end_of_writers(
     """
 
     async def read(offset: int) -> BatchHeader | None:
-        place = partitions.LogOffset(at.topic, topic_id, at.index, offset)
-        found = (await partitions.batches_at(cluster, at.leader, [place]))[at.topic, at.index]
+        place = single_batches.LogOffset(at.topic, topic_id, at.index, offset)
+        found = (await single_batches.batches_at(cluster, at.leader, [place]))[at.topic, at.index]
         if isinstance(found, int):
             raise broker_error(found, f"Reading a batch of {at.topic}-{at.index}", cluster.side)
         return found
@@ -244,8 +244,8 @@ async def _end_of_fillers(cluster: Cluster, at: _Partition, topic_id: str, first
 
     async def has_filler(offset: int) -> bool:
         """Return whether there is a filler from an offset on."""
-        place = partitions.LogOffset(at.topic, topic_id, at.index, offset)
-        return await partitions.find_key(cluster, at.leader, place, until, FILLER_KEY) is not None
+        place = single_batches.LogOffset(at.topic, topic_id, at.index, offset)
+        return await single_batches.find_key(cluster, at.leader, place, until, FILLER_KEY) is not None
 
     if await has_filler(until - 1):
         return until  # Usually all were written.

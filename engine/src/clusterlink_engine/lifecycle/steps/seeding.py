@@ -29,7 +29,7 @@ import logging
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
-from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin import single_batches
 from clusterlink_engine.admin.brokers import TOPIC, described
 from clusterlink_engine.admin.destruction import FirstCopy
 from clusterlink_engine.admin.log_dirs import log_sizes, log_start_interval
@@ -299,9 +299,9 @@ class Seeding:
         try:
             topic = (await self._cluster.metadata([name])).topics[name]
             for index, (first, end) in fillers.items():
-                at = logs.LogOffset(name, topic_id, index, first)
+                at = single_batches.LogOffset(name, topic_id, index, first)
                 for replica in topic.partitions[index].replicas:
-                    found = await logs.find_key(self._cluster, replica, at, end, FILLER_KEY)
+                    found = await single_batches.find_key(self._cluster, replica, at, end, FILLER_KEY)
                     if found is not None:
                         has_horizon = bool(found.attributes & DELETE_HORIZON_BIT)
                         remaining[index] = remaining.get(index, True) and has_horizon

@@ -1,0 +1,131 @@
+"""Fetch and search single batches of a partition, independently of the data path."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from clusterlink_engine.core.batch_header import BatchHeader
+from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.connection import Connection, choose_version
+from clusterlink_engine.wire.error_codes import broker_error
+from clusterlink_engine.wire.metadata import NO_TOPIC_ID
+from clusterlink_engine.wire.protocol import fetch
+from clusterlink_engine.wire.protocol.types import TopicPartition
+from clusterlink_engine.wire.records import batch, record
+
+# Used if the response does not contain a requested partition.
+_UNKNOWN_SERVER_ERROR = -1
+
+_SCAN_BYTES = 1024 * 1024
+
+
+class LogOffset(NamedTuple):
+    """Offset in a partition. `topic_id` is a UUID in hexadecimal digits."""
+
+    topic: str
+    topic_id: str
+    partition: int
+    offset: int
+
+
+async def batches_at(
+    cluster: Cluster, node: int, offsets: Sequence[LogOffset]
+) -> dict[TopicPartition, BatchHeader | int | None]:
+    """Read the headers of the batches at certain offsets, one for each partition.
+
+    If compaction has removed the batch at an offset, the next batch is returned.
+
+    Returns:
+        Header by partition. None if there is no batch, or Kafka's error code.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    if not offsets:
+        return {}
+    connection = await cluster.open(node)
+    try:
+        found: dict[TopicPartition, BatchHeader | int | None] = {}
+        for at in offsets:
+            # Only the first partition of a request may exceed the size limit, so each request
+            # contains one partition.
+            code, entry = await _fetch_at(connection, at, 1)
+            found[at.topic, at.partition] = code or (batch.peek(entry.records) if entry is not None else None)
+    finally:
+        connection.close()
+    return found
+
+
+async def fetch_one(
+    connection: Connection, at: LogOffset, size: int = 1, isolation: int = fetch.READ_UNCOMMITTED
+) -> fetch.FetchResponse:
+    """Fetch one partition without waiting. The result has at least one complete batch, if any exists.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    version = fetch_version(connection, by_id=at.topic_id != NO_TOPIC_ID)
+    wanted = fetch.FetchPartition(at.topic, at.topic_id, at.partition, at.offset, size)
+    body = fetch.encode(version, [wanted], max_wait_ms=0, min_bytes=0, max_bytes=size, isolation=isolation)
+    await connection.drain()
+    most = fetch.largest_response(size)
+    frame = await connection.send(fetch.API_KEY, version, [body], flexible=version >= fetch.FLEXIBLE, most=most)
+    try:
+        return fetch.decode(version, frame, 1)
+    except Exception as error:
+        raise connection.violated(f"sent an undecodable Fetch response ({error})") from error
+
+
+def fetch_version(connection: Connection, *, by_id: bool) -> int:
+    """Return the version for Fetch requests. A broker may offer topic ids although its topics have none yet.
+
+    Raises:
+        UnsupportedClusterError: The broker offers no suitable version.
+    """
+    return choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST if by_id else fetch.BY_ID - 1)
+
+
+async def _fetch_at(connection: Connection, at: LogOffset, size: int) -> tuple[int, fetch.FetchedPartition | None]:
+    """Fetch one partition, and return the error code too."""
+    response = await fetch_one(connection, at, size)
+    entry = next(iter(response.partitions), None)
+    return response.error or (entry.error if entry is not None else _UNKNOWN_SERVER_ERROR), entry
+
+
+async def _records_at(connection: Connection, at: LogOffset, size: int) -> fetch.FetchedPartition:
+    """Fetch one partition, and raise BrokerRefusedError for an error code."""
+    code, entry = await _fetch_at(connection, at, size)
+    if code or entry is None:
+        raise broker_error(code, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", connection.side)
+    return entry
+
+
+async def find_key(cluster: Cluster, node: int, at: LogOffset, end: int, key: bytes) -> BatchHeader | None:
+    """Return the first batch of a replica that has a record with a key in a range of offsets. None if there is none.
+
+    Args:
+        cluster: Cluster to read from.
+        node: Node id of any broker with a replica. Followers respond too (KIP-392).
+        at: First offset.
+        end: Offset to stop before.
+        key: Key that is long and random enough to be searched in the raw bytes of the records.
+
+    Raises:
+        KafkaError: The request failed.
+        TornBatchError: A batch is damaged.
+    """
+    connection = await cluster.open(node)
+    try:
+        while at.offset < end:
+            found = await _records_at(connection, at, _SCAN_BYTES)
+            batches = batch.split(found.records)
+            for one in batches:
+                if one.header.base_offset < end and one.header.records and record.has_bytes(one, key):
+                    return one.header
+            if not batches:
+                return None  # The log has no more batches.
+            if batches[-1].header.last_offset < at.offset:
+                raise connection.violated(f"returned batches below the requested offset {at.offset}")
+            at = at._replace(offset=batches[-1].header.last_offset + 1)
+    finally:
+        connection.close()
+    return None
