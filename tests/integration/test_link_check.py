@@ -9,11 +9,12 @@ import grpc
 import pytest
 from confluent_kafka.admin import AclOperation, ConfigResource, ResourceType
 
-from clusterlink_engine.checks.facts.link.gathering import EngineSettings, Gathering
+from clusterlink_engine.checks.facts.link.gathering import EngineSettings, gather
 from clusterlink_engine.checks.facts.link.resources import Routed
 from clusterlink_engine.checks.finding import Severity
 from clusterlink_engine.checks.link_check import results
 from clusterlink_engine.checks.permissions import RIGHTS, Feature, Permission, Scope, needed
+from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import Listener
@@ -131,9 +132,12 @@ def _check(
     engine = EngineSettings([local], security or Security(), _STATE, f"{_STATE}-events", **more)
 
     async def check() -> list[Row]:
-        found = await Gathering(engine).check(link, dict.fromkeys(sources, ""), seconds=seconds, routed=routed)
+        found = await gather(engine, link, dict.fromkeys(sources, ""), routed, seconds)
         await asyncio.sleep(0.1)  # connections close a moment later
-        return [Row(*row, finding.severity, finding.text, finding.command) for row, finding in results(found).items()]
+        return [
+            Row(*row, finding.severity, finding.text, finding.command)
+            for row, finding in results(judge(*found)).items()
+        ]
 
     return asyncio.run(check())
 

@@ -2,12 +2,13 @@
 
 import asyncio
 import shlex
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 
 from clusterlink_engine.admin.permission_probe import ATTEMPTED, verdict
-from clusterlink_engine.checks.facts.link.gathering import Gathering
+from clusterlink_engine.checks import link_check
 from clusterlink_engine.checks.grants import Grantee
 from clusterlink_engine.checks.permissions import RIGHTS, Feature, Permission, Scope, needed
 from clusterlink_engine.errors import Side
@@ -95,15 +96,16 @@ async def test_checks_that_viewers_may_have_keep_no_admin_waiting(monkeypatch: p
     begun: list[str] = []
     ended = asyncio.Event()
 
-    async def look(_: Gathering, link: str, *__: Any) -> list[Any]:
-        begun.append(link)
+    async def gather(_: object, link: Link, *__: Any) -> list[Any]:
+        begun.append(link.name)
         await ended.wait()
         return []
 
-    monkeypatch.setattr(Gathering, "_check", look)
-    gathering = Gathering(*cast("Any", (None,)))
-    checks = [gathering.check(*cast("Any", ("old", ())), seconds=1) for _ in range(20)]
-    running = asyncio.gather(*checks, gathering.check(*cast("Any", ("new", ())), seconds=1, is_new=True))
+    monkeypatch.setattr(link_check, "gather", gather)
+    state: Any = SimpleNamespace(mirrors_of=lambda _: [], routes={}, can_encrypt=True)
+    check = link_check.LinkCheck(cast("Any", None), state, lambda _: ())
+    old, new = (Link(name=name, link_id="", remote=_REMOTE, producer_id=-1) for name in ("old", "new"))
+    running = asyncio.gather(*(check.check(old, (), 1) for _ in range(20)), check.check_new(new, (), 1))
     await until(lambda: "new" in begun, "the check of the admin")
     assert begun.count("old") < 20
     ended.set()

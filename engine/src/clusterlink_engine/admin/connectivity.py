@@ -1,7 +1,7 @@
 """Test connections to the bootstrap servers and to the advertised addresses of the brokers."""
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from clusterlink_engine.errors import FailedPreconditionError, KafkaError
 from clusterlink_engine.wire.cluster import Cluster
@@ -14,8 +14,8 @@ _MAX_BROKERS = 200
 _MAX_AT_ONCE = 16
 
 HOW_TO_ADVERTISE = (
-    "check advertised.listeners of the brokers: their host names and ports must be reachable from the machine of the "
-    "engine"
+    "Check advertised.listeners of the brokers: their host names and ports must be reachable from the machine of the "
+    "engine."
 )
 
 
@@ -40,15 +40,9 @@ def advertised(metadata: Metadata) -> dict[Address, int]:
     return {address: node for node, address in sorted(metadata.brokers.items())[:_MAX_BROKERS]}
 
 
-def unreached(metadata: Metadata, results: dict[Address, KafkaError | None]) -> str:
-    """Return a description of the advertised addresses that are unreachable, or an empty text."""
-    nodes = advertised(metadata)
-    failures = [
-        f"broker {nodes[address]} is advertised at {address[0]}:{address[1]}: {error}"
-        for address, error in results.items()
-        if error is not None
-    ]
-    return " ".join(failures)
+def unreached(nodes: Mapping[Address, int], errors: Mapping[Address, KafkaError | None]) -> list[str]:
+    """Return a sentence for each advertised address that is unreachable."""
+    return [f"broker {nodes[at]} is advertised at {at[0]}:{at[1]}: {error}" for at, error in errors.items() if error]
 
 
 async def require_a_broker(cluster: Cluster, metadata: Metadata, field: str) -> None:
@@ -75,7 +69,7 @@ async def require_a_broker(cluster: Cluster, metadata: Metadata, field: str) -> 
             task.cancel()
     raise FailedPreconditionError(
         f"The {cluster.side} cluster responds, but none of its brokers is reachable at its advertised address: "
-        f"{unreached(metadata, results)} {HOW_TO_ADVERTISE[0].upper()}{HOW_TO_ADVERTISE[1:]}.",
+        f"{' '.join(unreached(advertised(metadata), results))} {HOW_TO_ADVERTISE}",
         field=field,
         reason="ADVERTISED_LISTENER_UNREACHABLE",
     )

@@ -3,9 +3,10 @@
 import pkgutil
 from collections.abc import Mapping
 from importlib import import_module
-from typing import Any
+from typing import Any, get_args
 
 from clusterlink_engine.checks import rules
+from clusterlink_engine.checks.facts.link.observed import LinkFact
 from clusterlink_engine.checks.finding import Finding
 from clusterlink_engine.checks.rule import Rule
 
@@ -16,7 +17,9 @@ RULES: tuple[Rule[Any], ...] = tuple(
     if isinstance(value, Rule) and value.judge.__module__ == module.name
 )
 
-GATHERED: Mapping[str, tuple[type, ...]] = {}
+GATHERED: Mapping[str, tuple[type, ...]] = {
+    "link check": get_args(LinkFact),
+}
 """Kinds of facts by the command that gathers them."""
 
 

@@ -49,7 +49,9 @@ def check_new_link(context: PlanContext[Session], session: Session, link: v1.Lin
     missing = [check for check in checks if check.status == v1.CHECK_STATUS_MISSING]
     report_missing(context.diagnostics, link.name, missing)
     for purpose, summary in _LIMITS.items():
-        if limits := [one for one in checks if (one.needed_by, one.status) == (purpose, v1.CHECK_STATUS_WARNING)]:
+        if limits := [
+            check for check in checks if (check.needed_by, check.status) == (purpose, v1.CHECK_STATUS_WARNING)
+        ]:
             context.diagnostics.warning(
                 summary, f"The mirror topics of the link {link.name} will have these limits:\n\n{rows(limits)}"
             )

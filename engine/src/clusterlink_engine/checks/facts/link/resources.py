@@ -51,7 +51,7 @@ class _Found:
     groups: set[str] = field(default_factory=set)
     # Groups with offsets on each source topic.
     readers: dict[str, set[str]] = field(default_factory=dict)
-    trouble: str = ""
+    error: str | None = None
 
     def readers_of(self, topics: Iterable[str]) -> set[str]:
         return {group for topic in topics for group in self.readers.get(topic, ())}
@@ -69,16 +69,16 @@ async def subjects_of(
 
     Args:
         link: The link.
-        topics: See `LinkCheck.check`.
+        topics: See `gathering.gather`.
         state_topic: Name of the engine's state topic.
         events_topic: Name of the engine's events topic.
         remote: Source cluster for looking up what the filters select, or None if it is unreachable.
-        routed: See `LinkCheck.check`.
+        routed: See `gathering.gather`.
     """
     found = await _look(link, remote)
     sync, auto = link.consumer_offset_sync, link.auto_create_mirror_topics
     no_topics = "no source topic is mirrored or selected by a filter yet; add the topics to check with --topic"
-    no_groups = f"no consumer group matches the filters{found.trouble and ': '}{found.trouble}"
+    no_groups = "no consumer group matches the filters" + (f": {found.error}" if found.error else "")
     sources = {*topics, *(named(auto.filters) if auto.enable else ()), *found.topics}
     mirrors = {name for topic in sources if is_topic_name(name := topics.get(topic) or link.topic_prefix + topic)}
     groups = {*_by_name(sync.group_filters), *found.groups}
@@ -121,7 +121,7 @@ def _by_name(filters: Collection[Filter]) -> set[str]:
 async def _look(link: Link, remote: Cluster | None) -> _Found:
     found = _Found()
     if remote is None:
-        found.trouble = "the source cluster is unreachable"
+        found.error = "the source cluster is unreachable"
         return found
     try:
         if link.auto_create_mirror_topics.enable:
@@ -139,5 +139,5 @@ async def _look(link: Link, remote: Cluster | None) -> _Found:
                 for topic, _ in at:
                     found.readers.setdefault(topic, set()).add(group)
     except KafkaError as error:
-        found.trouble = str(error)
+        found.error = str(error)
     return found
