@@ -26,8 +26,8 @@ _PACKAGE = "clusterlink_engine"
 # Modules by folder of the package. A class can only be compiled together with its subclasses.
 _MODULES = {
     "core": "*",
-    "replication": "broker_writer cursor enqueue fetch_sizes gap_writers lag lease memory_budget merging probe_schedule "
-    "roles sink source throttle write_queue write_refusal",
+    "replication": "broker_writer cursor cursor_parts enqueue fetch_sizes gap_writers lag lease memory_budget merging "
+    "probe_schedule roles sink source throttle write_queue write_refusal",
     "wire": "arrivals connection frames framing output validation",
     "wire/protocol": "*",
     "wire/records": "batch layout portions splitting",

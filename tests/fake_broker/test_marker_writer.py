@@ -188,7 +188,7 @@ async def test_a_gap_that_is_ready_when_a_response_arrives_waits_until_it_is_pro
 
     broker.handlers[LIST_OFFSETS] = list_ends
     first = await running.begin(0)
-    await until(lambda: other.activity > 0 and not other.is_filling, "both responses")
+    await until(lambda: other.written.attempts > 0 and not other.is_filling, "both responses")
     assert (first.core.log_end, other.core.log_end) == (1, 1)
 
 
@@ -251,7 +251,7 @@ async def test_a_good_response_proves_nothing(broker: FakeBroker, log: Log, runn
     assert gap.probe.wanted is not None
     assert gap.probe.wanted.settle
     assert log.ends == {0: 2}
-    assert gap.offsets_filled == 0
+    assert gap.written.offsets_filled == 0
 
 
 @pytest.mark.parametrize("key", [MARKERS, LIST_OFFSETS])
@@ -268,7 +268,7 @@ async def test_a_refusal_is_in_doubt(broker: FakeBroker, log: Log, running: Runn
     gap = await running.begin(0)
     await until(lambda: gap.core.log_state is LogState.PROBING, "the refusal to be taken")
     assert running.forbidden == (key == MARKERS)
-    assert gap.offsets_filled == 0
+    assert gap.written.offsets_filled == 0
     log.error = 0
     broker.handlers[LIST_OFFSETS] = log.list_ends
     other = await running.begin(1)
@@ -316,9 +316,9 @@ async def test_no_transaction_begins_while_the_lease_is_in_doubt(cluster: Cluste
     try:
         for _ in range(10):
             await asyncio.sleep(0)
-        assert not gap.activity
+        assert not gap.written.attempts
         gap.grant.lease.confirm(now())
-        await until(lambda: gap.activity > 0, "the transaction to begin")
+        await until(lambda: gap.written.attempts > 0, "the transaction to begin")
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
@@ -385,7 +385,7 @@ async def test_a_partition_continues_only_when_its_transaction_is_complete(
             assert gap.is_filling
             log.ends[0] += outcome == "repeated"
             codes[:] = [Code.NOT_COORDINATOR] if outcome == "coordinator moved" else []
-        await until(lambda: gap.activity > 0 and not gap.is_filling, "the fill to end")
+        await until(lambda: gap.written.attempts > 0 and not gap.is_filling, "the fill to end")
         writer.replicated(gap.key, 1)
         assert gap.core.log_state is (LogState.COPYING if outcome in ("complete", "blocked") else LogState.PROBING)
         assert bool(writer.pending) is (outcome == "coordinator moved")
@@ -424,8 +424,8 @@ async def test_the_marker_of_a_transaction_counts_only_when_it_is_replicated(
     await running.feed(gap, 1)
     tasks = [asyncio.create_task(writer.run()), asyncio.create_task(prober.run())]
     try:
-        await until(lambda: gap.activity > 0 and not gap.is_filling, "the transaction to end")
-        assert (gap.offsets_filled, writer.pending) == (0, {gap.key})
+        await until(lambda: gap.written.attempts > 0 and not gap.is_filling, "the transaction to end")
+        assert (gap.written.offsets_filled, writer.pending) == (0, {gap.key})
         gap.sink = None
         resumed = cursor(0)
         prober.add(resumed)

@@ -104,7 +104,7 @@ async def test_a_damaged_batch_stops_its_partition_only_until_it_is_whole(
     broker.handlers[FETCH] = source_of(records)
     first, second = running.cursors
     await until(lambda: second.core.fetch_offset == 30, "the neighbour to go on")
-    await until(lambda: first.fetch_not_before > 0, "the damage to be seen")
+    await until(lambda: first.retry.not_before > 0, "the damage to be seen")
     assert first.core.fetch_offset == 0
     assert not first.may_send
     assert copies(first)

@@ -112,7 +112,7 @@ def case() -> Case:
         written = _write(mirror, wanted, None if hostile else log)
         if mirror.core.failure is not None:
             return mirror.core.failure.error
-        return "written" if written else "refused" if mirror.fetch_error else "nothing"
+        return "written" if written else "refused" if mirror.retry.error else "nothing"
 
     return run
 

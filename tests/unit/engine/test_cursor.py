@@ -55,9 +55,9 @@ async def test_a_seal_whose_response_was_lost_is_not_written_again() -> None:
     cursor.seal()
     gap, epoch = cursor.next_gap(500)
     cursor.lost()
-    assert not cursor.is_sealed
+    assert not cursor.sealing.is_done
     cursor.probed(ProbeResult(gap.end, gap.end, 0, Producer(epoch, -1), None, settled=True))
-    assert cursor.is_sealed
+    assert cursor.sealing.is_done
     assert not cursor.is_waiting
 
 
@@ -65,16 +65,16 @@ async def test_without_a_write_in_doubt_the_mirroring_ends_when_the_log_end_is_c
     cursor = _cursor(Mock())
     cursor.seal()
     assert not (cursor.is_waiting)
-    assert not (cursor.is_sealed)
+    assert not (cursor.sealing.is_done)
     cursor.log_end_seen(0)
-    assert (cursor.is_sealed, cursor.has_seal) == (True, False)
+    assert (cursor.sealing.is_done, cursor.sealing.has_seal) == (True, False)
 
 
 async def test_a_foreign_write_just_before_the_end_is_noticed() -> None:
     cursor = _cursor(Mock())
     cursor.seal()
     cursor.log_end_seen(1)
-    assert not cursor.is_sealed
+    assert not cursor.sealing.is_done
     assert cursor.probe.wanted is not None
 
 

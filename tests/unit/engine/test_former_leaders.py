@@ -12,6 +12,7 @@ from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.cursor_parts import Lookup
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.replicator import Replicator
 from clusterlink_engine.replication.roles import Watcher
@@ -43,9 +44,10 @@ class _Cursor:
     source_topic, source_topic_id, index = "orders", _ID, 0
     topic, topic_id, key = "orders", _ID, ("orders", 0)
     source = prober = None
-    was_sought = was_placed = is_waiting = False
+    is_waiting = False
 
     def __init__(self) -> None:
+        self.lookup = Lookup()
         self.core = Partition("orders-0", 7, memory=Memory(source_epochs=((5, 0), (6, 900), (-1, 950))))
 
 

@@ -42,8 +42,8 @@ def cursor(*, has_source: bool = True, was_sought: bool = True, error: int = 0, 
     )
     made.core.probed(ProbeResult(0, 0, 0, None, None, settled=True))
     made.source = _SOMEWHERE if has_source else None
-    made.was_sought = was_sought
-    made.fetch_error = error
+    made.lookup.at_source = was_sought
+    made.retry.error = error
     return made
 
 
@@ -107,7 +107,7 @@ def _copying(*, log_end: int, source_end: int, heard_at: int, is_followed: bool 
         made.lag.seen(heard_at, source_end)
     if not is_followed:
         made.lag.unfollow()
-    made.records_written = log_end
+    made.written.records = log_end
     return made
 
 
@@ -136,6 +136,6 @@ def test_a_source_that_denies_a_partition_has_responded() -> None:
     now = time.time_ns() // 1_000_000
     made = _copying(log_end=5, source_end=5, heard_at=now - 62_000)
     assert copy_status_at([made], now).heard is not None
-    made.is_denied = True
+    made.lookup.is_denied = True
     assert copy_status_at([made], now).heard is None
     assert made.source_heard_at == 0

@@ -33,7 +33,7 @@ SEEDING = with_fields(MIRROR, phase=Phase.SEEDING, first_offsets={0: 1_000_000, 
 SOMEWHERE: Any = object()
 
 
-def cursor(index: int, log_end: int = 0, **attributes: Any) -> Cursor:
+def cursor(index: int, log_end: int = 0, fetch_error: int = 0, **attributes: Any) -> Cursor:
     """Return a partition whose log was read once, and that a source and a sink serve."""
     core = Partition(f"orders-{index}", 1, log_end)
     made = Cursor(
@@ -50,7 +50,8 @@ def cursor(index: int, log_end: int = 0, **attributes: Any) -> Cursor:
     )
     core.probed(ProbeResult(log_end, log_end, 0, None, None, settled=True))
     made.source, made.sink = SOMEWHERE, Sink(SOMEWHERE, 1, 1.0, SOMEWHERE)
-    made.was_sought = made.was_placed = True
+    made.lookup.at_source = made.lookup.at_mirror = True
+    made.retry.error = fetch_error
     for name, value in attributes.items():
         setattr(made, name, value)
     return made

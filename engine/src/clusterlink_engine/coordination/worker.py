@@ -343,7 +343,7 @@ class LocalWorker:
 
     def written(self) -> dict[Key, tuple[int, int]]:
         """Return the records and bytes that this process has written to each partition that it has."""
-        return {cursor.key: (cursor.records_written, cursor.bytes_written) for cursor in self._all_cursors()}
+        return {cursor.key: (cursor.written.records, cursor.written.size) for cursor in self._all_cursors()}
 
     def heard_at(self) -> dict[str, int]:
         """Return for each link when its source last responded, for the partition for which this is longest ago.

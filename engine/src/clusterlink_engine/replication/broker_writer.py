@@ -175,13 +175,15 @@ class BrokerWriter(ReadyQueue, ABC):
         triggers a probe, because the next write relies on the result.
         """
         await connection.drain()
-        idle = {each: each.activity for each in self._possible_cursors() if each.core.is_idle and each.core.log_end}
+        idle = {
+            each: each.written.attempts for each in self._possible_cursors() if each.core.is_idle and each.core.log_end
+        }
         if not idle:
             return
         keys = [cursor.key for cursor in idle]
         ends = read_offsets(connection, await ask_log_ends(connection, keys, timeout=self._timeout), keys)
         for cursor in list(self._possible_cursors()):
-            if idle.get(cursor) == cursor.activity:
+            if idle.get(cursor) == cursor.written.attempts:
                 if ends[cursor.key].error:
                     cursor.lost()
                 else:

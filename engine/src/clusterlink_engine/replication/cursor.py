@@ -25,6 +25,7 @@ from clusterlink_engine.core.gap_filling import MarkerFilling
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.printable import printable
+from clusterlink_engine.replication.cursor_parts import FetchRetry, Lookup, Sealing, Written
 from clusterlink_engine.replication.enqueue import enqueue
 from clusterlink_engine.replication.lag import Lag
 from clusterlink_engine.replication.lease import WriteGrant
@@ -59,7 +60,8 @@ _TROUBLE_SECONDS = 10.0
 class Cursor:
     """Mirrored partition. All times are on the event loop's clock.
 
-    The arguments that name the partition, `core`, `producer_id` and `grant` are attributes, too.
+    The arguments that name the partition, `core`, `producer_id` and `grant` are attributes, too. So are the
+    classes of `cursor_parts`.
 
     Attributes:
         source: Loop that fetches the partition. Set by the loop itself. None if there is no leader.
@@ -68,25 +70,10 @@ class Cursor:
         prober: Loop that reads the log end. Set by the loop itself.
         generation: Number that increases when all requests in flight are given up. Responses to
             requests of an older generation are ignored.
-        activity: Number that increases with each write. If it is unchanged, nothing was written.
         probe: Probe that the core has requested, and its time.
-        fetch_not_before: Earliest time of the next fetch.
         settled: Event that is set after both logs have been read, or after the failure of the partition
             is stored.
         trim_to: Offset below which the mirror's records have to be deleted, or None.
-        offsets_filled: Number of offsets that this process has filled with markers or empty transactions.
-        records_written: Number of records that the mirror's leader has acknowledged to this process.
-        bytes_written: Size of their batches in bytes, as they are stored.
-        was_sought: Whether the source metadata were read after the cursor was created. Set by the
-            replicator.
-        is_denied: Whether the latest source metadata say that the partition does not exist. Set by the
-            replicator.
-        was_placed: Whether the destination metadata were read after the cursor was created. Set by the
-            destination.
-        is_sealed: Whether the mirroring has ended, after which this link never writes again.
-        has_seal: Whether it has ended with a seal, which takes one offset.
-        wants_log_end: Whether it ends as soon as the prober has confirmed the mirror's log end.
-        fetch_error: Kafka's error code of the last fetch, or 0 if it succeeded.
         refusal: Last refusal of a batch by the mirror's cluster.
         is_unstorable: Whether the last attempt to store the core's memory failed. Set by the worker.
         fillers_may_return: Whether a crash of the mirror's brokers could restore deleted fillers. Set by
@@ -133,21 +120,17 @@ class Cursor:
         self.gap_writer: Writer[Cursor] | None = None
         self.prober: LogReader[Cursor] | None = None
         self.generation = 0
-        self.activity = 0
+        self.lookup = Lookup()
+        self.retry = FetchRetry(topic)
+        self.written = Written()
+        self.sealing = Sealing()
         self._write_backoff = Backoff(0.05, 5.0, topic=topic, activity="writing to the mirror")
         self.probe = ProbeSchedule(core.first_probe, self._write_backoff)
-        self.fetch_not_before = 0.0
         self.settled = asyncio.Event()
         self.trim_to: int | None = None
-        self.offsets_filled = 0
-        self.records_written = self.bytes_written = 0
-        self.fetch_error = 0
         self.refusal = WriteRefusal()
         self.is_unstorable = False
-        self.was_sought = self.was_placed = self.is_denied = False
-        self.is_sealed = self.has_seal = self.wants_log_end = False
         self.fillers_may_return = False
-        self._seal: Gap | None = None
         self.lag = Lag()
         self._watcher = watcher
         self._splitter = splitter
@@ -161,7 +144,6 @@ class Cursor:
         self._held = BufferUsage()
         self._in_flight: deque[Waiting] = deque()
         self._filling: Gap | None = None
-        self._fetch_backoff = Backoff(0.1, 5.0, topic=topic, activity="fetching from the source")
         self._troubles: dict[str, Trouble] = {}
         self._trim_due_at: int | None = None
 
@@ -190,7 +172,7 @@ class Cursor:
     def may_fetch(self, now: float) -> bool:
         """Return whether the partition can be fetched, apart from the memory limit."""
         core = self.core
-        if not core.may_fetch or self._planning or self._stopping or now < self.fetch_not_before:
+        if not core.may_fetch or self._planning or self._stopping or now < self.retry.not_before:
             return False
         return not self._queue or not core.must_wait(self._queue.end)
 
@@ -247,8 +229,8 @@ class Cursor:
         It is not fetched while the mirror cannot take more records, which says nothing about the source. A source
         that denies the partition does respond.
         """
-        would_ask = self.source is None or bool(self.fetch_error) or self.lag.is_followed
-        return would_ask and not self.is_ending and not self.is_denied
+        would_ask = self.source is None or bool(self.retry.error) or self.lag.is_followed
+        return would_ask and not self.is_ending and not self.lookup.is_denied
 
     @property
     def source_heard_at(self) -> int:
@@ -308,8 +290,7 @@ class Cursor:
 
     async def fetched(self, cut: Cut, frame: Frame, response: FetchedPartition, turns: Turns) -> None:
         """Process batches from a fetch at the core's fetch offset. The next fetch starts after this returns."""
-        self._fetch_backoff.reset()
-        self.fetch_error = 0
+        self.retry.reset()
         core = self.core
         part = frame.part(self._held, self.sink.held if self.sink is not None else None)
         now = time_ns() // 1_000_000
@@ -370,16 +351,15 @@ class Cursor:
 
     def fetch_failed(self, code: int) -> None:
         """Back off after the source returned an error for this partition."""
-        self.fetch_error = code
+        self.retry.error = code
         self.fetch_later(f"Fetch of {self.source_topic}-{self.index} ends with {name_of(code)}.")
         log.debug("fetch of %s-%d refused: %s", self.source_topic, self.index, name_of(code))
 
     def fetch_later(self, cause: str) -> None:
         """Back off, because the last response for this partition cannot be used."""
         self.lag.unfollow()
-        self._fetch_backoff.failed(cause)
-        self.fetch_not_before = monotonic() + self._fetch_backoff.next()
-        asyncio.get_running_loop().call_at(self.fetch_not_before, self._notify_source)
+        self.retry.back_off(cause, monotonic())
+        asyncio.get_running_loop().call_at(self.retry.not_before, self._notify_source)
         self.ask_again()
 
     def ask_again(self) -> None:
@@ -401,7 +381,7 @@ class Cursor:
         epoch, sequence = self.core.begin_send(batch.header)
         patch(batch.view, self.producer_id, epoch, sequence)
         self._in_flight.append(waiting)
-        self.activity += 1
+        self.written.attempts += 1
         return ProducePartition(self.topic, self.topic_id, self.index, batch.view)
 
     def acknowledged(self, response: Acknowledgement) -> None:
@@ -411,8 +391,8 @@ class Cursor:
             self._notify_source()  # Memory is free again.
         code = response.error
         if not code:
-            self.records_written += sent.batch.header.records
-            self.bytes_written += len(sent.batch.view)
+            self.written.records += sent.batch.header.records
+            self.written.size += len(sent.batch.view)
             if self.refusal.code:
                 self.refusal.clear()
             self._carry_out(self.core.acknowledged(None, response.base_offset, ""))
@@ -451,7 +431,7 @@ class Cursor:
         """Return at most `most` offsets of the next gap, and the epoch for its markers. Requires `may_fill`."""
         end = self._queue.next_end if self.core.hold_at is None else min(self._queue.next_end, self.core.hold_at)
         gap = self._queue.pop_gap(min(most, end - self.core.next_offset))
-        self.activity += 1
+        self.written.attempts += 1
         self._filling = gap
         return gap, self.core.begin_fill(gap, end)
 
@@ -469,19 +449,15 @@ class Cursor:
 
     def continue_sealing(self) -> None:
         """Take the next step to end the mirroring, if the core is ready for it."""
-        if not self.core.may_seal or self.is_sealed or self._queue:
+        if not self.core.may_seal or self.sealing.is_done or self._queue:
             return
-        if self._seal is not None and self._seal.end == self.core.log_end:
-            self.is_sealed = self.has_seal = True  # The log end proves it, also if the response was lost.
-            self._watcher.sealed(self)
-        elif self.core.needs_seal:
-            self._seal = self.core.begin_seal()
-            self._queue.add_gap(self._seal)
+        if (seal := self.sealing.advance(self.core)) is not None:
+            self._queue.add_gap(seal)
             self.offer()
-        else:
-            self.wants_log_end = True  # Another client may have written since the last check.
-            if self.prober is not None:
-                self.prober.wake(self)
+        elif self.sealing.is_done:
+            self._watcher.sealed(self)
+        elif self.prober is not None:
+            self.prober.wake(self)
 
     @property
     def is_filling(self) -> bool:
@@ -492,7 +468,7 @@ class Cursor:
         """Process the log end that was read after the gap was filled without an error."""
         gap, self._filling = self._filling, None
         if gap is not None and gap.end == log_end:
-            self.offsets_filled += gap.end - gap.first
+            self.written.offsets_filled += gap.end - gap.first
             self.probe.written()
             self._notify_source()
         elif gap is not None and gap.first == log_end:
@@ -610,7 +586,7 @@ class Cursor:
 
     def _request_probe(self, probe: Probe | None) -> None:
         """Read the mirror's log. None repeats the last probe later."""
-        if self.is_sealed or self._stopping:
+        if self.sealing.is_done or self._stopping:
             return  # Other clients may write to the topic now or soon, so a moved log end is not an error.
         self._drop_queue()
         now = monotonic()
@@ -661,8 +637,7 @@ class Cursor:
     def log_end_seen(self, log_end: int) -> None:
         """Process a log end of the mirror that was read while nothing was in flight."""
         self._carry_out(self.core.log_end_seen(log_end))
-        if self.wants_log_end and self.core.may_seal and not self.core.needs_seal:
-            self.is_sealed, self.wants_log_end = True, False
+        if self.sealing.confirm(self.core):
             self._watcher.sealed(self)
 
     def out_of_range(self, log_start: int, log_end: int) -> None:
@@ -684,10 +659,11 @@ class Cursor:
         self._check_drained()
         if not await wait_for(self._drained, timeout):
             log.warning("%s-%d: timed out while waiting for the responses to batches in flight", self.topic, self.index)
-        if not self._drained.is_set() or self.core.in_doubt or (self.core.needs_seal and not self.is_sealed):
+        if not self._drained.is_set() or self.core.in_doubt or (self.core.needs_seal and not self.sealing.is_done):
             self.grant.gave_up()
         self._give_up()
-        for trouble in (self._fetch_backoff, self._write_backoff, *self._troubles.values()):
+        self.retry.reset()
+        for trouble in (self._write_backoff, *self._troubles.values()):
             trouble.reset()
 
     def _check_drained(self) -> None:

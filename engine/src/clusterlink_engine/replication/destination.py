@@ -121,7 +121,7 @@ class Destination:
     def _place(self, cursor: Cursor, metadata: Metadata) -> None:
         # A topic with a different id was created by another client, so nothing may be written to it.
         self._assign(cursor, metadata.leader_of(cursor.topic, cursor.topic_id, cursor.index))
-        cursor.was_placed |= cursor.topic in metadata.topics
+        cursor.lookup.at_mirror |= cursor.topic in metadata.topics
 
     def _hold(self) -> None:
         for cursor in self._cursors.values():

@@ -119,7 +119,7 @@ class Prober:
         now = loop.time()
         wanting = [cursor for cursor in self._wanting if cursor.probe.wanted is not None]
         trims = [cursor for cursor in self._wanting if cursor.trim_to is not None]
-        ending = [cursor for cursor in self._wanting if cursor.wants_log_end]
+        ending = [cursor for cursor in self._wanting if cursor.sealing.wants_log_end]
         self._wanting = dict.fromkeys([*wanting, *trims, *ending])
         due = [cursor for cursor in wanting if cursor.core.may_probe and cursor.probe.due_at <= now]
         if due:
@@ -267,7 +267,7 @@ class Prober:
 
     async def _check_ends(self, cursors: Iterable[Cursor]) -> None:
         """Read the log ends of those partitions to which nothing is in flight."""
-        quiet = [(cursor, cursor.activity) for cursor in cursors if cursor.core.is_idle]
+        quiet = [(cursor, cursor.written.attempts) for cursor in cursors if cursor.core.is_idle]
         if not quiet:
             return
         ends = await partitions.log_ends(self._cluster, self.node, [cursor.key for cursor, _ in quiet])
@@ -279,7 +279,7 @@ class Prober:
                 )
                 if is_moved(end.error):
                     self._on_moved()
-            elif cursor.activity == activity:
+            elif cursor.written.attempts == activity:
                 cursor.log_end_seen(end.offset)
 
     async def _trim(self, loop: asyncio.AbstractEventLoop, cursors: Collection[Cursor]) -> None:

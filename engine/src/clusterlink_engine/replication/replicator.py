@@ -291,8 +291,8 @@ class Replicator:
     def _place(self, cursor: Cursor, metadata: Metadata) -> None:
         # Fetch before version 13 uses topic names, so a re-created topic could be fetched instead of the old one.
         self._move(cursor, metadata.leader_of(cursor.source_topic, cursor.source_topic_id, cursor.index))
-        cursor.was_sought |= cursor.source_topic in metadata.topics
-        cursor.is_denied = metadata.denies(cursor.source_topic, cursor.source_topic_id, cursor.index)
+        cursor.lookup.at_source |= cursor.source_topic in metadata.topics
+        cursor.lookup.is_denied = metadata.denies(cursor.source_topic, cursor.source_topic_id, cursor.index)
 
     def _hold(self) -> None:
         for cursor in self._all():

@@ -185,7 +185,7 @@ class Source:
                 self._faults += 1
                 if self._faults > 1:  # Each restart of a broker causes one error.
                     for cursor in self._cursors.values():
-                        cursor.fetch_error = _code_of(error)
+                        cursor.retry.error = _code_of(error)
             if not self._cursors:  # They have other leaders now, or are not mirrored any more.
                 self._backoff.reset()
             else:

@@ -186,7 +186,7 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
     first_heard, last_heard = now + 1, -1
     for cursor in cursors:
         core, lag = cursor.core, cursor.lag
-        written += cursor.records_written
+        written += cursor.written.records
         log_end, source_end, heard_at = core.log_end, core.source_high_watermark, lag.heard_at
         position += log_end
         unwritable += not _has_sink(cursor)
@@ -199,7 +199,7 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         known += 1
         if not oldest or heard_at < oldest:
             oldest = heard_at
-        missing = source_end - log_end + cursor.has_seal
+        missing = source_end - log_end + cursor.sealing.has_seal
         if missing > 0:
             records += missing
             partitions += 1
@@ -249,7 +249,7 @@ def glance_at(cursors: Iterable[Cursor]) -> Glance:
     found = NOTHING
     for cursor in cursors:
         is_seeding = cursor.core.is_seeding or cursor.fillers_may_return
-        if cursor.fetch_error or (cursor.source is None and cursor.was_sought) or is_seeding:
+        if cursor.retry.error or (cursor.source is None and cursor.lookup.at_source) or is_seeding:
             found = found.beside(_glance_of(status_of(cursor)))
     return found
 
@@ -277,33 +277,33 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         source_last_stable=core.source_last_stable,
         is_held=core.is_held,
         is_seeding=core.is_seeding,
-        has_source=cursor.source is not None or not cursor.was_sought,
+        has_source=cursor.source is not None or not cursor.lookup.at_source,
         has_sink=_has_sink(cursor),
-        fetch_error=cursor.fetch_error,
+        fetch_error=cursor.retry.error,
         write_error=cursor.refusal.code,
-        offsets_filled=cursor.offsets_filled,
+        offsets_filled=cursor.written.offsets_filled,
         is_settled=cursor.settled.is_set(),
         bulk_until=core.gaps.bulk_until,
         last_filler=core.gaps.last_filler,
         hold_at=-1 if core.hold_at is None else core.hold_at,
         waits_at=-1 if waits_at is None else waits_at,
-        is_sealed=cursor.is_sealed,
+        is_sealed=cursor.sealing.is_done,
         fillers_may_return=cursor.fillers_may_return,
         behind_since=cursor.lag.since(core.log_end),
         waits_for_state=core.waits_for_store and cursor.is_unstorable,
         heard_at=cursor.lag.heard_at,
-        records_written=cursor.records_written,
+        records_written=cursor.written.records,
         asks_source=cursor.asks_source,
         end_since=cursor.lag.end_since,
         end_has_moved=cursor.lag.has_moved,
         is_slowed=_is_slowed(cursor),
-        has_seal=cursor.has_seal,
+        has_seal=cursor.sealing.has_seal,
     )
 
 
 def _has_sink(cursor: Cursor) -> bool:
     if cursor.sink is None:
-        return not cursor.was_placed
+        return not cursor.lookup.at_mirror
     return cursor.prober is None or cursor.prober.is_reachable
 
 

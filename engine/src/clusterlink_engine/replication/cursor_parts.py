@@ -1,0 +1,88 @@
+"""Parts of a cursor's state that change together, and independently of the other parts."""
+
+from clusterlink_engine.core.copy_plan import Gap
+from clusterlink_engine.core.partition import Partition
+from clusterlink_engine.retries import Backoff
+
+
+class Lookup:
+    """Result of the search for a partition in the metadata that were read after its cursor was created.
+
+    Attributes:
+        at_source: Whether the source was searched. Set by the replicator.
+        is_denied: Whether the latest source metadata say that the partition does not exist. Set by the replicator.
+        at_mirror: Whether the cluster with the mirror was searched. Set by the destination.
+    """
+
+    def __init__(self) -> None:
+        self.at_source = self.is_denied = self.at_mirror = False
+
+
+class FetchRetry:
+    """Failed fetches of a partition.
+
+    Attributes:
+        error: Kafka's error code of the last fetch, or 0 if it succeeded.
+        not_before: Earliest time of the next fetch, on the event loop's clock.
+    """
+
+    def __init__(self, topic: str) -> None:
+        self.error = 0
+        self.not_before = 0.0
+        self._backoff = Backoff(0.1, 5.0, topic=topic, activity="fetching from the source")
+
+    def back_off(self, cause: str, now: float) -> None:
+        """Delay the next fetch."""
+        self._backoff.failed(cause)
+        self.not_before = now + self._backoff.next()
+
+    def reset(self) -> None:
+        """Register that no fetch is failing any more."""
+        self.error = 0
+        self._backoff.reset()
+
+
+class Written:
+    """Counts of what this process has written to a mirror partition.
+
+    Attributes:
+        attempts: Number of batches and gaps that were sent. If it is unchanged, nothing was written.
+        records: Number of records that the mirror's leader has acknowledged.
+        size: Size of their batches in bytes, as they are stored.
+        offsets_filled: Number of offsets that were filled with markers or empty transactions.
+    """
+
+    def __init__(self) -> None:
+        self.attempts = self.records = self.size = self.offsets_filled = 0
+
+
+class Sealing:
+    """End of the mirroring of a partition.
+
+    Attributes:
+        is_done: Whether the mirroring has ended, after which this link never writes again.
+        has_seal: Whether it has ended with a seal, which takes one offset.
+        wants_log_end: Whether it ends as soon as the prober has confirmed the mirror's log end.
+    """
+
+    def __init__(self) -> None:
+        self.is_done = self.has_seal = self.wants_log_end = False
+        self._seal: Gap | None = None
+
+    def advance(self, core: Partition) -> Gap | None:
+        """Take the next step, and return a seal if one has to be written. Requires `core.may_seal`."""
+        if self._seal is not None and self._seal.end == core.log_end:
+            self.is_done = self.has_seal = True  # The log end proves it, also if the response was lost.
+        elif core.needs_seal:
+            self._seal = core.begin_seal()
+            return self._seal
+        else:
+            self.wants_log_end = True  # Another client may have written since the last check.
+        return None
+
+    def confirm(self, core: Partition) -> bool:
+        """Return whether the mirroring ends now that the core has seen the mirror's log end."""
+        ends = self.wants_log_end and core.may_seal and not core.needs_seal
+        if ends:
+            self.is_done, self.wants_log_end = True, False
+        return ends
