@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from selenium.webdriver.common.by import By
 
-from clusterlink_engine.api.advice import add_advice
+from clusterlink_engine.api.convert_problems import add_advice
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.model.states import LOST_AT_SOURCE, ONLY_COPY, MirrorError
 from clusterlink_proto import v1

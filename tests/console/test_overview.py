@@ -7,7 +7,7 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 from selenium.webdriver.common.by import By
 
-from clusterlink_engine.api.advice import add_advice
+from clusterlink_engine.api.convert_problems import add_advice
 from clusterlink_proto import v1
 from tests.console.responses import LINK, showing, status_of
 from tests.support.browser import DESKTOP, PHONE, Browser

@@ -6,9 +6,12 @@ from datetime import UTC, datetime
 from types import SimpleNamespace
 
 from clusterlink_engine.api import consequences, convert_mirrors
-from clusterlink_engine.api.topic_problems import diagnose, problem_of
+from clusterlink_engine.api.convert_problems import problem
+from clusterlink_engine.checks.facts.status import TopicStatus
+from clusterlink_engine.checks.problems import of_topic
 from clusterlink_engine.lifecycle.status.overview import TopicNow
 from clusterlink_engine.model.filters import Filter
+from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.links import LinkMode
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.states import Entered, MirrorError, MirrorTopicState
@@ -19,15 +22,15 @@ def add_failure(topic) -> None:
     """Give a FAILED mirror topic its problem."""
     entered = Entered(MirrorTopicState.FAILED, datetime(2027, 1, 15, 8, tzinfo=UTC))
     now = TopicNow(
-        SimpleNamespace(phase=Phase.ACTIVE, own_retention=topic.retention_ms),
+        SimpleNamespace(phase=Phase.ACTIVE, own_retention=topic.retention_ms, name=topic.name, link=topic.link),
         entered,
-        None,
+        total((), 0),
         False,
         None,
         {MirrorError(topic.error)},
     )
     topic.allowed_actions[:] = ["PAUSE", "FAILOVER", "REBUILD", "DELETE"]
-    topic.problem.CopyFrom(problem_of(diagnose(now, 0, is_source_down=False), topic))
+    topic.problem.CopyFrom(problem(of_topic(TopicStatus(now, 0, False, topic))))
 
 
 def consequences_of(request, results, links) -> list[v1.Consequence]:

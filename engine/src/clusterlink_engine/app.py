@@ -21,7 +21,7 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.api.audit import current_caller
-from clusterlink_engine.api.overview import findings
+from clusterlink_engine.api.overview import all_problems
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.routes import all_routes
@@ -363,8 +363,8 @@ class Process:
         if (leader := self.leader) is not None:
             families += former_source_metrics(leader.former_sources.all())
             families += route_metrics(leader.state.routes.values(), leader.gateways)
-            found = await findings(leader, await leader.overview.look(), all_routes(leader))
-            families.append(problem_metric((finding.link, finding.code) for finding in found))
+            found = await all_problems(leader, await leader.overview.look(), all_routes(leader))
+            families.append(problem_metric((problem.link, problem.finding.code) for problem in found))
         return await asyncio.to_thread(render, families, worker)
 
     async def _is_ready(self) -> bool:

@@ -7,10 +7,12 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.api.actions import allowed
-from clusterlink_engine.api.problems import find, worst_first
+from clusterlink_engine.api.convert_problems import problems
+from clusterlink_engine.checks.actions import allowed
+from clusterlink_engine.checks.facts.status import EngineStatus
 from clusterlink_engine.checks.finding import Requirement, Severity
 from clusterlink_engine.checks.permissions import AUTHENTICATION
+from clusterlink_engine.checks.problems import find
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import AuthenticationFailedError, ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
@@ -88,10 +90,10 @@ def without_source(problem: v1.Problem) -> bool:
     return any(action.code == "FAILOVER_ALL" for action in problem.actions)
 
 
-def seen(*links: LinkNow) -> list[v1.Problem]:
+def seen(*links: LinkNow, missing: Any = None) -> list[v1.Problem]:
     """Return the problems of links."""
-    found = filter(None, find([], [], Snapshot(NOW_MS, links), lambda _: {}, described))
-    return [finding.describe() for finding in worst_first(found)]
+    found = find(EngineStatus(Snapshot(NOW_MS, links)), lambda _: missing or {})
+    return list(problems(filter(None, found), described))
 
 
 def test_nothing_needs_attention_while_everything_is_copied_or_paused_by_a_user() -> None:
@@ -261,8 +263,8 @@ def test_a_promote_that_waits_for_a_dead_source_needs_a_decision() -> None:
 
 def test_problems_of_the_engine_itself() -> None:
     lost = LostProcess(Worker(slot=1, host="engine-2", pid=7, process=""), NOW)
-    findings = find(["Changes cannot be stored."], [lost], Snapshot(NOW_MS, []), lambda _: {}, described)
-    found = [each.describe() for each in filter(None, findings)]
+    findings = find(EngineStatus(Snapshot(NOW_MS, []), ["Changes cannot be stored."], [lost]), lambda _: {})
+    found = list(problems(filter(None, findings)))
     assert [(problem.kind, problem.state) for problem in found] == [("engine", "WARNING"), ("engine", "PROCESS_GONE")]
     assert found[0].reason == "Changes cannot be stored."
     assert "pid 7 on engine-2 does not respond" in found[1].reason
@@ -271,8 +273,7 @@ def test_problems_of_the_engine_itself() -> None:
 def test_missing_permissions_are_one_problem_of_their_link() -> None:
     needs = [Requirement(f"READ on {name}", Side.REMOTE, "mirroring") for name in "abcd"]
     rows = {row: row.found("PERMISSION", Severity.ERROR) for row in needs}
-    findings = find([], [], Snapshot(NOW_MS, [link(topic("t"))]), {"a": rows}.__getitem__, described)
-    (found,) = [each.describe() for each in filter(None, findings)]
+    (found,) = seen(link(topic("t")), missing=rows)
     assert (found.severity, found.state, found.command) == (
         v1.SEVERITY_PERMISSION,
         "PERMISSION_MISSING",
@@ -288,8 +289,7 @@ def test_an_expired_password_is_a_problem_although_copying_continues() -> None:
     rows = {row: row.found("AUTHENTICATION", Severity.ERROR, "The user is rejected.")}
 
     def found(now: LinkNow) -> list[str]:
-        findings = find([], [], Snapshot(NOW_MS, [now]), lambda _: rows, described)
-        return [f"{each.describe().state} {each.describe().reason}" for each in filter(None, findings)]
+        return [f"{problem.state} {problem.reason}" for problem in seen(now, missing=rows)]
 
     expected = "LOGIN_REFUSED New connections are refused, and the existing ones will not last: The user is rejected."
     assert found(link(topic("t"))) == [expected]

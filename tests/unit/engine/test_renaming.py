@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusterlink_engine.api.actions import Action, allowed
+from clusterlink_engine.checks.actions import Action, allowed
 from clusterlink_engine.checks.facts.link.resources import subjects_of
 from clusterlink_engine.checks.permissions import Scope
 from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, Side

@@ -7,8 +7,9 @@ from unittest.mock import patch
 import pytest
 
 from clusterlink_engine.api import convert_routes
-from clusterlink_engine.api.problems import find
-from clusterlink_engine.api.route_problems import STUCK_MS, of_route
+from clusterlink_engine.checks.facts.status import EngineStatus
+from clusterlink_engine.checks.problems import find
+from clusterlink_engine.checks.rules.status_routes import STUCK_MS
 from clusterlink_engine.cli import main, status
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.status.overview import Snapshot
@@ -18,9 +19,13 @@ from clusterlink_engine.state import records
 from clusterlink_proto import v1
 from engine.deploy.monitoring.alerts import ALERTS
 from tests.support.routes import route_now
-from tests.unit.engine.test_problems import NOW_MS, described, link, topic
+from tests.unit.engine.test_problems import NOW_MS, link, topic
 
 _WARNED = {"result": "COMPLETED", "warnings": ["A member has not arrived."]}
+
+
+def of_route(now):
+    return convert_routes.route(now).problems
 
 
 @pytest.mark.parametrize(
@@ -73,8 +78,8 @@ def test_the_topics_of_a_stuck_switchover_are_not_reported_again_unless_they_fai
     topics = [topic(name, "PENDING_SYNCHRONIZE", **reversing) for name in ("moving", "other")]
     snapshot = Snapshot(NOW_MS, [link(*topics, topic("bad", "FAILED"))])
     routes = [route_now("COMMITTING", seconds=600, topics=("moving", "bad"))]
-    found = filter(None, find([], [], snapshot, lambda _: {}, described, routes=routes))
-    assert {one.name: one.code for one in found} == {
+    found = filter(None, find(EngineStatus(snapshot), lambda _: {}, routes))
+    assert {problem.name: problem.finding.code for problem in found} == {
         "apps": "SWITCHOVER_STUCK",
         "other": "WAITING",
         "bad": "FOREIGN_WRITE",

@@ -10,7 +10,7 @@ from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.access import hash_of, is_command
 from clusterlink_engine.api.errors import code_of, details_of
 from clusterlink_engine.api.gate import Gate
-from clusterlink_engine.api.route_problems import look
+from clusterlink_engine.checks.facts.status import look
 from clusterlink_engine.errors import (
     ClusterUnavailableError,
     FailedPreconditionError,

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.api.advice import add_advice
+from clusterlink_engine.api.convert_problems import add_advice
 from clusterlink_engine.cli import main, status
 from clusterlink_proto import v1
 from tests.support.commands import on_sleep

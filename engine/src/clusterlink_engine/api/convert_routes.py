@@ -4,7 +4,9 @@ from dataclasses import asdict
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.api.route_problems import RouteNow, of_route
+from clusterlink_engine.api.convert_problems import problems
+from clusterlink_engine.checks.facts.status import RouteNow
+from clusterlink_engine.checks.problems import of_route
 from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
@@ -69,7 +71,7 @@ def route(now: RouteNow) -> v1.Route:
             for name in sorted(stored.gateways)
         ],
         switchover=_switchover(now) if stored.switchover else None,
-        problems=of_route(now),
+        problems=problems(of_route(now)),
     )
 
 

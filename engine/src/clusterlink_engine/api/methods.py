@@ -8,16 +8,18 @@ from typing import TypeVar
 
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.api import consequences, convert, convert_mirrors
-from clusterlink_engine.api.actions import allowed
 from clusterlink_engine.api.calls import Method
+from clusterlink_engine.api.convert_problems import problem
 from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.former_sources import add_former_source
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.readiness import get_link_readiness, preview_findings
 from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
-from clusterlink_engine.api.topic_problems import diagnose, problem_of
 from clusterlink_engine.api.verifications import verification_methods
+from clusterlink_engine.checks.actions import allowed
+from clusterlink_engine.checks.facts.status import TopicStatus
+from clusterlink_engine.checks.problems import of_topic
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
@@ -399,6 +401,6 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
     message.allowed_actions.extend(
         allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)
     )
-    if found := diagnose(topic, now_ms, is_source_down=runtime.error is not None):
-        message.problem.CopyFrom(problem_of(found, message))
+    if found := of_topic(TopicStatus(topic, now_ms, runtime.error is not None, message)):
+        message.problem.CopyFrom(problem(found))
     return add_former_source(message, leader.former_sources, mirror)

@@ -2,19 +2,23 @@
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from itertools import islice
 from math import isnan
 
 from clusterlink_engine.aio import CallerTurns, Turns
-from clusterlink_engine.api import convert, convert_routes
+from clusterlink_engine.api import convert, convert_problems, convert_routes
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
-from clusterlink_engine.api.next_steps import after_failover
-from clusterlink_engine.api.problems import MAX_PROBLEMS, Finding, find, of_link, worst_first
-from clusterlink_engine.api.route_problems import RouteNow
+from clusterlink_engine.api.convert_problems import Describe
 from clusterlink_engine.api.routes import all_routes
+from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow
+from clusterlink_engine.checks.next_steps import next_steps
+from clusterlink_engine.checks.problems import Problem, find
+from clusterlink_engine.checks.rules.status_links import remote_responds
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.status.history import Point
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
+from clusterlink_engine.model.lag import combined, missing
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import LinkState
 from clusterlink_engine.model.synced import SyncedGroup
@@ -25,7 +29,7 @@ from clusterlink_proto import v1
 _MAX_GROUPS = 1000
 _MAX_OFFSETS = 20_000
 
-Describe = Callable[[MirrorTopic], v1.MirrorTopic]
+_MAX_PROBLEMS = 100  # Further problems are only counted.
 
 
 class OverviewMethods:
@@ -75,11 +79,11 @@ class OverviewMethods:
         engine = self._engine()
         turns = Turns()
         routes = all_routes(self._leader)
-        found = await findings(self._leader, snapshot, routes, self._describe)
+        found = await all_problems(self._leader, snapshot, routes)
         problems = []
-        for finding in worst_first(found)[:MAX_PROBLEMS]:
+        for problem in islice(convert_problems.problems(found, self._describe), _MAX_PROBLEMS):
             await turns.share()
-            problems.append(finding.describe())
+            problems.append(problem)
         return v1.Status(
             engine=engine,
             problems=problems,
@@ -139,16 +143,14 @@ class OverviewMethods:
         return response
 
 
-async def findings(
-    leader: Leader, snapshot: Snapshot, routes: Sequence[RouteNow], describe: Describe = lambda _: v1.MirrorTopic()
-) -> list[Finding]:
-    """Return all problems in an overview and on routes. `describe` is only needed for their texts."""
+async def all_problems(leader: Leader, snapshot: Snapshot, routes: Sequence[RouteNow]) -> list[Problem]:
+    """Return all problems in an overview and on routes."""
     turns, found = Turns(), []
-    lost = leader.coordinator.lost_processes()
-    for finding in find(_warnings(leader), lost, snapshot, leader.permissions.missing, describe, routes=routes):
+    engine = EngineStatus(snapshot, _warnings(leader), leader.coordinator.lost_processes())
+    for problem in find(engine, leader.permissions.missing, routes):
         await turns.share()
-        if finding is not None:
-            found.append(finding)
+        if problem is not None:
+            found.append(problem)
     return found
 
 
@@ -187,7 +189,8 @@ def _history(points: Sequence[tuple[int, Point]]) -> v1.History:
 
 
 def _summary(link: LinkNow, now: int, local_servers: Sequence[str]) -> v1.LinkSummary:
-    problem, live = of_link(link, now), [topic for topic in link.topics if topic.mirror.phase is not Phase.STOPPED]
+    problem = next(iter(remote_responds.judge(LinkStatus(link, now))), None)
+    live = [topic for topic in link.topics if topic.mirror.phase is not Phase.STOPPED]
     summary = v1.LinkSummary(
         name=link.link.name,
         state=v1.LinkState.Value(f"LINK_STATE_{link.entered.state}"),
@@ -195,11 +198,35 @@ def _summary(link: LinkNow, now: int, local_servers: Sequence[str]) -> v1.LinkSu
         mirror_topics=Counter(str(topic.entered.state) for topic in link.topics),
         directions=Counter(str(topic.mirror.direction) for topic in live),
         shown_state=problem.state if problem is not None else link.entered.state,
-        failover=after_failover(link, local_servers),
+        failover=_failover(link, local_servers),
         records_per_second=link.records_per_second,
         slowed_partitions=sum(topic.slowed for topic in link.topics),
         bootstrap_servers=link.link.remote.bootstrap_servers,
     )
     if link.lag is not None:
         summary.lag.CopyFrom(mirror_lag(link.lag, now))
+    return summary
+
+
+def _failover(link: LinkNow, local_servers: Sequence[str]) -> v1.FailoverSummary | None:
+    """Describe the topics of a link that were failed over. None if there are none."""
+    stopped = [topic for topic in link.topics if topic.mirror.phase is Phase.STOPPED]
+    sources = [(topic, source) for topic in stopped if (source := topic.mirror.stopping.source_at_failover)]
+    if not sources:
+        return None
+    sources.sort(key=lambda found: -found[1].failed_over_at)
+    lost = combined(
+        missing(
+            source.ends, topic.mirror.end_offsets, topic.mirror.partition_count, source.heard_at, source.failed_over_at
+        )
+        for topic, source in sources
+    )
+    steps = next_steps(link, [topic.mirror for topic, _ in sources], local_servers)
+    summary = v1.FailoverSummary(
+        mirror_topic_count=len(sources),
+        missing_records=lost.records,
+        next_steps=[v1.NextStep(text=text, code=code) for text, code in steps],
+        source_is_mirror=any(topic.lag.source_is_mirror for topic, _ in sources),
+    )
+    summary.time.FromMilliseconds(sources[0][1].failed_over_at)
     return summary

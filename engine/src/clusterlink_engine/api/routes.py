@@ -2,7 +2,7 @@
 
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.calls import Method
-from clusterlink_engine.api.route_problems import RouteNow, look
+from clusterlink_engine.checks.facts.status import RouteNow, look
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.routes.launch import SwitchoverOptions

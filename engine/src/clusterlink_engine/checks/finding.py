@@ -1,7 +1,6 @@
 """The result of a rule. Pure."""
 
 from collections.abc import Iterable, Sequence
-from datetime import datetime
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -52,7 +51,7 @@ class Finding(NamedTuple):
         subject: Names of the topics, groups, users or other things that it is about.
         age: Seconds since the oldest response of a cluster on which it relies.
         state: Short name of the state that `status` shows for it.
-        since: Time at which this state began, if it is known.
+        since: Time at which this state began, in milliseconds since 1970. 0 if it is unknown.
         requirement: What a link needs, if the finding is about that.
     """
 
@@ -63,7 +62,7 @@ class Finding(NamedTuple):
     subject: Sequence[str] = ()
     age: float = 0.0
     state: str = ""
-    since: datetime | None = None
+    since: float = 0
     requirement: Requirement | None = None
 
 

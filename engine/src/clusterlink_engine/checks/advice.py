@@ -6,10 +6,12 @@ This is the only home of these rules. The command line, the console and the prov
 from collections.abc import Container, Mapping
 from typing import NamedTuple
 
-from clusterlink_engine.api.actions import Action, advice
-from clusterlink_engine.model.states import EXTRA_PARTITIONS, LOST_AT_SOURCE, MirrorError
+from clusterlink_engine.checks.actions import Action
+from clusterlink_engine.model.states import EXTRA_PARTITIONS
 from clusterlink_engine.retries import RETRYING
-from clusterlink_proto import v1
+
+# These are possible in every state.
+_ALWAYS = frozenset({Action.DESCRIBE, Action.DESCRIBE_ROUTE, Action.CHECK_LINK})
 
 
 class Kind(NamedTuple):
@@ -18,7 +20,7 @@ class Kind(NamedTuple):
     Attributes:
         title: Headline, with `{}` for the name of the object.
         help: What happens by itself, and how to choose among the actions.
-        actions: What helps, the safest first. Those that are not possible at the moment are left out.
+        actions: What helps, the safest first.
         plural_title: Headline for several mirror topics, after their number.
     """
 
@@ -26,6 +28,10 @@ class Kind(NamedTuple):
     help: str
     actions: tuple[Action, ...] = ()
     plural_title: str = ""
+
+    def possible(self, allowed: Container[str] | None) -> list[Action]:
+        """Return the actions that are possible for an object. None allows all of them."""
+        return [action for action in self.actions if allowed is None or action in allowed or action in _ALWAYS]
 
 
 _BY_ITSELF = "The engine keeps trying, and continues as soon as the cause is gone."
@@ -195,32 +201,3 @@ KINDS: Mapping[str, Kind] = {
     ),
 }
 """All kinds of problems, by their codes."""
-
-_OF_ERRORS: Mapping[MirrorError, str] = {
-    **dict.fromkeys(LOST_AT_SOURCE, "MAY_BE_ONLY_COPY"),
-    MirrorError.FOREIGN_WRITE: "FOREIGN_WRITE",
-    MirrorError.MIRROR_TOPIC_CHANGED: "MIRROR_CHANGED",
-    MirrorError.UNSUPPORTED_MESSAGE_FORMAT: "RECORDS_NOT_COPYABLE",
-    MirrorError.RECORDS_REFUSED: "RECORDS_NOT_COPYABLE",
-}
-
-# These are possible in every state.
-_ALWAYS = frozenset({Action.DESCRIBE, Action.DESCRIBE_ROUTE, Action.CHECK_LINK})
-
-
-def code_of_failure(errors: Container[MirrorError]) -> str:
-    """Return the kind of problem of a FAILED mirror topic. If its partitions have several errors, the most cautious one."""
-    return next(code for error, code in _OF_ERRORS.items() if error in errors)
-
-
-def add_advice(problem: v1.Problem, allowed: Container[str] | None = None) -> None:
-    """Add the texts and actions of its code to a problem. `allowed` has the possible actions of its object."""
-    kind = KINDS[problem.code]
-    name = f"{problem.name} of the link {problem.link}" if problem.kind == "task" else problem.name
-    problem.title, problem.plural_title, problem.help = kind.title.format(name), kind.plural_title, kind.help
-    problem.actions.extend(
-        advice(action, problem.link, problem.name)
-        for action in kind.actions
-        if allowed is None or action in allowed or action in _ALWAYS
-    )
-    problem.command = problem.actions[0].command if problem.actions else ""

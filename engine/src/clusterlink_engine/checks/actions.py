@@ -10,7 +10,6 @@ from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.model.transitions import Command
 from clusterlink_engine.printable import command_line
-from clusterlink_proto import v1
 
 
 class Action(StrEnum):
@@ -43,30 +42,35 @@ class Action(StrEnum):
     CANCEL_SWITCHOVER = auto()
 
 
-class _Text(NamedTuple):
+class Advice(NamedTuple):
+    """Texts of an action. See the message of this name in the API."""
+
     label: str
     effect: str
-    words: str
+    command: str
     terraform: str = ""
 
 
-_OF_LINKS: Mapping[Action, _Text] = {
-    Action.CHECK_LINK: _Text("Check the link", "shows what is missing, and the commands that repair it", "link check"),
-    Action.LIST_TASKS: _Text("Show the tasks", "shows all errors of the tasks", "link task list"),
-    Action.PAUSE_LINK: _Text("Pause the link", "ends the attempts to reach the source", "link pause", "paused = true"),
+_FAILED_OVER = 'status = "FAILED_OVER"'
+
+# The tables have only the first words of each command.
+_OF_LINKS: Mapping[Action, Advice] = {
+    Action.CHECK_LINK: Advice("Check the link", "shows what is missing, and the commands that repair it", "link check"),
+    Action.LIST_TASKS: Advice("Show the tasks", "shows all errors of the tasks", "link task list"),
+    Action.PAUSE_LINK: Advice("Pause the link", "ends the attempts to reach the source", "link pause", "paused = true"),
 }
-_OF_TOPICS: Mapping[Action, _Text] = {
-    Action.DESCRIBE: _Text("Show the partitions", "shows what each partition waits for", "mirror describe"),
-    Action.FAILOVER: _Text(
-        "Fail over", "makes it a normal topic with the records that it has", "mirror failover", 'status = "FAILED_OVER"'
+_OF_TOPICS: Mapping[Action, Advice] = {
+    Action.DESCRIBE: Advice("Show the partitions", "shows what each partition waits for", "mirror describe"),
+    Action.FAILOVER: Advice(
+        "Fail over", "makes it a normal topic with the records that it has", "mirror failover", _FAILED_OVER
     ),
-    Action.CANCEL: _Text("Cancel", "lets it mirror as before", "mirror promote --cancel", 'status = "ACTIVE"'),
-    Action.REBUILD: _Text(
+    Action.CANCEL: Advice("Cancel", "lets it mirror as before", "mirror promote --cancel", 'status = "ACTIVE"'),
+    Action.REBUILD: Advice(
         "Rebuild", "deletes the topic with its data, and copies it again", "mirror rebuild", 'on_failed = "REBUILD"'
     ),
-    Action.CLEAR_WARNINGS: _Text("Clear warnings", "removes the warnings, and nothing else", "mirror clear-warnings"),
-    Action.ACKNOWLEDGE: _Text("Acknowledge", "accepts that these records stay behind", "mirror acknowledge"),
-    Action.RESTORE: _Text(
+    Action.CLEAR_WARNINGS: Advice("Clear warnings", "removes the warnings, and nothing else", "mirror clear-warnings"),
+    Action.ACKNOWLEDGE: Advice("Acknowledge", "accepts that these records stay behind", "mirror acknowledge"),
+    Action.RESTORE: Advice(
         "Restore",
         "saves these records, and makes the former source a mirror",
         "mirror truncate-and-restore --save-to discarded",
@@ -74,29 +78,27 @@ _OF_TOPICS: Mapping[Action, _Text] = {
 }
 
 
-def advice(action: Action, link: str, name: str = "") -> v1.Advice:
+def advice(action: Action, link: str, name: str = "") -> Advice:
     """Describe an action for a link, or for its mirror topic or route with this name."""
     if action is Action.FAILOVER_ALL:
-        text = _Text("Fail over all", "shows what a failover would lose", "", 'status = "FAILED_OVER"')
         command = command_line("mirror failover", link=link, all=True, dry_run=True)
-    elif action is Action.LIST_MIRROR_TOPICS:
-        text = _Text("Show the mirror topics", "shows which of them are affected", "")
-        command = command_line("mirror list", link=link)
-    elif action is Action.VERIFY:
-        text = _Text("Verify", "compares it with its source", "")
-        command = command_line("verify", [link, name])
-    elif action is Action.DESCRIBE_ROUTE:
-        text = _Text("Show the route", "shows its gateways and its switchover", "")
-        command = command_line("route describe", [name])
-    elif action is Action.CANCEL_SWITCHOVER:
-        text = _Text("Cancel the switchover", "lets the clients continue on the cluster that they use", "")
+        return Advice("Fail over all", "shows what a failover would lose", command, _FAILED_OVER)
+    if action is Action.LIST_MIRROR_TOPICS:
+        return Advice(
+            "Show the mirror topics", "shows which of them are affected", command_line("mirror list", link=link)
+        )
+    if action is Action.VERIFY:
+        return Advice("Verify", "compares it with its source", command_line("verify", [link, name]))
+    if action is Action.DESCRIBE_ROUTE:
+        return Advice("Show the route", "shows its gateways and its switchover", command_line("route describe", [name]))
+    if action is Action.CANCEL_SWITCHOVER:
         command = command_line("switchover", [name], cancel=True)
-    elif text_of_link := _OF_LINKS.get(action):
-        text, command = text_of_link, command_line(text_of_link.words, [link])
-    else:
-        text = _OF_TOPICS[action]
-        command = command_line(text.words, [name], link=link)
-    return v1.Advice(code=action, label=text.label, effect=text.effect, command=command, terraform=text.terraform)
+        return Advice("Cancel the switchover", "lets the clients continue on the cluster that they use", command)
+    text = _OF_LINKS.get(action) or _OF_TOPICS[action]
+    command = (
+        command_line(text.command, [link]) if action in _OF_LINKS else command_line(text.command, [name], link=link)
+    )
+    return text._replace(command=command)
 
 
 def allowed(

@@ -1,0 +1,73 @@
+"""Facts for `status`: what the engine leader knows without asking a cluster. Times are milliseconds since 1970."""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from clusterlink_engine.checks.finding import Finding, Requirement
+from clusterlink_engine.coordination.lost_processes import LostProcess
+from clusterlink_engine.errors import Side
+from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
+from clusterlink_engine.model import switchovers
+from clusterlink_engine.model.routes import Route, other_side
+from clusterlink_engine.routes.gateways import Gateways
+from clusterlink_proto import v1
+
+
+class EngineStatus(NamedTuple):
+    """The engine, with its `warnings` as sentences and its processes that are gone."""
+
+    snapshot: Snapshot
+    warnings: Sequence[str] = ()
+    lost: Sequence[LostProcess] = ()
+
+
+class LinkStatus(NamedTuple):
+    """Link, with the permissions that it lacks."""
+
+    link: LinkNow
+    at: int
+    missing: Mapping[Requirement, Finding] = {}
+
+
+class TopicStatus(NamedTuple):
+    """Mirror topic. Only the texts of its findings depend on `described`, which is costly to make."""
+
+    topic: TopicNow
+    at: int
+    is_source_down: bool
+    described: v1.MirrorTopic = v1.MirrorTopic()
+
+
+class RouteNow(NamedTuple):
+    """Route at one time.
+
+    Attributes:
+        route: Stored record.
+        at: Time of the look.
+        silent: Names of its silent gateways.
+        heard_at: Time of the latest report of each gateway that this leader has heard.
+        connections: Number of connections in these reports.
+        can_cancel: Whether a switchover runs that can be rolled back.
+        unusable: Why gateways cannot use a cluster, by its side and by gateway.
+    """
+
+    route: Route
+    at: int
+    silent: list[str]
+    heard_at: Mapping[str, int]
+    connections: Mapping[str, int]
+    can_cancel: bool
+    unusable: Mapping[Side, Mapping[str, str]] = {}
+
+
+def look(route: Route, gateways: Gateways, mirrors: switchovers.Mirrors, now: int) -> RouteNow:
+    """Return a route with what the leader knows about it in memory."""
+    return RouteNow(
+        route,
+        now,
+        gateways.silent(route),
+        {name: now - round(seconds * 1000) for name, seconds in gateways.ages(route).items()},
+        {name: report.connections for name, report in gateways.reports(route).items()},
+        switchovers.can_roll_back(route, mirrors),
+        {route.active: gateways.active_problems(route), other_side(route.active): gateways.target_problems(route)},
+    )

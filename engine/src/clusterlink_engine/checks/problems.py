@@ -1,0 +1,78 @@
+"""The findings that `status` shows: one for each cause, with the object that it belongs to. Pure."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow, TopicStatus
+from clusterlink_engine.checks.finding import Finding, Requirement
+from clusterlink_engine.checks.rules.status_links import remote_responds
+from clusterlink_engine.checks.selection import judge
+from clusterlink_engine.model.states import MirrorTopicState
+
+# If the remote cluster does not respond, mirror topics in these states have no problem of their own, and findings with
+# these codes have the same cause or are less urgent.
+_FOLLOWS_LINK = (MirrorTopicState.ACTIVE, MirrorTopicState.SOURCE_UNAVAILABLE, MirrorTopicState.LINK_FAILED)
+_FOLLOWS_REMOTE = ("LOGIN_REFUSED", "LINK_RETRYING")
+
+
+class Problem(NamedTuple):
+    """Finding with its object.
+
+    Attributes:
+        finding: What is wrong.
+        facts: Facts from which it follows.
+        kind: "engine", "link", "mirror topic", "task" or "route".
+        link: Name of the link; empty for the engine.
+        name: Name of the object; empty for the engine.
+        rank: Place among problems of the same severity: the negative number of the records that its link lacks.
+    """
+
+    finding: Finding
+    facts: object
+    kind: str
+    link: str = ""
+    name: str = ""
+    rank: int = 0
+
+
+def find(
+    engine: EngineStatus, missing: Callable[[str], Mapping[Requirement, Finding]], routes: Iterable[RouteNow] = ()
+) -> Iterator[Problem | None]:
+    """Yield everything that needs attention, in any order. `missing` returns the permissions that a link lacks.
+
+    Yield None for each mirror topic without a problem. So the caller can let other tasks run in between.
+    """
+    yield from (Problem(finding, engine, "engine", rank=-(2**63)) for finding in judge(engine))
+    moving: set[str] = set()
+    for now in routes:
+        for problem in of_route(now):
+            yield problem
+            if now.route.switchover is not None and problem.finding.state == now.route.phase:
+                moving.update(now.route.switchover.topics)
+    for link in engine.snapshot.links:
+        name, at = link.link.name, engine.snapshot.at
+        # The lag of a link that works changes all the time, and so would the order.
+        rank = -link.lag.records if link.lag is not None and not link.records_per_second else 0
+        facts = LinkStatus(link, at, missing(name))
+        findings = judge(facts)
+        is_cut_off = any(finding.code in remote_responds.codes for finding in findings)
+        for finding in findings:
+            if not (is_cut_off and finding.code in _FOLLOWS_REMOTE):
+                kind, subject = ("task", finding.subject[0]) if finding.subject else ("link", name)
+                yield Problem(finding, facts, kind, name, subject, rank)
+        for topic in link.topics:
+            has_own = not (is_cut_off and topic.entered.state in _FOLLOWS_LINK)
+            found = of_topic(TopicStatus(topic, at, link.error is not None), rank) if has_own else None
+            # The switchover is reported, and the reverse of one of its topics cannot be cancelled alone.
+            yield None if found and found.finding.code == "WAITING" and found.name in moving else found
+
+
+def of_topic(facts: TopicStatus, rank: int = 0) -> Problem | None:
+    """Return the most urgent problem of a mirror topic, or None."""
+    findings, mirror = judge(facts), facts.topic.mirror
+    return Problem(findings[0], facts, "mirror topic", mirror.link, mirror.name, rank) if findings else None
+
+
+def of_route(now: RouteNow) -> list[Problem]:
+    """Return the problems of a route."""
+    return [Problem(finding, now, "route", now.route.link, now.route.name) for finding in judge(now)]

@@ -1,0 +1,137 @@
+"""What needs attention on the engine, on a link, or on its sync tasks."""
+
+from collections.abc import Iterator, Sequence
+
+from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus
+from clusterlink_engine.checks.finding import Finding, Severity
+from clusterlink_engine.checks.permissions import AUTHENTICATION
+from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.checks.stalls import stall_text
+from clusterlink_engine.errors import AuthenticationFailedError, WrongClusterError
+from clusterlink_engine.lifecycle.status.overview import LinkNow
+from clusterlink_engine.model.lag import Heard, all_heard
+from clusterlink_engine.model.lag_text import missing_records
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.states import PARTLY_SILENT, LinkState, MirrorTopicState
+from clusterlink_engine.printable import counted, duration, some_of
+from clusterlink_engine.retries import Stall
+from clusterlink_engine.sync.task import AUTHORIZATION_ERROR
+
+# An idle source responds every half second, and a slow one within a few seconds.
+_SILENT_MS = 10_000
+
+_COPIED = (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED, MirrorTopicState.SOURCE_UNAVAILABLE)
+
+
+@rule(EngineStatus, "ENGINE_WARNING", "PROCESS_GONE", "ENGINE_RETRYING")
+def engine_works(facts: EngineStatus) -> Iterator[Finding]:
+    """Check that all engine processes respond, and that none of their own work keeps failing."""
+    for warning in facts.warnings:
+        yield Finding("ENGINE_WARNING", Severity.ERROR, warning, state="WARNING")
+    for process in facts.lost:
+        text = (
+            f"The engine process with pid {process.worker.pid} on {process.worker.host} does not respond. The remaining "
+            "processes take over its work. Start it again, or stop it properly if it is not needed."
+        )
+        yield Finding(
+            "PROCESS_GONE", Severity.ERROR, text, state="PROCESS_GONE", since=process.since.timestamp() * 1000
+        )
+    if facts.snapshot.stalls:
+        yield _retrying("ENGINE_RETRYING", facts.snapshot.stalls, facts.snapshot.at)
+
+
+@rule(
+    LinkStatus,
+    "LINK_FAILED",
+    "SOURCE_DOWN",
+    "SOURCE_PARTLY_DOWN",
+    "FORMER_SOURCE_DOWN",
+    "REMOTE_DOWN",
+    "MIRROR_CLUSTER_DOWN",
+)
+def remote_responds(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that the remote cluster of a link responds, for all partitions."""
+    link, now, _ = facts
+    state, since, heard = link.entered.state, link.entered.since.timestamp() * 1000, _silence(link, now)
+    error = f"{link.error.reason}: {link.error}" if link.error is not None else ""
+    if isinstance(link.error, WrongClusterError):
+        error = f"{link.error.reason}: {link.error.with_advice(link.link.name, link.link.remote.bootstrap_servers)}"
+    missing = f" {missing_records(link.lag, now)}" if link.lag is not None else ""
+    if state is LinkState.FAILED:
+        yield Finding("LINK_FAILED", Severity.ERROR, error, state=state, since=since)
+    elif state is LinkState.UNAVAILABLE:
+        code, severity = _of_unavailable(link)
+        text = f"{error} {_silence_text(heard, now)}" if heard else error
+        yield Finding(code, severity, text + missing, state=state, since=since)
+    elif state is LinkState.ACTIVE and heard is not None:
+        code, shown = (
+            ("SOURCE_PARTLY_DOWN", PARTLY_SILENT) if _is_partly_silent(heard, now) else ("SOURCE_DOWN", "SILENT")
+        )
+        stalls = [*link.stalls, *(stall for topic in link.topics for stall in topic.stalls)]
+        text = f"{_silence_text(heard, now)} {stall_text(stalls, now)}".rstrip()
+        yield Finding(code, Severity.UNKNOWN, text + missing, state=shown, since=heard.oldest)
+
+
+@rule(LinkStatus, "PERMISSION_MISSING", "LOGIN_REFUSED")
+def link_is_permitted(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that a link can still log in, and has all its permissions."""
+    if rows := [
+        f"{row.name} on the {row.side} cluster (for {row.needed_by})"
+        for row in facts.missing
+        if row.name != AUTHENTICATION
+    ]:
+        text = f"{counted(len(rows), 'permission')} {'is' if len(rows) == 1 else 'are'} missing: {some_of(rows, 3)}."
+        yield Finding("PERMISSION_MISSING", Severity.ERROR, text, state="PERMISSION_MISSING")
+    for row, refusal in facts.missing.items():
+        if row.name == AUTHENTICATION:
+            text = f"New connections are refused, and the existing ones will not last: {refusal.text}"
+            yield Finding("LOGIN_REFUSED", Severity.ERROR, text, state="LOGIN_REFUSED")
+
+
+@rule(LinkStatus, "LINK_RETRYING", "PERMISSION_MISSING", "TASK_FAILING")
+def tasks_succeed(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that no work of a link keeps failing, and that its sync tasks have no errors."""
+    link = facts.link
+    if link.stalls and link.entered.state is not LinkState.PAUSED:
+        yield _retrying("LINK_RETRYING", link.stalls, facts.at)
+    for name, errors in link.task_errors.items():
+        missing = [error for error in errors if error.code == AUTHORIZATION_ERROR]
+        first = (missing or errors)[0]
+        code, severity = ("PERMISSION_MISSING", Severity.ERROR) if missing else ("TASK_FAILING", Severity.WARNING)
+        more = f" ({counted(len(errors) - 1, 'more error')})" if len(errors) > 1 else ""
+        since = link.tasks_failing_since.get(name, 0) * 1000
+        yield Finding(code, severity, f"{first.message}{more}", subject=[name], state=first.code, since=since)
+
+
+def _retrying(code: str, stalls: Sequence[Stall], now: int) -> Finding:
+    return Finding(code, Severity.ERROR, stall_text(stalls, now), state="RETRYING", since=stalls[0].since)
+
+
+def _of_unavailable(link: LinkNow) -> tuple[str, Severity]:
+    copied = [topic.mirror for topic in link.topics if topic.entered.state is not MirrorTopicState.STOPPED]
+    if isinstance(link.error, AuthenticationFailedError):
+        return "LINK_FAILED", Severity.ERROR  # The source works, and needs a valid password or certificate.
+    if not copied:
+        return "FORMER_SOURCE_DOWN" if link.topics else "REMOTE_DOWN", Severity.WARNING
+    if all(mirror.direction is Direction.LOCAL_TO_REMOTE for mirror in copied):
+        return "MIRROR_CLUSTER_DOWN", Severity.WARNING
+    return "SOURCE_DOWN", Severity.UNKNOWN
+
+
+def _silence(link: LinkNow, now: int) -> Heard | None:
+    """Return when the source last responded if its next response is overdue, otherwise None."""
+    # A source that never responded has some time, because mirroring may have just started.
+    asked = [topic for topic in link.topics if topic.entered.state in _COPIED and topic.age_ms(now) > _SILENT_MS]
+    heard = all_heard(topic.heard for topic in asked)
+    return heard if heard is not None and now - heard.oldest > _SILENT_MS else None
+
+
+def _is_partly_silent(heard: Heard, now: int) -> bool:
+    return now - heard.newest <= _SILENT_MS
+
+
+def _silence_text(heard: Heard, now: int) -> str:
+    how_long = f"for {duration((now - heard.oldest) / 1000)}" if heard.oldest else "since the engine started"
+    if _is_partly_silent(heard, now):
+        return f"Some partitions of the source have not been readable {how_long}."
+    return f"The source has not responded {how_long}."

@@ -1,0 +1,135 @@
+"""What needs attention on a mirror topic. Only its first finding is shown, so the most urgent rule comes first."""
+
+from collections.abc import Iterator, Mapping
+
+from clusterlink_engine.checks.facts.status import TopicStatus
+from clusterlink_engine.checks.finding import Finding, Severity
+from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.checks.stalls import stall_text
+from clusterlink_engine.lifecycle.status.overview import TopicNow
+from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
+from clusterlink_engine.model.states import EXTRA_PARTITIONS, LOST_AT_SOURCE, ONLY_COPY, MirrorError, MirrorTopicState
+from clusterlink_engine.printable import counted, duration
+from clusterlink_engine.retries import RETRYING
+
+# A mirror that is further behind does not keep up, or waits for an open transaction.
+_BEHIND_MS = 60_000
+
+# Longest time without evidence that a mirror topic works. Seeding also waits for log cleaners and disks of brokers.
+_UNPROVEN_MS, _SEEDING_MS = 30_000, 120_000
+
+# Operations that take longer wait for something.
+_WAITING_MS = 45_000
+
+_SEEDING = (MirrorTopicState.SEEDING, MirrorTopicState.PENDING_RESTORE)
+
+# States of an operation that normally ends within seconds.
+_PENDING = (
+    MirrorTopicState.CREATING,
+    MirrorTopicState.PENDING_STOPPED,
+    MirrorTopicState.PENDING_SYNCHRONIZE,
+    MirrorTopicState.PENDING_MIRROR,
+    MirrorTopicState.PENDING_SETUP_FOR_RESTORE,
+)
+_OPERATIONS = {
+    Phase.DETACHING: "detach",
+    Phase.DELETING: "deletion",
+    Phase.CREATING: "creation",
+    Phase.REVERSING: "reverse",
+}
+_STOPS = {
+    Stop.PROMOTE: "promote",
+    Stop.FAILOVER: "failover",
+    Stop.REVERSE_AND_START: "reverse",
+    Stop.REVERSE_AND_PAUSE: "reverse",
+}
+
+# If the partitions of a mirror topic have several errors, the first one counts, which is the most cautious.
+_OF_ERRORS: Mapping[MirrorError, str] = {
+    **dict.fromkeys(LOST_AT_SOURCE, "MAY_BE_ONLY_COPY"),
+    MirrorError.FOREIGN_WRITE: "FOREIGN_WRITE",
+    MirrorError.MIRROR_TOPIC_CHANGED: "MIRROR_CHANGED",
+    MirrorError.UNSUPPORTED_MESSAGE_FORMAT: "RECORDS_NOT_COPYABLE",
+    MirrorError.RECORDS_REFUSED: "RECORDS_NOT_COPYABLE",
+}
+
+
+@rule(TopicStatus, *dict.fromkeys(_OF_ERRORS.values()), "SOURCE_UNREADABLE", "WAITING")
+def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
+    """Check that a mirror topic has not failed, can read its source, and is not stuck in an operation."""
+    topic, now, is_source_down, described = facts
+    state = topic.entered.state
+    if state is MirrorTopicState.FAILED and topic.errors:
+        codes = (code for error, code in _OF_ERRORS.items() if error in topic.errors)
+        code = "MAY_BE_ONLY_COPY" if topic.mirror.own_retention else next(codes)
+        caveat = f" {ONLY_COPY}" if code == "MAY_BE_ONLY_COPY" else ""
+        yield _found(topic, code, Severity.ERROR, f"{described.error}: {described.error_message}{caveat}")
+    elif state is MirrorTopicState.SOURCE_UNAVAILABLE:
+        text = described.error_message or stall_text(topic.stalls, now) or described.state_detail
+        yield _found(topic, "SOURCE_UNREADABLE", Severity.UNKNOWN, text)
+    elif state in _PENDING and (topic.stalls or topic.age_ms(now) > _WAITING_MS):
+        text = f"The {_operation(topic.mirror)} has not ended after {duration(topic.age_ms(now) / 1000)}"
+        # An operator has to decide whether a promote should go on waiting for a source that is down.
+        severity = Severity.ERROR if is_source_down else Severity.WARNING
+        yield _found(
+            topic, "WAITING", severity, _sentence(text, described.state_detail or stall_text(topic.stalls, now))
+        )
+
+
+@rule(TopicStatus, "UNSEALED", RETRYING, "WAITING", "STALLED", EXTRA_PARTITIONS)
+def work_continues(facts: TopicStatus) -> Iterator[Finding]:
+    """Check that there is evidence that a mirror topic works."""
+    topic, now, _, described = facts
+    state, stalls = topic.entered.state, topic.stalls
+    if state is MirrorTopicState.STOPPED and topic.mirror.stopping.unsealed:
+        yield _found(topic, "UNSEALED", Severity.WARNING, described.state_detail)
+    elif stalls and (retries := [stall for stall in stalls if stall.code == RETRYING]):
+        yield _found(topic, RETRYING, Severity.ERROR, stall_text(retries, now), retries[0].since)
+    elif topic.worked_at and now - topic.worked_at > (_SEEDING_MS if state in _SEEDING else _UNPROVEN_MS):
+        unknown = topic.lag.unknown_partitions
+        what = f"The lag of {counted(unknown, 'partition')} has been unknown" if unknown else "Nothing has been copied"
+        text = f"{what} for {duration((now - topic.worked_at) / 1000)}"
+        code, severity = ("WAITING", Severity.WARNING) if state in _SEEDING else ("STALLED", Severity.ERROR)
+        yield _found(topic, code, severity, _sentence(text, described.state_detail), topic.worked_at)
+    elif stalls:
+        yield _found(topic, stalls[0].code, Severity.WARNING, stalls[0].cause, stalls[0].since)
+
+
+@rule(TopicStatus, "FORMER_SOURCE_WRITTEN", "MAY_DIFFER", "RECORDS_LOST", "LATE")
+def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
+    """Check that no records of a mirror topic are missing, different or late."""
+    topic, now, _, described = facts
+    is_active, former, lag = topic.entered.state is MirrorTopicState.ACTIVE, topic.former_source, topic.lag
+    if former is not None and former.unacknowledged:
+        more = ", and it is still receiving more" if former.is_growing else ""
+        text = f"The former source has {counted(former.records, 'offset')} that this topic does not have{more}."
+        severity = Severity.ERROR if former.is_growing else Severity.WARNING
+        yield _found(topic, "FORMER_SOURCE_WRITTEN", severity, text, former.since.timestamp() * 1000)
+    elif topic.has_warnings:
+        yield _found(topic, "MAY_DIFFER", Severity.WARNING, " ".join(warning.message for warning in described.warnings))
+    elif topic.lost:
+        text = f"In the last {MINUTES} minutes, the source deleted {counted(topic.lost, 'offset')} that had not been mirrored."
+        yield _found(topic, "RECORDS_LOST", Severity.WARNING, text)
+    elif is_active and lag.milliseconds > _BEHIND_MS:
+        text = f"It is {duration(lag.milliseconds / 1000)} behind its source"
+        yield _found(topic, "LATE", Severity.WARNING, _sentence(text, described.state_detail))
+    elif is_active and lag.unknown_partitions and topic.age_ms(now) > _BEHIND_MS:
+        text = f"The lag of {counted(lag.unknown_partitions, 'partition')} is unknown"
+        yield _found(topic, "LATE", Severity.WARNING, _sentence(text, described.state_detail))
+
+
+def _found(topic: TopicNow, code: str, severity: Severity, text: str, since: float = 0) -> Finding:
+    phase = topic.mirror.phase
+    state = str(phase if phase in (Phase.DETACHING, Phase.DELETING) else topic.entered.state)
+    return Finding(code, severity, text, state=state, since=since or topic.entered.since.timestamp() * 1000)
+
+
+def _operation(mirror: MirrorTopic) -> str:
+    if mirror.is_restoring or mirror.phase is Phase.CLEARING:
+        return "restore" if mirror.is_restoring else "rebuild"
+    return _OPERATIONS.get(mirror.phase) or (_STOPS[mirror.stop] if mirror.stop is not None else "operation")
+
+
+def _sentence(text: str, detail: str) -> str:
+    return f"{text}: {detail.rstrip('.')}." if detail else f"{text}."
