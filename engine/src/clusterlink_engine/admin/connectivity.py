@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Collection, Mapping
 
-from clusterlink_engine.errors import FailedPreconditionError, KafkaError
+from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata
 
@@ -19,20 +19,33 @@ HOW_TO_ADVERTISE = (
 )
 
 
-async def reach_all(cluster: Cluster, addresses: Collection[Address]) -> dict[Address, KafkaError | None]:
-    """Connect and authenticate at all addresses, and return the error of each address, or None."""
-    free = asyncio.Semaphore(_MAX_AT_ONCE)
+async def reach_all(
+    cluster: Cluster, addresses: Collection[Address], *, until_first: bool = False
+) -> dict[Address, KafkaError | None]:
+    """Connect and authenticate at all addresses, and return the error of each address, or None.
 
-    async def reach(address: Address) -> KafkaError | None:
+    With `until_first`, return only the first address that works, if there is one, without waiting for the others.
+    """
+    free = asyncio.Semaphore(_MAX_AT_ONCE)
+    errors: dict[Address, KafkaError | None] = dict.fromkeys(addresses)
+
+    async def reach(address: Address) -> Address:
         async with free:
             try:
                 await cluster.reach(*address)
             except KafkaError as error:
-                return error
-        return None
+                errors[address] = error
+        return address
 
-    wanted = list(dict.fromkeys(addresses))
-    return dict(zip(wanted, await asyncio.gather(*map(reach, wanted)), strict=True))
+    tasks = [asyncio.ensure_future(reach(address)) for address in errors]
+    try:
+        for done in asyncio.as_completed(tasks):
+            if errors[address := await done] is None and until_first:
+                return {address: None}
+    finally:
+        for task in tasks:
+            task.cancel()
+    return errors
 
 
 def advertised(metadata: Metadata) -> dict[Address, int]:
@@ -43,33 +56,3 @@ def advertised(metadata: Metadata) -> dict[Address, int]:
 def unreached(nodes: Mapping[Address, int], errors: Mapping[Address, KafkaError | None]) -> list[str]:
     """Return a sentence for each advertised address that is unreachable."""
     return [f"broker {nodes[at]} is advertised at {at[0]}:{at[1]}: {error}" for at, error in errors.items() if error]
-
-
-async def require_a_broker(cluster: Cluster, metadata: Metadata, field: str) -> None:
-    """Check that at least one broker is reachable at its advertised address, without waiting for the others.
-
-    Raises:
-        FailedPreconditionError: None is reachable. The error refers to `field` of the request.
-    """
-    results: dict[Address, KafkaError | None] = {}
-    free = asyncio.Semaphore(_MAX_AT_ONCE)
-
-    async def reach(address: Address) -> bool:
-        async with free:
-            results.update(await reach_all(cluster, [address]))
-        return results[address] is None
-
-    tasks = [asyncio.ensure_future(reach(address)) for address in advertised(metadata)]
-    try:
-        for done in asyncio.as_completed(tasks):
-            if await done:
-                return
-    finally:
-        for task in tasks:
-            task.cancel()
-    raise FailedPreconditionError(
-        f"The {cluster.side} cluster responds, but none of its brokers is reachable at its advertised address: "
-        f"{' '.join(unreached(advertised(metadata), results))} {HOW_TO_ADVERTISE}",
-        field=field,
-        reason="ADVERTISED_LISTENER_UNREACHABLE",
-    )

@@ -5,7 +5,7 @@ DELETE and ALTER for DESCRIBE, and ALTER_CONFIGS for DESCRIBE_CONFIGS. A produce
 transactional id requires WRITE on any topic (KIP-679).
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from clusterlink_engine.checks.finding import Requirement
@@ -108,98 +108,62 @@ class Permission:
         return self.operation is AclOperation.CREATE
 
 
-def _on(
-    side: Side, scope: Scope, feature: Feature, *operations: tuple[AclOperation, str], has_substitute: bool = False
-) -> tuple[Permission, ...]:
-    return tuple(Permission(side, scope, operation, feature, why, has_substitute) for operation, why in operations)
+def _on(side: Side, scope: Scope, feature: Feature, **why: str) -> list[Permission]:
+    """Return permissions on the same resources. Each keyword is an operation, and its value the explanation."""
+    return [Permission(side, scope, AclOperation[operation], feature, text) for operation, text in why.items()]
 
 
-# Permissions for writing mirror topics. READ has separate rows on the local cluster, and sources
-# need it anyway.
-_WRITING = (
-    (AclOperation.CREATE, ""),
-    (AclOperation.WRITE, ""),
-    (AclOperation.DELETE, "the log start follows the source"),
-    (AclOperation.ALTER, "to add partitions"),
-    (AclOperation.ALTER_CONFIGS, ""),
-)
+def _optional(side: Side, scope: Scope, feature: Feature, **why: str) -> list[Permission]:
+    return [replace(permission, has_substitute=True) for permission in _on(side, scope, feature, **why)]
 
-# When a topic becomes a mirror, the end of an open transaction would still be written to it.
-_OPEN_TRANSACTIONS = (AclOperation.DESCRIBE, "without it a reverse or restore needs --ignore-transactions")
+
+def _for_writing(side: Side, scope: Scope, feature: Feature) -> list[Permission]:
+    """Return what writing to mirror topics needs. READ has a row of its own, and sources need it anyway."""
+    start = "the log start follows the source"
+    return _on(side, scope, feature, CREATE="", WRITE="", DELETE=start, ALTER="to add partitions", ALTER_CONFIGS="")
 
 
 def _for_switchover(side: Side) -> tuple[Permission, ...]:
     """Return what a switchover needs beyond a reverse. It is the same on both clusters, because of the failback."""
     feature = Feature.SWITCHOVER
     return (
-        *_on(side, Scope.CLIENT_GROUPS, feature, (AclOperation.READ, "to move their offsets and members")),
-        *_on(side, Scope.CLIENT_TRANSACTIONS, feature, (AclOperation.WRITE, "to move their producers")),
-        *_on(side, Scope.ALL_TRANSACTIONS, feature, (AclOperation.DESCRIBE, "to find open transactions")),
-        *_on(
-            side,
-            Scope.CLUSTER,
-            feature,
-            (AclOperation.DESCRIBE, "without it, SCRAM users and ACLs are not compared"),
-            (AclOperation.DESCRIBE_CONFIGS, "without it, quotas are not compared"),
-            has_substitute=True,
-        ),
+        *_on(side, Scope.CLIENT_GROUPS, feature, READ="to move their offsets and members"),
+        *_on(side, Scope.CLIENT_TRANSACTIONS, feature, WRITE="to move their producers"),
+        *_on(side, Scope.ALL_TRANSACTIONS, feature, DESCRIBE="to find open transactions"),
+        *_optional(side, Scope.CLUSTER, feature, DESCRIBE="without it, SCRAM users and ACLs are not compared"),
+        *_optional(side, Scope.CLUSTER, feature, DESCRIBE_CONFIGS="without it, quotas are not compared"),
     )
 
 
+_LOCAL, _REMOTE = Side.LOCAL, Side.REMOTE
+
+# When a topic becomes a mirror, the end of an open transaction would still be written to it.
+_OPEN_TRANSACTIONS = "without it a reverse or restore needs --ignore-transactions"
+
 RIGHTS: tuple[Permission, ...] = (
-    *_on(
-        Side.LOCAL,
-        Scope.STATE_TOPIC,
-        Feature.STATE,
-        (AclOperation.CREATE, "to create it, and to re-create it if it was deleted"),
-        (AclOperation.READ, ""),
-        (AclOperation.WRITE, ""),
-        (AclOperation.DESCRIBE_CONFIGS, "to find out which settings the cluster supports"),
-    ),
-    *_on(
-        Side.LOCAL,
-        Scope.EVENTS_TOPIC,
-        Feature.EVENTS,
-        (AclOperation.CREATE, "to create it"),
-        (AclOperation.READ, ""),
-        (AclOperation.WRITE, "without it, the last events are kept only in memory"),
-        (AclOperation.ALTER_CONFIGS, "to apply a changed `events.retention_ms`"),
-        has_substitute=True,
-    ),
-    *_on(Side.LOCAL, Scope.ENGINE_GROUP, Feature.WORK, (AclOperation.READ, "to coordinate the engine processes")),
-    *_on(Side.LOCAL, Scope.ENGINE_TRANSACTIONS, Feature.TRANSACTIONS, (AclOperation.WRITE, "")),
-    *_on(
-        Side.LOCAL,
-        Scope.MIRROR_TOPICS,
-        Feature.RECORDS,
-        (AclOperation.READ, "to read the producer state of partitions"),
-        *_WRITING,
-    ),
-    *_on(
-        Side.LOCAL,
-        Scope.CLUSTER,
-        Feature.MARKERS,
-        (AclOperation.ALTER, f"without it, {WITHOUT_MARKERS}"),
-        has_substitute=True,
-    ),
-    *_on(Side.LOCAL, Scope.SYNCED_GROUPS, Feature.OFFSETS, (AclOperation.READ, "")),
-    *_on(Side.LOCAL, Scope.CLUSTER, Feature.ACLS, (AclOperation.ALTER, "")),
-    *_on(
-        Side.REMOTE,
-        Scope.SOURCE_TOPICS,
-        Feature.RECORDS,
-        (AclOperation.READ, ""),
-        (AclOperation.DESCRIBE_CONFIGS, ""),
-    ),
-    *_on(Side.REMOTE, Scope.SYNCED_GROUPS, Feature.OFFSETS, (AclOperation.DESCRIBE, "")),
-    *_on(Side.REMOTE, Scope.CLUSTER, Feature.ACLS, (AclOperation.DESCRIBE, "")),
-    *_on(Side.REMOTE, Scope.SOURCE_TOPICS, Feature.FAILBACK, *_WRITING),
-    *_on(Side.REMOTE, Scope.CLUSTER, Feature.FAILBACK, (AclOperation.ALTER, "gaps can only be filled by markers")),
-    *_on(Side.REMOTE, Scope.KEPT_GROUPS, Feature.FAILBACK, (AclOperation.READ, "to preserve their offsets")),
-    *_on(Side.REMOTE, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, _OPEN_TRANSACTIONS, has_substitute=True),
-    *_on(Side.LOCAL, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, _OPEN_TRANSACTIONS, has_substitute=True),
-    *_for_switchover(Side.REMOTE),
-    *_for_switchover(Side.LOCAL),
+    *_on(_LOCAL, Scope.STATE_TOPIC, Feature.STATE, CREATE="to create it, and to re-create it if it was deleted"),
+    *_on(_LOCAL, Scope.STATE_TOPIC, Feature.STATE, READ="", WRITE=""),
+    *_on(_LOCAL, Scope.STATE_TOPIC, Feature.STATE, DESCRIBE_CONFIGS="to find out which settings the cluster supports"),
+    *_optional(_LOCAL, Scope.EVENTS_TOPIC, Feature.EVENTS, CREATE="to create it", READ=""),
+    *_optional(_LOCAL, Scope.EVENTS_TOPIC, Feature.EVENTS, WRITE="without it, the last events are kept only in memory"),
+    *_optional(_LOCAL, Scope.EVENTS_TOPIC, Feature.EVENTS, ALTER_CONFIGS="to apply a changed `events.retention_ms`"),
+    *_on(_LOCAL, Scope.ENGINE_GROUP, Feature.WORK, READ="to coordinate the engine processes"),
+    *_on(_LOCAL, Scope.ENGINE_TRANSACTIONS, Feature.TRANSACTIONS, WRITE=""),
+    *_on(_LOCAL, Scope.MIRROR_TOPICS, Feature.RECORDS, READ="to read the producer state of partitions"),
+    *_for_writing(_LOCAL, Scope.MIRROR_TOPICS, Feature.RECORDS),
+    *_optional(_LOCAL, Scope.CLUSTER, Feature.MARKERS, ALTER=f"without it, {WITHOUT_MARKERS}"),
+    *_on(_LOCAL, Scope.SYNCED_GROUPS, Feature.OFFSETS, READ=""),
+    *_on(_LOCAL, Scope.CLUSTER, Feature.ACLS, ALTER=""),
+    *_on(_REMOTE, Scope.SOURCE_TOPICS, Feature.RECORDS, READ="", DESCRIBE_CONFIGS=""),
+    *_on(_REMOTE, Scope.SYNCED_GROUPS, Feature.OFFSETS, DESCRIBE=""),
+    *_on(_REMOTE, Scope.CLUSTER, Feature.ACLS, DESCRIBE=""),
+    *_for_writing(_REMOTE, Scope.SOURCE_TOPICS, Feature.FAILBACK),
+    *_on(_REMOTE, Scope.CLUSTER, Feature.FAILBACK, ALTER="gaps can only be filled by markers"),
+    *_on(_REMOTE, Scope.KEPT_GROUPS, Feature.FAILBACK, READ="to preserve their offsets"),
+    *_optional(_REMOTE, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, DESCRIBE=_OPEN_TRANSACTIONS),
+    *_optional(_LOCAL, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, DESCRIBE=_OPEN_TRANSACTIONS),
+    *_for_switchover(_REMOTE),
+    *_for_switchover(_LOCAL),
 )
 
 

@@ -4,7 +4,7 @@ import asyncio
 import logging
 
 from clusterlink_engine.admin.cluster_identity import HOW_TO_TELL, is_local_cluster
-from clusterlink_engine.admin.connectivity import require_a_broker
+from clusterlink_engine.admin.connectivity import HOW_TO_ADVERTISE, advertised, reach_all, unreached
 from clusterlink_engine.admin.own_producer import init_producer_id
 from clusterlink_engine.errors import (
     AuthenticationFailedError,
@@ -19,6 +19,7 @@ from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.metadata import Metadata
 
 log = logging.getLogger(__name__)
 
@@ -48,7 +49,7 @@ class RemoteContact:
             async with asyncio.timeout(_CONNECT_SECONDS):
                 metadata = await cluster.metadata([])
                 (await cluster.capabilities()).require(Use.SOURCE)
-                await require_a_broker(cluster, metadata, _BOOTSTRAP)
+                await _require_a_broker(cluster, metadata)
                 if not spec.topic_prefix:
                     await self._check_is_another(cluster)
         except WrongClusterError as error:
@@ -117,6 +118,19 @@ class RemoteContact:
                 field=_BOOTSTRAP,
                 reason="SAME_CLUSTER",
             )
+
+
+async def _require_a_broker(remote: Cluster, metadata: Metadata) -> None:
+    """Raise FailedPreconditionError if no broker is reachable at its advertised address."""
+    nodes = advertised(metadata)
+    errors = await reach_all(remote, nodes, until_first=True)
+    if all(errors.values()):
+        raise FailedPreconditionError(
+            "The remote cluster responds, but none of its brokers is reachable at its advertised address: "
+            f"{' '.join(unreached(nodes, errors))} {HOW_TO_ADVERTISE}",
+            field=_BOOTSTRAP,
+            reason="ADVERTISED_LISTENER_UNREACHABLE",
+        )
 
 
 async def new_producer_id(link: Link) -> int:

@@ -8,19 +8,10 @@ from time import time
 
 from clusterlink_engine.admin.brokers import broker_settings, controller_time, topic_settings
 from clusterlink_engine.admin.cluster_identity import is_local_cluster
+from clusterlink_engine.checks.facts.link import observed
 from clusterlink_engine.checks.facts.link.access import authorizer, default_access, try_permission
 from clusterlink_engine.checks.facts.link.cluster import STEP, ProbedCluster
-from clusterlink_engine.checks.facts.link.observed import (
-    AUTO_CREATE,
-    DELETE_TOPICS,
-    REQUEST_BYTES,
-    BrokerSetting,
-    Clock,
-    Identity,
-    LinkFact,
-    Unchecked,
-    Writing,
-)
+from clusterlink_engine.checks.facts.link.observed import BrokerSetting, Clock, Identity, LinkFact, Unchecked, Writing
 from clusterlink_engine.checks.facts.link.resources import Routed, Subjects, subjects_of
 from clusterlink_engine.checks.facts.link.topic_limits import try_topic_settings
 from clusterlink_engine.checks.finding import Requirement
@@ -82,7 +73,7 @@ async def gather(
         sources = subjects[Side.REMOTE, Scope.SOURCE_TOPICS].names
         mirrors = subjects[Side.LOCAL, Scope.MIRROR_TOPICS].names
         permissions = list(_with_settings(needed(link, has_route=routed is not None), engine))
-        settings = [_setting(name, local, remote, sources) for name in (AUTO_CREATE, DELETE_TOPICS, REQUEST_BYTES)]
+        settings = [_setting(name, local, remote, sources) for name in observed.BROKER_SETTINGS]
         of_remote, of_local = await asyncio.gather(
             asyncio.gather(*_probes(remote, link, permissions, subjects)),
             asyncio.gather(*_probes(local, link, permissions, subjects), *settings),
@@ -139,12 +130,11 @@ async def _setting(name: str, local: ProbedCluster, remote: ProbedCluster, sourc
             return Unchecked(need, "unknown, because the engine has no DESCRIBE_CONFIGS permission on the cluster")
         if (value := settings.get(name)) is None:
             return Unchecked(need, f"broker {local.broker} does not return this setting")
-        if name != REQUEST_BYTES or remote.cluster is None or not sources:
+        if name != observed.REQUEST_BYTES or remote.cluster is None or not sources:
             return BrokerSetting(need, value)
         theirs = await topic_settings(remote.cluster, sources, [MAX_BYTES])
-        return BrokerSetting(
-            need, value, max((whole_number(topic.get(MAX_BYTES)) for topic in theirs.values()), default=0)
-        )
+        sizes = [whole_number(topic.get(MAX_BYTES)) for topic in theirs.values()]
+        return BrokerSetting(need, value, max(sizes, default=0))
 
     return await local.observe(Requirement(name, Side.LOCAL, Feature.RECORDS), read)
 

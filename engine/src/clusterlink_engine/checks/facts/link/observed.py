@@ -12,6 +12,7 @@ from clusterlink_engine.model.states import WriteGuardMethod
 AUTO_CREATE = "auto.create.topics.enable"
 DELETE_TOPICS = "delete.topic.enable"
 REQUEST_BYTES = "socket.request.max.bytes"
+BROKER_SETTINGS = (AUTO_CREATE, DELETE_TOPICS, REQUEST_BYTES)
 
 TOPIC_SETTINGS = Requirement("topic settings", Side.LOCAL, "settings of mirror topics")
 """The provider recognizes limits of topics by this purpose, and shows their warnings in a plan."""

@@ -67,13 +67,7 @@ async def subjects_of(
 ) -> Subjects:
     """Return the names of all resources on which a link needs permissions.
 
-    Args:
-        link: The link.
-        topics: See `gathering.gather`.
-        state_topic: Name of the engine's state topic.
-        events_topic: Name of the engine's events topic.
-        remote: Source cluster for looking up what the filters select, or None if it is unreachable.
-        routed: See `gathering.gather`.
+    `remote` shows what the filters select, and is None if it is unreachable. See `gathering.gather` for the rest.
     """
     found = await _look(link, remote)
     sync, auto = link.consumer_offset_sync, link.auto_create_mirror_topics
@@ -119,10 +113,9 @@ def _by_name(filters: Collection[Filter]) -> set[str]:
 
 
 async def _look(link: Link, remote: Cluster | None) -> _Found:
-    found = _Found()
     if remote is None:
-        found.error = "the source cluster is unreachable"
-        return found
+        return _Found(error="the source cluster is unreachable")
+    found = _Found()
     try:
         if link.auto_create_mirror_topics.enable:
             filters = link.auto_create_mirror_topics.filters
