@@ -20,6 +20,7 @@ from clusterlink_proto import v1
 from tests.fake_broker.broker import FakeBroker, Request, frame
 from tests.support.certificates import Authority
 from tests.support.links_state import LinksState
+from tests.support.stored import parts_of
 
 PASSWORD = "hidden-word"  # noqa: S105 - not a real one
 AUTHORITY, STRANGER = Authority("own").pem, Authority("stranger").pem
@@ -40,7 +41,7 @@ async def update(link: Link, fields: list[str], *, can_encrypt: bool = True, **v
     """Validate an update as the API does for a viewer."""
     state: Any = LinksState(link, can_encrypt=can_encrypt)
     nothing: Any = SimpleNamespace(cluster_id="local")
-    links = Links(state, nothing, nothing, nothing, Limits(), nothing)
+    links = Links(parts_of(state), nothing, Limits(), nothing)
     message = v1.Link(name="prod", remote_cluster=v1.RemoteCluster(**values))
     mask = [f"remote_cluster.{field}" for field in fields]
     return await links.update(convert.changed_link_spec(message, mask), mask, validate_only=True)
@@ -51,7 +52,7 @@ async def test_a_new_address_is_told_nothing() -> None:
     async with FakeBroker() as broker:
         state: Any = LinksState(stored())
         nothing: Any = SimpleNamespace(cluster_id="local")
-        links = Links(state, nothing, nothing, nothing, Limits(), nothing)
+        links = Links(parts_of(state), nothing, Limits(), nothing)
         remote = v1.RemoteCluster(bootstrap_servers=[broker.address], security_protocol="SASL_PLAINTEXT")
         fields = ["remote_cluster.bootstrap_servers", "remote_cluster.security_protocol", "remote_cluster.tls"]
         spec = convert.changed_link_spec(v1.Link(name="prod", remote_cluster=remote), fields)
@@ -128,7 +129,7 @@ async def test_a_password_that_is_refused_is_an_error_also_if_the_link_has_it() 
         link = stored(bootstrap_servers=(broker.address,), security_protocol="SASL_PLAINTEXT", tls=None)
         state: Any = LinksState(link)
         nothing: Any = SimpleNamespace(cluster_id="local")
-        links = Links(state, nothing, nothing, nothing, Limits(), nothing)
+        links = Links(parts_of(state), nothing, Limits(), nothing)
         sasl = v1.Sasl(mechanism="PLAIN", username="mirror", password=PASSWORD)
         fields = ["remote_cluster.sasl"]
         spec = convert.changed_link_spec(v1.Link(name="prod", remote_cluster=v1.RemoteCluster(sasl=sasl)), fields)
@@ -162,7 +163,7 @@ async def test_certificates_are_checked_one_after_the_other(monkeypatch: pytest.
     monkeypatch.setattr(commands, "check_certificates", check)
     state: Any = LinksState()
     nothing: Any = SimpleNamespace()
-    links = Links(state, nothing, nothing, nothing, Limits(), nothing)
+    links = Links(parts_of(state), nothing, Limits(), nothing)
     remote = v1.RemoteCluster(bootstrap_servers=["a:1"], security_protocol="SSL", tls=v1.Tls(ca_pem=AUTHORITY))
     spec = convert.link_spec(v1.Link(name="new", remote_cluster=remote))
     await asyncio.gather(*(links.create(spec, "", validate_only=True) for _ in range(5)))

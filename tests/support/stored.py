@@ -3,6 +3,7 @@
 import asyncio
 from unittest.mock import Mock
 
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.state import records
@@ -45,3 +46,8 @@ def state_of(*mirrors, link=LINK):
     topic = StateTopicInMemory()
     stored = {f"link/{link.name}": link, **{f"mirror/{mirror.name}": mirror for mirror in mirrors}}
     return StateStore(topic, topic, stored, "id", Mock(side_effect=AssertionError)), topic
+
+
+def parts_of(state, local_worker=None, coordinator=None):
+    """Return the parts for a command or a step, with stand-ins for those that it uses."""
+    return Parts(state, local_worker, coordinator)

@@ -357,13 +357,13 @@ class Process:
 
     async def _metrics(self) -> str:
         worker = self._supervised.number if self._supervised is not None else 0
-        tracker = self.leader.state_tracker if self.leader is not None else None
-        paused = self.leader.lags.paused() if self.leader is not None else {}
+        tracker = self.leader.status.state_tracker if self.leader is not None else None
+        paused = self.leader.status.lags.paused() if self.leader is not None else {}
         families = [*await describe(self._local_worker, self._local, tracker, paused, self._turns), *_USAGE.collect()]
         if (leader := self.leader) is not None:
-            families += former_source_metrics(leader.former_sources.all())
-            families += route_metrics(leader.state.routes.values(), leader.gateways)
-            found = await all_problems(leader, await leader.overview.look(), all_routes(leader))
+            families += former_source_metrics(leader.status.former_sources.all())
+            families += route_metrics(leader.state.routes.values(), leader.routing.gateways)
+            found = await all_problems(leader, await leader.status.overview.look(), all_routes(leader))
             families.append(problem_metric((problem.link, problem.finding.code) for problem in found))
         return await asyncio.to_thread(render, families, worker)
 

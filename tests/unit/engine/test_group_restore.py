@@ -18,7 +18,7 @@ from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
-from tests.support.stored import mirror_topic, with_fields
+from tests.support.stored import mirror_topic, parts_of, with_fields
 
 _MIRROR = mirror_topic(phase="ACTIVE", restoring=True)
 
@@ -74,7 +74,7 @@ def _restore(offsets: dict[str, dict[int, tuple[int, str]]]) -> tuple[StateStore
     cluster = SimpleNamespace(side=Side.REMOTE, open=connect)
     flow = SimpleNamespace(destination=SimpleNamespace(cluster=cluster))
     worker, coordinator = SimpleNamespace(flow=lambda _: flow), SimpleNamespace(statuses=lambda _: {})
-    return state, GroupRestore(state, cast("Any", worker), cast("Any", coordinator))
+    return state, GroupRestore(parts_of(state, worker, coordinator))
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ async def test_a_restore_waits_until_the_end_of_each_partition_is_known() -> Non
     """Otherwise groups would get the offset 0 there, and read everything again."""
     state, _ = _restore({})
     await state.write(mirror_topic(phase=Phase.STOPPED, unsealed=(0,)))
-    restores = Restores(*cast("Any", (state, None)))
+    restores = Restores(parts_of(state))
     with pytest.raises(FailedPreconditionError, match="partition 0 has no leader that accepts writes"):
         await restores.truncate_and_restore("t", "", "", ignores_transactions=False, validate_only=False)
 

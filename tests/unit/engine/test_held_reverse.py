@@ -15,7 +15,7 @@ from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.source_offsets import Snapshot
 from clusterlink_engine.sync.task import CONSUMER_GROUP_IN_USE_ERROR
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
-from tests.support.stored import LINK, mirror_topic, state_of
+from tests.support.stored import LINK, mirror_topic, parts_of, state_of
 
 
 @pytest.mark.parametrize("is_held", [True, False])
@@ -31,7 +31,7 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
     blocks.announce.return_value = {"t"}
     monkeypatch.setattr(promotion, "open_transactions", AsyncMock(return_value={}))
     monkeypatch.setattr(promotion, "silence_of", lambda _: (0, (time.time() + 60) * 1000))
-    step = promotion.Promotion(state, SimpleNamespace(flow=lambda _: flow), coordinator, blocks)
+    step = promotion.Promotion(parts_of(state, SimpleNamespace(flow=lambda _: flow), coordinator), blocks)
     await step.catch_up([state.mirrors["t"]])
     assert state.mirrors["t"].phase is (Phase.SEALING if is_held else Phase.PROMOTING)
     assert flow.offset_sync.sync_last.called is flow.config_sync.sync_last.called is not is_held

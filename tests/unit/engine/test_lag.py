@@ -5,7 +5,7 @@ import random
 import pytest
 
 from clusterlink_engine.api.convert_mirrors import mirror_lag
-from clusterlink_engine.lifecycle.status.history import History, Point
+from clusterlink_engine.lifecycle.status.samples import Point, Samples
 from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, combined, total
 from clusterlink_engine.replication.lag import Contact, Lag
 from clusterlink_proto import v1
@@ -125,10 +125,10 @@ def test_a_broker_with_an_impossible_log_end_does_not_end_the_status_of_all_link
     partition = PartitionLag(0, 2**63 - 1, 0, NOW)
     topic = total([partition] * 3, NOW)
     link = combined([topic] * 1000)
-    history = History()
-    history.put(0, "link", Point(link.records, link.milliseconds, 0.0))
-    history.complete(0, NOW)
-    (_, point), *_ = history.of("link")
+    samples = Samples()
+    samples.put(0, "link", Point(link.records, link.milliseconds, 0.0))
+    samples.complete(0, NOW)
+    (_, point), *_ = samples.of("link")
     measurement = v1.Measurement(lag_records=round(point.lag_records))
     found = {partition.records, mirror_lag(topic, NOW).records, mirror_lag(link, NOW).records, measurement.lag_records}
     assert found == {MAX_RECORDS}

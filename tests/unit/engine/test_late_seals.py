@@ -12,7 +12,7 @@ from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals, _end_of_writers, _Partition
 from clusterlink_engine.wire.error_codes import Code, broker_error
-from tests.support.stored import mirror_topic
+from tests.support.stored import mirror_topic, parts_of
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ async def test_exactly_the_fillers_that_were_written_are_deleted(
     monkeypatch.setattr(destruction, "delete_records", delete_records)
     state = SimpleNamespace(progress=lambda *_: SimpleNamespace(fillers=(100, 150), trimmed_to=trimmed_to))
     mirror = mirror_topic()
-    seals = LateSeals(*cast("Any", (state, None, None)))
+    seals = LateSeals(parts_of(state))
     await seals._delete_fillers(*cast("Any", (mirror, None, _Partition("t", 0, 1), log_end)))
     assert found == ([] if deleted is None else [deleted])
 

@@ -31,6 +31,7 @@ from clusterlink_proto import v1
 from tests.support.certificates import Authority
 from tests.support.event_loop import longest_step
 from tests.support.links_state import LinksState
+from tests.support.stored import parts_of
 
 # The rule is 50 ms. On a busy machine a step can take twice as long as it needs; the faults took seconds.
 _MAX_SECONDS = 0.1
@@ -120,8 +121,7 @@ async def server() -> AsyncIterator[Server]:
 
     state: Any = LinksState()
     local: Any = SimpleNamespace(cluster_id="local")
-    nothing: Any = SimpleNamespace()
-    links = Links(state, nothing, nothing, local, Limits(), "state")
+    links = Links(parts_of(state), local, Limits(), "state")
     with tempfile.TemporaryDirectory(prefix="cl-") as directory:
         tokens = [{"name": "a", "role": "admin", "sha256": hash_of("token")}]
         api = Api.model_validate({"listen": "127.0.0.1:0", "tokens": tokens, "max_calls_per_second": 100_000})

@@ -49,7 +49,7 @@ from clusterlink_engine.routes.launch import Launch, SwitchoverOptions
 from clusterlink_engine.settings import Api, Limits
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
-from tests.support.stored import LINK, mirror_topic, state_of
+from tests.support.stored import LINK, mirror_topic, parts_of, state_of
 
 _SYNC = "/clusterlink.v1.RouteService/SyncGateway"
 
@@ -208,7 +208,7 @@ async def test_an_update_changes_only_the_listed_fields(engine):
 
 
 async def test_a_route_protects_its_link_and_gateways_protect_their_route(engine):
-    links = Links(engine.state, None, None, None, Limits(), None)
+    links = Links(parts_of(engine.state), None, Limits(), None)
     assert (await refusal(links.delete("l"))).reason == "LINK_HAS_ROUTES"
     await engine.sync()
     assert (await refusal(engine.routes.delete("apps", force=False))).reason == "ROUTE_HAS_GATEWAYS"
@@ -219,7 +219,7 @@ async def test_a_route_protects_its_link_and_gateways_protect_their_route(engine
 async def test_a_running_switchover_allows_only_a_failover(engine):
     await engine.begin()
     lags = SimpleNamespace(ask_sources=lambda _: asyncio.sleep(0))
-    stops = StopCommands(engine.state, None, SimpleNamespace(statuses=lambda _: {}), None, lags)
+    stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, lags)
     promoted = await stops.stop_when_equal(["a", "b"], "", OrderlyStop(Stop.PROMOTE), validate_only=False)
     assert [outcome.error and outcome.error.reason for outcome in promoted] == ["SWITCHOVER_RUNNING", None]
     for (outcome,) in (
@@ -392,7 +392,7 @@ async def test_gateways_have_their_own_role_and_limits():
 
 async def test_a_topic_is_not_reversed_behind_the_back_of_its_gateways(engine):
     await engine.sync()
-    stops = StopCommands(engine.state, None, SimpleNamespace(statuses=lambda _: {}), None, None)
+    stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, None)
     (outcome,) = await stops.stop_when_equal(["a"], "", OrderlyStop(Stop.REVERSE_AND_START), validate_only=False)
     assert outcome.error.reason == "ROUTE_HAS_CLIENTS"
     mirror = engine.state.mirrors["a"]
@@ -402,7 +402,7 @@ async def test_a_topic_is_not_reversed_behind_the_back_of_its_gateways(engine):
 @pytest.mark.parametrize(("is_forced", "reason"), [(False, "ROUTE_HAS_CLIENTS"), (True, None)])
 async def test_a_topic_of_gateways_is_promoted_only_by_force(engine, is_forced, reason):
     await engine.sync()
-    stops = StopCommands(engine.state, None, SimpleNamespace(statuses=lambda _: {}), None, None)
+    stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, None)
     wanted = OrderlyStop(Stop.PROMOTE, is_forced=is_forced)
     (outcome,) = await stops.stop_when_equal(["a"], "", wanted, validate_only=True)
     assert (outcome.error and outcome.error.reason) == reason

@@ -1,7 +1,6 @@
 """The last steps of a mirror topic, interrupted at any point: what is stored was true when it was stored."""
 
 from types import SimpleNamespace
-from typing import Any, cast
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -12,7 +11,7 @@ from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import MirrorWarning
-from tests.support.stored import mirror_topic, state_of
+from tests.support.stored import mirror_topic, parts_of, state_of
 
 _REFUSAL = BrokerRefusedError("Not allowed.", side=Side.LOCAL, code=44, name="POLICY_VIOLATION", retriable=False)
 
@@ -45,7 +44,9 @@ class _Scene:
         self.statuses = dict(enumerate(statuses))
         coordinator = SimpleNamespace(statuses=lambda _: self.statuses, wait_until=AsyncMock())
         guard = SimpleNamespace(is_stuck=lambda _: False)
-        self.sealing = sealing.Sealing(self.state, SimpleNamespace(flow=lambda _: flow), coordinator, guard, None)
+        self.sealing = sealing.Sealing(
+            parts_of(self.state, SimpleNamespace(flow=lambda _: flow), coordinator), guard, None
+        )
 
     @property
     def mirror(self) -> MirrorTopic:
@@ -85,7 +86,7 @@ async def test_the_end_of_a_partition_stays_although_its_next_owner_seals_it_aga
 async def test_records_that_a_late_partition_lacks_are_named_when_it_is_sealed() -> None:
     """In the same write, because the engine does not look at the partition afterwards."""
     state, store = _state(phase=Phase.STOPPED, unsealed=(0, 1), end_offsets={0: 9, 1: 9})
-    seals = LateSeals(*cast("Any", (state, None, None)))
+    seals = LateSeals(parts_of(state))
     await seals._store(state.mirrors["t"], {0: 4, 1: 7})
     (changes,) = store.transactions
     stored = changes["mirror/t"]

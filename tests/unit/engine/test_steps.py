@@ -39,7 +39,7 @@ from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from tests.support.statuses import STATUS
-from tests.support.stored import LINK, mirror_topic, state_of
+from tests.support.stored import LINK, mirror_topic, parts_of, state_of
 from tests.support.waiting import PATIENCE
 
 _REFUSAL = BrokerRefusedError(
@@ -96,7 +96,7 @@ def _make(mirror, error=None):
     state, _ = state_of(mirror)
     destination = SimpleNamespace(topics=_Topics(error), cluster=None, admin=None)
     flow = SimpleNamespace(source=SimpleNamespace(admin=_Admin()), destination=destination)
-    return (state, SimpleNamespace(flow=lambda _: flow), Mock(wait_until_stopped=AsyncMock())), state, flow
+    return parts_of(state, SimpleNamespace(flow=lambda _: flow), Mock(wait_until_stopped=AsyncMock())), state, flow
 
 
 @pytest.mark.parametrize("phase", [Phase.ACTIVE, Phase.PROMOTING, Phase.SEEDING, Phase.STOPPED])
@@ -106,7 +106,7 @@ async def test_a_refused_deletion_leaves_the_record_as_it_was(phase):
     parts, state, flow = _make(transitions.remove(before, TopicDisposal.DELETE_TOPIC_WITH_DATA), _REFUSAL)
     await state.write(SavedOffsets(name="t", offsets={"g": {0: (4, "")}}))
     with pytest.raises(FailedPreconditionError, match="was not changed"):
-        await Removal(*parts, AsyncMock()).delete(state.mirrors["t"])
+        await Removal(parts, AsyncMock()).delete(state.mirrors["t"])
     assert state.mirrors["t"] == before
     assert state.offsets["t"].offsets == {"g": {0: (4, "")}}
     assert not flow.destination.topics.deleted
@@ -114,9 +114,9 @@ async def test_a_refused_deletion_leaves_the_record_as_it_was(phase):
 
 async def test_a_detach_waits_for_a_log_end_that_cannot_be_read_now():
     parts, state, flow = _make(transitions.remove(mirror_topic(phase="PROMOTING"), TopicDisposal.KEEP_TOPIC), _AWAY)
-    assert "Away." in await Removal(*parts, AsyncMock()).detach(state.mirrors["t"])
+    assert "Away." in await Removal(parts, AsyncMock()).detach(state.mirrors["t"])
     flow.destination.topics.error = None
-    assert await Removal(*parts, AsyncMock()).detach(state.mirrors["t"]) == ""
+    assert await Removal(parts, AsyncMock()).detach(state.mirrors["t"]) == ""
     assert (state.detached["t"].log_ends, state.mirrors) == ({0: 5}, {})
 
 
@@ -124,7 +124,7 @@ async def test_a_refused_detach_leaves_the_record_as_it_was():
     before = mirror_topic(phase="ACTIVE", desired={"retention.ms": "1"})
     parts, state, _ = _make(transitions.remove(before, TopicDisposal.KEEP_TOPIC), _REFUSAL)
     with pytest.raises(BrokerRefusedError):
-        await Removal(*parts, AsyncMock()).detach(state.mirrors["t"])
+        await Removal(parts, AsyncMock()).detach(state.mirrors["t"])
     assert state.mirrors["t"] == before
 
 
@@ -137,7 +137,7 @@ async def test_a_refused_restore_is_stopped_again_and_forgets_what_it_had_saved(
     await state.write(SavedOffsets(name="t"))
     monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.open_transactions", AsyncMock(return_value={}))
     with pytest.raises(FailedPreconditionError):
-        await Creation(*parts, None, AsyncMock()).clear(turned)
+        await Creation(parts, None, AsyncMock()).clear(turned)
     assert (state.mirrors["t"], state.offsets) == (before, {})
 
 
@@ -164,7 +164,7 @@ async def test_a_reverse_that_waits_for_a_dead_cluster_holds_up_no_failover(monk
 
     monkeypatch.setattr("clusterlink_engine.lifecycle.commands.stopping.prepare_failback", wait)
     lags = Mock(of=Mock(return_value={}), ask_sources=AsyncMock(), asked=Mock(return_value=AskedEnds({0: 12}, 1000)))
-    stops = StopCommands(state, None, Mock(statuses=Mock(return_value={})), None, lags)
+    stops = StopCommands(parts_of(state, None, Mock(statuses=Mock(return_value={}))), None, lags)
     reverse = asyncio.ensure_future(
         stops.stop_when_equal(["t"], "", OrderlyStop(Stop.REVERSE_AND_START), validate_only=validate_only)
     )
@@ -201,7 +201,7 @@ async def test_a_topic_that_takes_the_place_of_a_seeded_one_is_seeded_as_well(mo
     seedings = _Seedings()
     monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.Seeding", seedings)
     parts, state, _ = _make(mirror_topic(phase=Phase.SEEDING, seeded_settings={"a": "b"}))
-    creation = Creation(*parts, Tasks(pytest.fail), AsyncMock())
+    creation = Creation(parts, Tasks(pytest.fail), AsyncMock())
 
     async def settings(*_: object) -> dict[str, str]:
         return {}
@@ -263,7 +263,7 @@ async def test_a_seeding_that_an_earlier_version_began_can_be_failed_over(monkey
     async def settings(*_: object) -> dict[str, str]:
         return {"segment.ms": "8"}
 
-    creation = Creation(*parts, Tasks(pytest.fail), AsyncMock())
+    creation = Creation(parts, Tasks(pytest.fail), AsyncMock())
     monkeypatch.setattr(creation, "_settings", settings)
     await creation.seed(state.mirrors["t"])
     stored = state.mirrors["t"]
@@ -276,11 +276,21 @@ async def test_acls_of_a_topic_stay_alone_after_its_stopped_mirror_topic_is_forg
     _, state, _ = _make(mirror_topic(phase=Phase.STOPPED, direction=direction))
     runtime: Any = SimpleNamespace(name="l", _link=LINK, _view=lambda: state)
     assert LinkRuntime._stopped_topics(runtime) == {"t"}
-    mirrors = MirrorTopics(state, *[None] * 6)
+    mirrors = MirrorTopics(parts_of(state), None, None, None, None)
     await mirrors.delete("t", "", TopicDisposal.KEEP_TOPIC)
     assert not state.mirrors
     assert LinkRuntime._stopped_topics(runtime) == {"t"}
-    links = Links(*cast("Any", (state, None, None, None, None, None)))
+    links = Links(
+        parts_of(state),
+        *cast(
+            "Any",
+            (
+                None,
+                None,
+                None,
+            ),
+        ),
+    )
     await links.delete("l")
     assert not state.former
 
@@ -297,7 +307,18 @@ async def test_a_topic_that_is_attached_again_knows_its_retention_while_it_is_pa
     topics.known_settings = AsyncMock(return_value=())
     worker = MagicMock()
     worker["l"].inbound.source.admin, worker.flow().destination.topics = _Admin(), topics
-    mirrors = MirrorTopics(*cast("Any", (state, worker, None, topics, None, None, None)))
+    mirrors = MirrorTopics(
+        parts_of(state, worker),
+        *cast(
+            "Any",
+            (
+                topics,
+                None,
+                None,
+                None,
+            ),
+        ),
+    )
     source: Any = SimpleNamespace(topic_id="s", partitions={0: None})
     mirror, is_attached = await mirrors._plan(MirrorTopicSpec("l", "t", paused=True), "t", "", LINK, source)
     assert is_attached
@@ -313,7 +334,7 @@ async def test_a_new_mirror_topic_does_not_wait_for_a_source_topic_that_was_dele
     source.admin = SimpleNamespace(settings=AsyncMock(side_effect=unknown))
     source.topics = SimpleNamespace(find=AsyncMock(return_value=None if is_gone else object()))
     with pytest.raises(FailedPreconditionError if is_gone else BrokerRefusedError):
-        await Creation(*parts, None, AsyncMock()).create(state.mirrors["t"])
+        await Creation(parts, None, AsyncMock()).create(state.mirrors["t"])
     assert bool(state.mirrors) is not is_gone
 
 
@@ -323,7 +344,7 @@ async def test_a_rebuild_looks_again_for_a_source_topic_that_was_recreated() -> 
     source = parts[1].flow(None).source
     source.topics = SimpleNamespace(described=AsyncMock(return_value=SimpleNamespace(topic_id="new")))
     flow.destination.topics.known_settings = AsyncMock(return_value=())
-    assert await Creation(*parts, None, AsyncMock()).create(state.mirrors["t"]) == ""
+    assert await Creation(parts, None, AsyncMock()).create(state.mirrors["t"]) == ""
     assert state.mirrors["t"].phase is Phase.CLEARING
 
 
@@ -343,7 +364,7 @@ async def test_a_link_that_is_deleted_during_its_acl_sync_leaves_no_acls_to_the_
 def test_a_link_does_not_fill_the_local_cluster_with_partitions_by_itself() -> None:
     """The remote cluster decides how many topics there are, and how many partitions each has."""
     _, state, _ = _make(mirror_topic(phase=Phase.ACTIVE, partition_count=10_000))
-    mirrors = MirrorTopics(state, *[None] * 6)
+    mirrors = MirrorTopics(parts_of(state), None, None, None, None)
     mirrors._check_partitions(LINK, 40_000)
     with pytest.raises(LimitExceededError, match="has 10,000 mirrored partitions, and this topic has 40,001 more"):
         mirrors._check_partitions(LINK, 40_001)
@@ -363,9 +384,7 @@ async def test_a_turned_mirror_keeps_the_warnings_about_records_only() -> None:
     topics = SimpleNamespace(replication_factor=one, visible=AsyncMock(), log_starts=AsyncMock(return_value={0: 0}))
     end = SimpleNamespace(admin=admin, topics=topics)
     way = SimpleNamespace(source=end, destination=end)
-    await Reversal(state, cast("Any", SimpleNamespace(flow=lambda _: way)), cast("Any", None)).switch_direction(
-        [state.mirrors["t"]]
-    )
+    await Reversal(parts_of(state, SimpleNamespace(flow=lambda _: way))).switch_direction([state.mirrors["t"]])
     turned = state.mirrors["t"]
     assert turned.phase is Phase.REVERSING
     assert turned.warnings == {"RECORDS_MAY_BE_MISSING": "a"}
@@ -388,7 +407,7 @@ async def test_a_reversal_that_an_earlier_version_began_can_be_failed_over() -> 
     )
     local_worker, coordinator = SimpleNamespace(flow=lambda _: way), SimpleNamespace(wait_until_stopped=stopped)
     with pytest.raises(ClusterUnavailableError):
-        await Reversal(state, cast("Any", local_worker), cast("Any", coordinator)).prepare_mirrors([state.mirrors["t"]])
+        await Reversal(parts_of(state, local_worker, coordinator)).prepare_mirrors([state.mirrors["t"]])
 
 
 @pytest.mark.parametrize(
@@ -406,6 +425,6 @@ async def test_released_producers_get_their_limit_back_whatever_a_late_broker_sh
     admin = Mock(alter=AsyncMock())
     admin.settings_and_own = AsyncMock(return_value=(present, present if is_own else {}))
     worker = SimpleNamespace(flow=lambda _: SimpleNamespace(source=SimpleNamespace(admin=admin, topics=topics)))
-    await ProducerBlocks(state, worker).release(state.mirrors["t"])
+    await ProducerBlocks(parts_of(state, worker)).release(state.mirrors["t"])
     assert [call.args[1] for call in admin.alter.await_args_list] == [dict.fromkeys(limit), limit if changes else {}]
     assert not state.mirrors["t"].producer_block

@@ -19,6 +19,7 @@ from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.sync import topic_configs
 from clusterlink_engine.sync.task import TaskError
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from tests.support.stored import parts_of
 from tests.unit.engine.test_convert import MIRROR
 
 _LINK = Link(
@@ -476,7 +477,7 @@ async def test_a_promote_counts_only_what_the_normal_topic_will_lack(
         ours.topics["a"]["retention.ms"] = "604800000"
     offsets = SimpleNamespace(is_enabled=False)
     local_worker = SimpleNamespace(flow=lambda _: SimpleNamespace(config_sync=task, offset_sync=offsets))
-    promotion = Promotion(*cast("Any", (SimpleNamespace(listeners=[]), local_worker, None, None)))
+    promotion = Promotion(parts_of(SimpleNamespace(listeners=[]), local_worker), *cast("Any", (None,)))
     assert len(await _round(task)) == 3
     assert await promotion._last_syncs(mirrors.mirrors["a"]) == ""
     assert not promotion._progress["a"].warnings

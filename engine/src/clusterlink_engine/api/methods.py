@@ -58,14 +58,14 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
             **_mirror_methods(leader),
             **_stop_methods(leader),
             **_restore_methods(leader),
-            **verification_methods(leader.verifications),
+            **verification_methods(leader.commands.verifications),
         },
         "RouteService": route_methods(leader),
     }
 
 
 def _link_methods(leader: Leader) -> dict[str, Method]:
-    links, describe = leader.links, partial(_link, leader)
+    links, describe = leader.commands.links, partial(_link, leader)
 
     async def create(request: v1.CreateLinkRequest) -> v1.Link:
         spec = convert.link_spec(request.link)
@@ -101,9 +101,11 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         return v1.ListLinksResponse(links=await _described(leader.turns, links.list(), describe))
 
     async def delete(request: v1.DeleteLinkRequest) -> v1.DeleteLinkResponse:
-        left = await _described(leader.turns, leader.mirror_topics.list(request.name), partial(_mirror_topic, leader))
+        left = await _described(
+            leader.turns, leader.commands.mirror_topics.list(request.name), partial(_mirror_topic, leader)
+        )
         if request.detach_automatic_mirror_topics:
-            await delete_with_automatic_topics(links, leader.mirror_topics, request.name)
+            await delete_with_automatic_topics(links, leader.commands.mirror_topics, request.name)
         else:
             await links.delete(request.name)
         return v1.DeleteLinkResponse(consequences=consequences.of_link_deletion(left))
@@ -139,7 +141,7 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
 
 
 def _mirror_methods(leader: Leader) -> dict[str, Method]:
-    topics, describe, done = leader.mirror_topics, partial(_mirror_topic, leader), partial(_done, leader)
+    topics, describe, done = leader.commands.mirror_topics, partial(_mirror_topic, leader), partial(_done, leader)
 
     async def create(request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         spec = convert_mirrors.mirror_spec(request)
@@ -162,12 +164,12 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         return message
 
     async def get(request: v1.GetMirrorTopicRequest) -> v1.MirrorTopic:
-        await leader.lags.look([leader.state.mirror(request.name, request.link)])
+        await leader.status.lags.look([leader.state.mirror(request.name, request.link)])
         async with leader.turns:  # It can have thousands of partitions.
             return describe(leader.state.mirror(request.name, request.link), partitions=True)
 
     async def list_all(request: v1.ListMirrorTopicsRequest) -> v1.ListMirrorTopicsResponse:
-        await leader.lags.look(topics.list(request.link, request.names) if request.include_partitions else ())
+        await leader.status.lags.look(topics.list(request.link, request.names) if request.include_partitions else ())
         found = topics.list(request.link, request.names)
         return v1.ListMirrorTopicsResponse(
             mirror_topics=await _described(
@@ -177,9 +179,9 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
         outcome = await topics.clear_warnings(request.name, request.link)
-        if leader.state_tracker.forget_losses(outcome.record()):
-            leader.overview.outdate()
-            await leader.overview.look()
+        if leader.status.state_tracker.forget_losses(outcome.record()):
+            leader.status.overview.outdate()
+            await leader.status.overview.look()
             outcome = outcome._replace(note="")
         return done(outcome)
 
@@ -208,7 +210,9 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
 
 async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
-    outcome = await leader.mirror_topics.rebuild(request.name, request.link, validate_only=request.validate_only)
+    outcome = await leader.commands.mirror_topics.rebuild(
+        request.name, request.link, validate_only=request.validate_only
+    )
     message = _done(leader, outcome)
     if request.validate_only and not message.note:
         # The source may have been re-created after the mirror topic had failed for another reason.
@@ -221,7 +225,7 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
 
 def _stop_methods(leader: Leader) -> dict[str, Method]:
     """Return the methods that stop or reverse mirroring."""
-    stops, done = leader.stop_commands, partial(_done, leader)
+    stops, done = leader.commands.stops, partial(_done, leader)
 
     async def promote(request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.terms(request.options), is_forced=request.force)
@@ -254,11 +258,13 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         return done(await stops.unblock(request.name, request.link, validate_only=False))
 
     async def acknowledge(request: v1.AcknowledgeFormerSourceRequest) -> v1.MirrorTopic:
-        return done(await acknowledge_former_source(leader.state, leader.former_sources, request.name, request.link))
+        return done(
+            await acknowledge_former_source(leader.state, leader.status.former_sources, request.name, request.link)
+        )
 
     async def change(request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
         wanted = convert_mirrors.change(request)
-        outcomes = await leader.bulk_changes.run(wanted)
+        outcomes = await leader.commands.bulk_changes.run(wanted)
         describe = partial(_mirror_topic, leader, partitions=request.include_partitions)
         results = await _described(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
         response = v1.ChangeMirrorTopicsResponse(results=results)
@@ -309,7 +315,7 @@ async def _add_groups(
     async with leader.turns as turns:
         for mirror in live:
             await turns.share()
-            lags[mirror.name] = leader.lags.of(mirror, leader.coordinator.statuses(mirror.name))
+            lags[mirror.name] = leader.status.lags.of(mirror, leader.coordinator.statuses(mirror.name))
     live = [mirror for mirror in live if mirror.name in leader.state.mirrors]
     if action is Action.FAILOVER:
         groups = await copied_groups(leader.state, leader.local_worker, live, lags)
@@ -327,7 +333,7 @@ def _restore_methods(leader: Leader) -> dict[str, Method]:
             Truncation(one.partition, one.offset_truncated_to, one.messages_truncated, one.before_log_start)
             for one in request.saved
         ]
-        outcome = await leader.restores.truncate_and_restore(
+        outcome = await leader.commands.restores.truncate_and_restore(
             request.name,
             request.link,
             request.start_offset,
@@ -366,14 +372,14 @@ async def _described(
 
 
 def _link(leader: Leader, link: Link) -> v1.Link:
-    count = sum(mirror.phase is not Phase.STOPPED for mirror in leader.mirror_topics.list(link.name))
+    count = sum(mirror.phase is not Phase.STOPPED for mirror in leader.commands.mirror_topics.list(link.name))
     return convert.link(
-        link, leader.local_worker.find(link.name), leader.state_tracker.link(link), count, leader.guard.method
+        link, leader.local_worker.find(link.name), leader.status.state_tracker.link(link), count, leader.guard.method
     )
 
 
 def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = False) -> v1.MirrorTopic:
-    runtime, entered = leader.local_worker.find(mirror.link), leader.state_tracker.mirror(mirror)
+    runtime, entered = leader.local_worker.find(mirror.link), leader.status.state_tracker.mirror(mirror)
     if runtime is None or entered is None:
         return convert_mirrors.mirror_topic(mirror, None)
     progress = {
@@ -381,14 +387,14 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
         for index in range(mirror.partition_count if partitions else 0)
     }
     statuses = leader.coordinator.statuses(mirror.name)
-    topic, now_ms = leader.overview.topic(mirror, entered), time.time_ns() // 1_000_000
+    topic, now_ms = leader.status.overview.topic(mirror, entered), time.time_ns() // 1_000_000
     now = convert_mirrors.MirrorNow(
         entered,
         runtime.error,
         leader.state.failures(mirror),
         leader.state.warnings(mirror),
         statuses,
-        leader.lags.of(mirror, statuses),
+        leader.status.lags.of(mirror, statuses),
         {index: found.lost_offsets for index, found in progress.items()},
         leader.reconciler.waits_for(mirror.name)
         or leader.local_worker.doubts(mirror.name)
@@ -403,4 +409,4 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
     )
     if found := of_topic(TopicStatus(topic, now_ms, runtime.error is not None, message)):
         message.problem.CopyFrom(problem(found))
-    return add_former_source(message, leader.former_sources, mirror)
+    return add_former_source(message, leader.status.former_sources, mirror)

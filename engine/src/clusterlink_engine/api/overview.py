@@ -16,8 +16,8 @@ from clusterlink_engine.checks.next_steps import next_steps
 from clusterlink_engine.checks.problems import Problem, find
 from clusterlink_engine.checks.rules.status_links import remote_responds
 from clusterlink_engine.leader.wiring import Leader
-from clusterlink_engine.lifecycle.status.history import Point
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
+from clusterlink_engine.lifecycle.status.samples import Point
 from clusterlink_engine.model.lag import combined, missing
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import LinkState
@@ -54,21 +54,21 @@ class OverviewMethods:
     def _engine(self) -> v1.Engine:
         leader = self._leader
         engine = convert.engine(
-            leader.local_cluster_id,
-            leader.limits,
+            leader.local.cluster_id,
+            leader.settings.limits,
             leader.instance_id,
             leader.coordinator.processes(),
             _warnings(leader),
         )
-        engine.local_cluster_name = leader.local_cluster.name
+        engine.local_cluster_name = leader.settings.local_cluster.name
         engine.local_bootstrap_servers.extend(
-            leader.local_cluster.client_servers or leader.local_cluster.bootstrap_servers
+            leader.settings.local_cluster.client_servers or leader.settings.local_cluster.bootstrap_servers
         )
         return engine
 
     async def status(self, _: v1.GetStatusRequest) -> v1.Status:
         """Return what needs attention, and a summary of all links and routes. The caller's process adds the role."""
-        snapshot = await self._leader.overview.look()
+        snapshot = await self._leader.status.overview.look()
         if self._status is None or self._status[0] is not snapshot:
             self._status = snapshot, await self._make_status(snapshot)
         response = v1.Status()
@@ -97,16 +97,16 @@ class OverviewMethods:
         if request.mirror_topic:
             name = mirror_series(self._leader.state.mirror(request.mirror_topic, request.link).name)
         elif request.link:
-            name = link_series(self._leader.links.get(request.link).name)
+            name = link_series(self._leader.commands.links.get(request.link).name)
         else:
             name = ALL
         async with self._leader.turns:
-            return _history(self._leader.overview.history.of(name))
+            return _history(self._leader.status.overview.samples.of(name))
 
     async def consumer_groups(self, request: v1.ListConsumerGroupsRequest) -> v1.ListConsumerGroupsResponse:
         """Return the consumer groups of a link, with the offsets that the engine has committed for them."""
         state = self._leader.state
-        link = self._leader.links.get(request.link)
+        link = self._leader.commands.links.get(request.link)
         mirrors = {mirror.name: mirror for mirror in state.mirrors_of(link.name)}
         if request.mirror_topic:
             mirrors = {request.mirror_topic: state.mirror(request.mirror_topic, link.name)}

@@ -21,7 +21,7 @@ def all_routes(leader: Leader) -> list[RouteNow]:
 
 
 def _look(leader: Leader, route: Route) -> RouteNow:
-    return look(route, leader.gateways, leader.state.mirrors, now_ms())
+    return look(route, leader.routing.gateways, leader.state.mirrors, now_ms())
 
 
 def _described(leader: Leader, route: Route) -> v1.Route:
@@ -29,7 +29,7 @@ def _described(leader: Leader, route: Route) -> v1.Route:
 
 
 def _management_methods(leader: Leader) -> dict[str, Method]:
-    routes, state, gateways = leader.routes, leader.state, leader.gateways
+    routes, state, gateways = leader.routing.routes, leader.state, leader.routing.gateways
 
     async def create(request: v1.CreateRouteRequest) -> v1.Route:
         spec = convert_routes.route_spec(request.route)
@@ -50,7 +50,7 @@ def _management_methods(leader: Leader) -> dict[str, Method]:
         return v1.DeleteRouteResponse()
 
     async def list_clients(request: v1.ListRouteClientsRequest) -> v1.ListRouteClientsResponse:
-        past = await leader.route_checks.clients_past_gateways(state.route(request.name))
+        past = await leader.routing.checks.clients_past_gateways(state.route(request.name))
         response = v1.ListRouteClientsResponse()
         async with leader.turns as turns:
             for client in [*gateways.clients(state.route(request.name)), *past]:
@@ -77,7 +77,7 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
             tuple(request.dead_gateways),
             tuple(request.accepted_codes),
         )
-        launched = await leader.launch.run(request.name, wanted, validate_only=request.validate_only)
+        launched = await leader.routing.launch.run(request.name, wanted, validate_only=request.validate_only)
         return v1.SwitchoverResponse(
             route=_described(leader, launched.route),
             findings=[
@@ -88,10 +88,10 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         )
 
     async def cancel(request: v1.CancelSwitchoverRequest) -> v1.Route:
-        return _described(leader, await leader.switchovers.cancel(request.name))
+        return _described(leader, await leader.routing.switchovers.cancel(request.name))
 
     async def sync(request: v1.GatewayReport) -> v1.GatewayOrders:
-        route = await leader.enrollment.sync(convert_routes.report(request), request.wait_ms / 1000)
+        route = await leader.routing.enrollment.sync(convert_routes.report(request), request.wait_ms / 1000)
         if route is None:
             return v1.GatewayOrders(revision=request.known_revision)
         return convert_routes.orders(route, now_ms())

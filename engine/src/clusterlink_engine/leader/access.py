@@ -33,7 +33,7 @@ class LeaderAccess:
         leader = self._leader()
         if leader is not None:
             spec = MirrorTopicSpec(link, source_topic, automatic=True, direction=direction)
-            await leader.mirror_topics.create(spec, uuid4().hex, validate_only=False)
+            await leader.commands.mirror_topics.create(spec, uuid4().hex, validate_only=False)
 
     async def store(self, records: Sequence[Named]) -> None:
         """Store records of sync tasks.
@@ -80,7 +80,7 @@ class LeaderAccess:
         leader = self._leader()
         if leader is None or leader.guard.method is None:
             return None
-        return leader.guard.method is WriteGuardMethod.ACL or leader.local_cluster.uses_iam
+        return leader.guard.method is WriteGuardMethod.ACL or leader.settings.local_cluster.uses_iam
 
     def logs(self, topic: str) -> dict[int, LogRange]:
         """Return log start and log end of the partitions of a mirror topic, without failed and unknown ones."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from clusterlink_engine import __version__
@@ -24,10 +25,11 @@ from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.commands.verifications import Verifications
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.readiness.report import Readiness
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
-from clusterlink_engine.lifecycle.status.chronicle import Chronicle
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
+from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
@@ -55,40 +57,70 @@ _EVENTS_SECONDS = 2.0
 _LATEST_EVENTS = 1_000
 
 
+@dataclass(frozen=True, slots=True)
+class Commands:
+    """Commands for links and mirror topics."""
+
+    links: Links
+    mirror_topics: MirrorTopics
+    stops: StopCommands
+    restores: Restores
+    bulk_changes: BulkChanges
+    verifications: Verifications
+
+
+class Status:
+    """Observers of links and mirror topics. They change nothing."""
+
+    def __init__(self, parts: Parts, journal: Journal) -> None:
+        self.lags = Lags(parts.state, parts.local_worker)
+        self.former_sources = FormerSources(parts.state, parts.local_worker, journal.add)
+        self.recorder = EventRecorder(parts.state, parts.local_worker, journal.add)
+        self.state_tracker = StateTracker(parts, self.recorder)
+        self.overview = Overview(parts, self.lags, self.state_tracker, self.former_sources)
+
+    def start(self, tasks: Tasks) -> None:
+        """Start the loops."""
+        tasks.start("states", self.state_tracker.run())
+        tasks.start("lags", self.lags.run())
+        tasks.start("watching former sources", self.former_sources.run())
+        tasks.start("overview", self.overview.run())
+
+
+class Routing:
+    """Commands and loops of routes and their gateways."""
+
+    def __init__(self, leader: "Leader", parts: Parts, tasks: Tasks) -> None:
+        state, status = parts.state, leader.status
+        self._history = RouteHistory(state, leader.journal.add)
+        state.listeners.append(self._history)
+        self._clusters = RouteClusters(state, parts.local_worker)
+        self.gateways = Gateways(state)
+        self.routes = Routes(state, self._clusters)
+        self.enrollment = Enrollment(state, self.gateways)
+        self.checks = Checks(
+            *parts,
+            self.gateways,
+            lags=status.lags,
+            state_tracker=status.state_tracker,
+            local_security=leader.settings.local_cluster,
+        )
+        self.switchovers = Switchovers(*parts, self.gateways, tasks, leader.reconciler.waits_for)
+        self.launch = Launch(state, self.enrollment, self._clusters, self.checks, self.switchovers)
+
+    def start(self, tasks: Tasks) -> None:
+        """Continue the unfinished switchovers, and start the loops."""
+        tasks.start("watching the clusters of routes", self._clusters.run())
+        tasks.start("switchovers", self.switchovers.run())
+        tasks.start("watching the gateways", self._history.watch(self.gateways))
+
+
 class Leader:
     """Parts of a process that exist only while it leads.
 
     Attributes:
         instance_id: Id of this leadership, as in the claim in the state topic.
         local: Connections to the local cluster.
-        local_cluster_id: Its id.
-        local_cluster: Its settings.
-        limits: Limits that the commands enforce.
-        local_worker: Links and partitions of this process.
-        state: Only writer of the state topic.
-        coordinator: Assigns shards to all engine processes.
-        guard: Prevents writes of other clients to mirror topics.
-        reconciler: Drives mirror topics from their stored phase to a stable one.
-        links: Commands for links.
-        mirror_topics: Commands for mirror topics, except those that stop mirroring.
-        stop_commands: Promote, failover and reverse.
-        bulk_changes: Commands for many mirror topics.
-        restores: Truncate and restore.
-        verifications: Verifications of mirror topics against their sources.
-        lags: Lag of all mirror topics.
-        former_sources: Records that only the former sources of STOPPED mirror topics have.
-        state_tracker: Current states of links and mirror topics, with the times when they started.
-        permissions: Checks of the permissions of links.
-        readiness: Readiness of links for a failover.
-        overview: Lag and throughput of all links and mirror topics, also of the last hour.
-        routes: Commands for routes.
-        gateways: Latest reports of the gateways.
-        enrollment: Takes the calls of gateways.
-        route_checks: Checks of routes and their clients.
-        launch: Checks and starts switchovers.
-        switchovers: Drives routes from their stored phase back to READY.
-        journal: Takes new events.
-        events: Reads the events of this engine.
         turns: Used by callers for work that takes long.
     """
 
@@ -110,110 +142,61 @@ class Leader:
     ) -> None:
         """Build the parts. No loop runs before `start`.
 
-        Args:
-            settings: Settings of the engine.
-            state: State store, claimed by this process.
-            local_worker: Links and partitions of this process.
-            topics: Topics of the local cluster.
-            membership: Membership of this process in the group of engine processes.
-            journal: Events of this process. It writes to `event_topic`.
-            event_topic: Topic that contains the events.
-            turns: Used by callers for work that takes long.
-            about: Description of this process.
-            initial: Assignment to start with if none is stored.
-            instance_id: Id of this leadership.
-            end: Called with an error after which the process must stop.
+        `topics` belongs to the local cluster, and `about` describes this process. `initial` is the assignment to start
+        with if none is stored. `end` is called with an error after which the process must stop.
         """
-        cluster = membership.cluster
-        self.instance_id = instance_id
-        self.local = cluster
-        self.local_cluster_id = cluster.cluster_id
-        self.local_cluster = settings.local_cluster
-        self.limits = settings.limits
-        self.state = state
-        self.local_worker = local_worker
-        self.journal = journal
-        self.turns = turns
+        self.instance_id, self.settings, self.local = instance_id, settings, membership.cluster
+        self.state, self.local_worker, self.journal, self.turns = state, local_worker, journal, turns
+        self.events = EventReader(journal, event_topic, instance_id)
         journal.write_to(self._write_events)
         self._event_topic = event_topic
         self._process = f"The engine process {about.pid} on {about.host}"
-        self.events = EventReader(journal, event_topic, instance_id)
-        self._tasks = Tasks(end)
+        self._tasks = tasks = Tasks(end)
+
         self.coordinator = Coordinator(
-            state, local_worker, membership, cluster, about=about, state_topic=settings.state.topic, initial=initial
+            state, local_worker, membership, self.local, about=about, state_topic=settings.state.topic, initial=initial
         )
-        self.guard = guard = WriteGuard(
+        self.guard = WriteGuard(
             state,
-            cluster,
+            self.local,
             settings.state.topic,
             # The cluster would accept the ACLs, but they have no effect on IAM identities.
             is_on=settings.replication.write_guard == "auto" and not settings.local_cluster.uses_iam,
             may_write=membership.lease.confirmed,
         )
+        parts, destroyed = Parts(state, local_worker, self.coordinator), DestructionHistory(journal)
+        creation = Creation(parts, tasks, destroyed)
+        self.reconciler = MirrorTopicReconciler(state, all_steps(parts, self.guard, creation, destroyed), tasks)
+        self.status = Status(parts, journal)
+        self.routing = Routing(self, parts, tasks)
+        self.commands = self._commands(parts, MirrorTopics(parts, topics, self.reconciler, creation, destroyed))
+
         engine_settings = EngineSettings(
             settings.local_cluster.bootstrap_servers,
             settings.local_cluster,
             settings.state.topic,
             settings.events_topic,
-            lambda: not journal.problem,
+            lambda: not self.journal.problem,
             gap_filling=settings.replication.gap_filling,
-            write_guard=lambda: guard.method,
+            write_guard=lambda: self.guard.method,
         )
-        destroyed = DestructionHistory(journal)
-        creation = Creation(state, local_worker, self.coordinator, self._tasks, destroyed)
-        steps = all_steps(state, local_worker, self.coordinator, guard, creation, destroyed)
-        self.reconciler = MirrorTopicReconciler(state, steps, self._tasks)
-        self.gateways = Gateways(state)
-        self.links = Links(state, local_worker, self.coordinator, cluster, settings.limits, settings.state.topic)
-        self.link_check = LinkCheck(engine_settings, state, self.gateways.clients)
-        self.mirror_topics = MirrorTopics(
-            state, local_worker, self.coordinator, topics, self.reconciler, creation, destroyed
-        )
-        self.lags = Lags(state, local_worker)
-        self.former_sources = FormerSources(state, local_worker, journal.add)
-        self.stop_commands = StopCommands(state, local_worker, self.coordinator, self.reconciler, self.lags)
-        self.restores = Restores(state, local_worker)
-        self.bulk_changes = BulkChanges(
-            state, self.mirror_topics, self.stop_commands, self.restores, self.former_sources, turns, self._tasks
-        )
-        self.verifications = Verifications(state, self.coordinator, settings, journal.add, self._tasks)
-        self._chronicle = Chronicle(state, local_worker, journal.add)
-        self.state_tracker = StateTracker(state, local_worker, self.coordinator, self._chronicle)
-        self.overview = Overview(
-            state, local_worker, self.coordinator, self.lags, self.state_tracker, self.former_sources
-        )
+        self.link_check = LinkCheck(engine_settings, state, self.routing.gateways.clients)
         self.permissions = PermissionWatch(self.link_check, state)
         self.readiness = Readiness(
-            state,
-            local_worker,
-            self.coordinator,
-            self.lags,
-            self.permissions.missing_for_failback,
-            turns=turns,
-            tasks=self._tasks,
+            *parts, self.status.lags, self.permissions.missing_for_failback, turns=turns, tasks=tasks
         )
-        self._build_routes()
 
-    def _build_routes(self) -> None:
-        state, worker = self.state, self.local_worker
-        self._route_history = RouteHistory(state, self.journal.add)
-        state.listeners.append(self._route_history)
-        self._route_clusters = RouteClusters(state, worker)
-        self.routes = Routes(state, self._route_clusters)
-        self.enrollment = Enrollment(state, self.gateways)
-        self.route_checks = Checks(
-            state,
-            worker,
-            self.coordinator,
-            self.gateways,
-            lags=self.lags,
-            state_tracker=self.state_tracker,
-            local_security=self.local_cluster,
+    def _commands(self, parts: Parts, mirror_topics: MirrorTopics) -> Commands:
+        settings, status, tasks = self.settings, self.status, self._tasks
+        stops, restores = StopCommands(parts, self.reconciler, status.lags), Restores(parts)
+        return Commands(
+            Links(parts, self.local, settings.limits, settings.state.topic),
+            mirror_topics,
+            stops,
+            restores,
+            BulkChanges(self.state, mirror_topics, stops, restores, status.former_sources, self.turns, tasks),
+            Verifications(self.state, self.coordinator, settings, self.journal.add, tasks),
         )
-        self.switchovers = Switchovers(
-            state, worker, self.coordinator, self.gateways, self._tasks, self.reconciler.waits_for
-        )
-        self.launch = Launch(state, self.enrollment, self._route_clusters, self.route_checks, self.switchovers)
 
     def start(self) -> None:
         """Continue all unfinished operations, and start the loops."""
@@ -221,17 +204,12 @@ class Leader:
         self._tasks.start("catch up with the history", self._catch_up())
         self.reconciler.start()
         self._tasks.start("assigning shards", self.coordinator.run())
-        self._tasks.start("states", self.state_tracker.run())
-        self._tasks.start("lags", self.lags.run())
-        self._tasks.start("watching former sources", self.former_sources.run())
+        self.status.start(self._tasks)
         self._tasks.start("comparing the clusters of links", self.readiness.run())
-        self._tasks.start("overview", self.overview.run())
         self._tasks.start("permissions", self.permissions.run())
         self._tasks.start("state topic", self.state.keep())
         self._tasks.start("guarding mirror topics with ACLs", self.guard.run())
-        self._tasks.start("watching the clusters of routes", self._route_clusters.run())
-        self._tasks.start("switchovers", self.switchovers.run())
-        self._tasks.start("watching the gateways", self._route_history.watch(self.gateways))
+        self.routing.start(self._tasks)
 
     async def close(self) -> None:
         """Stop the loops. The next leader continues the unfinished operations."""
@@ -245,7 +223,7 @@ class Leader:
         """Add the events that an earlier leader may not have written."""
         with suppress(KafkaError):  # Then they are missing in the history.
             found = await self.events.list(Query(lambda _: True, _LATEST_EVENTS))
-            self._chronicle.catch_up(found.events)
+            self.status.recorder.catch_up(found.events)
 
     async def _write_events(self, events: Sequence[Event]) -> None:
         """Write events. Those of commands that another process has refused do not name the link yet."""

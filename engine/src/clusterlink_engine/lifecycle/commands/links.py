@@ -8,8 +8,6 @@ from uuid import uuid4
 
 from clusterlink_engine.admin import own_producer
 from clusterlink_engine.aio import CallerTurns
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import (
     AlreadyExistsError,
     FailedPreconditionError,
@@ -17,6 +15,7 @@ from clusterlink_engine.errors import (
     LimitExceededError,
 )
 from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact, new_producer_id
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.active_side import following
 from clusterlink_engine.model.links import Direction, Link, LinkMode, LinkSpec, RemoteCluster
@@ -30,7 +29,6 @@ from clusterlink_engine.printable import command_line, some_of
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
 from clusterlink_engine.state.records import key_of
-from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
 
 log = logging.getLogger(__name__)
@@ -63,18 +61,8 @@ _CHANGEABLE = (
 class Links:
     """Commands for the links of the local cluster."""
 
-    def __init__(
-        self,
-        state: StateStore,
-        local_worker: LocalWorker,
-        coordinator: Coordinator,
-        local: Cluster,
-        limits: Limits,
-        state_topic: str,
-    ) -> None:
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+    def __init__(self, parts: Parts, local: Cluster, limits: Limits, state_topic: str) -> None:
+        self._state, self._local_worker, self._coordinator = parts
         self._local = local
         self._contact = RemoteContact(local, state_topic)
         self._limits = limits

@@ -13,8 +13,6 @@ from functools import partial
 from clusterlink_engine.admin import reassignments
 from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.core.topic_rules import MAX_LINK_PARTITIONS
 from clusterlink_engine.errors import (
     AlreadyExistsError,
@@ -25,6 +23,7 @@ from clusterlink_engine.errors import (
 from clusterlink_engine.lifecycle.commands.attachment import continued_ends
 from clusterlink_engine.lifecycle.commands.failback import prepare_outbound
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, require_creation, source_of
@@ -47,7 +46,6 @@ from clusterlink_engine.model.topic_settings import (
 from clusterlink_engine.model.transitions import Command, Unchanged
 from clusterlink_engine.printable import counted
 from clusterlink_engine.state.records import key_of
-from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.metadata import TopicInfo
 
 log = logging.getLogger(__name__)
@@ -65,18 +63,14 @@ class MirrorTopics:
 
     def __init__(
         self,
-        state: StateStore,
-        local_worker: LocalWorker,
-        coordinator: Coordinator,
+        parts: Parts,
         topics: Topics,
         reconciler: MirrorTopicReconciler,
         creation: Creation,
         history: DestructionHistory,
     ) -> None:
         """Configure the commands. `topics` belongs to the local cluster."""
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+        self._state, self._local_worker, self._coordinator = parts
         self._topics = topics
         self._reconciler = reconciler
         self._creation = creation

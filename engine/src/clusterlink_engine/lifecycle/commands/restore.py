@@ -13,10 +13,10 @@ from functools import partial
 
 from clusterlink_engine.admin.consumer_groups import groups_with_members
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Transition, Truncation
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped, committed_offsets
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
@@ -31,7 +31,6 @@ from clusterlink_engine.model.transitions import Command, Unchanged
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.records import key_of
-from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.metadata import TopicInfo
 
 log = logging.getLogger(__name__)
@@ -40,9 +39,8 @@ log = logging.getLogger(__name__)
 class Restores:
     """Command truncate and restore."""
 
-    def __init__(self, state: StateStore, local_worker: LocalWorker) -> None:
-        self._state = state
-        self._local_worker = local_worker
+    def __init__(self, parts: Parts) -> None:
+        self._state, self._local_worker = parts.state, parts.local_worker
 
     async def truncate_and_restore(
         self,

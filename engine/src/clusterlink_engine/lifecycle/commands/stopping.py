@@ -10,11 +10,10 @@ from dataclasses import dataclass
 from functools import partial
 from uuid import uuid4
 
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Decision, Outcome, apply, apply_one, carry_out, decide
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import transitions
@@ -23,7 +22,6 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Cohort, MirrorTopic, Phase, SourceAtFailover, Stop, Terms
 from clusterlink_engine.model.route_rules import check_not_in_use, check_not_switching, check_not_turned_away
 from clusterlink_engine.model.transitions import Unchanged
-from clusterlink_engine.state.store import StateStore
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,17 +52,8 @@ class StopCommands:
     error of a mirror topic is part of its outcome. Only a StateError is raised, after which nothing was stored.
     """
 
-    def __init__(
-        self,
-        state: StateStore,
-        local_worker: LocalWorker,
-        coordinator: Coordinator,
-        reconciler: MirrorTopicReconciler,
-        lags: Lags,
-    ) -> None:
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+    def __init__(self, parts: Parts, reconciler: MirrorTopicReconciler, lags: Lags) -> None:
+        self._state, self._local_worker, self._coordinator = parts
         self._reconciler = reconciler
         self._lags = lags
 

@@ -49,7 +49,7 @@ class Lags:
         self._local_worker = local_worker
         # By mirror topic and its id: the lag of each partition, as it was read last.
         self._read: dict[tuple[str, str], dict[int, PartitionLag]] = {}
-        self._history: dict[tuple[str, str], dict[int, Lag]] = {}
+        self._samples: dict[tuple[str, str], dict[int, Lag]] = {}
         self._asked: dict[tuple[str, str], AskedEnds] = {}
 
     def of(self, mirror: MirrorTopic, statuses: Mapping[int, PartitionStatus]) -> dict[int, PartitionLag]:
@@ -118,7 +118,7 @@ class Lags:
             idle = [mirror for mirror in self._view.mirrors.values() if self._is_idle(mirror)]
             for gone in self._read.keys() - set(map(_key, idle)):
                 del self._read[gone]
-                self._history.pop(gone, None)
+                self._samples.pop(gone, None)
             await asyncio.gather(
                 *(self._read_ends(flow, mirrors, _READ_SECONDS) for flow, mirrors in self._by_flow(idle))
             )
@@ -161,12 +161,12 @@ class Lags:
         copies = {mirror.name: mirror.topic_id for mirror in mirrors}
         mirror_ends = await _ends(flow.replication.destination_watch, copies, logs.log_ends, seconds)
         for mirror in mirrors:
-            known, history = self._read.setdefault(_key(mirror), {}), self._history.setdefault(_key(mirror), {})
+            known, samples = self._read.setdefault(_key(mirror), {}), self._samples.setdefault(_key(mirror), {})
             for index in range(mirror.partition_count):
                 source_end = source_ends.get((mirror.source_topic, index))
                 mirror_end = mirror_ends.get((mirror.name, index))
                 if source_end is not None and mirror_end is not None:
-                    lag = history.setdefault(index, Lag())
+                    lag = samples.setdefault(index, Lag())
                     lag.seen(heard_at, source_end)
                     known[index] = PartitionLag(mirror_end, source_end, lag.since(mirror_end), heard_at)
 

@@ -1,4 +1,4 @@
-"""Overview of all links and mirror topics: states, lag and throughput, and their history of the last hour."""
+"""Overview of all links and mirror topics: states, lag and throughput, and their samples of the last hour."""
 
 import asyncio
 import time
@@ -8,13 +8,12 @@ from dataclasses import dataclass, field, replace
 from math import inf, nan
 
 from clusterlink_engine.aio import Turns
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.evidence import Evidence
 from clusterlink_engine.lifecycle.status.former_sources import FormerSource, FormerSources
-from clusterlink_engine.lifecycle.status.history import STEP_SECONDS, History, Point
 from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.status.samples import STEP_SECONDS, Point, Samples
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.lag import Heard, TopicLag, all_heard, combined, total
 from clusterlink_engine.model.links import Link
@@ -24,7 +23,6 @@ from clusterlink_engine.model.states import Entered, LinkState, MirrorError, Mir
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.status import CopyStatus
 from clusterlink_engine.retries import Stall
-from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import TaskError
 
 # Callers share an overview for this time, so that many consoles cost as much as one. A changed link, mirror topic or
@@ -124,25 +122,15 @@ class Snapshot:
 
 
 class Overview:
-    """Looks at all links and mirror topics when it is asked, and every ten seconds for the history.
+    """Looks at all links and mirror topics when it is asked, and every ten seconds for a sample.
 
     Attributes:
-        history: Lag and throughput of the last hour.
+        samples: Lag and throughput of the last hour.
     """
 
-    def __init__(
-        self,
-        view: View,
-        local_worker: LocalWorker,
-        coordinator: Coordinator,
-        lags: Lags,
-        states: StateTracker,
-        former_sources: FormerSources,
-    ) -> None:
-        self.history = History()
-        self._view = view
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+    def __init__(self, parts: Parts, lags: Lags, states: StateTracker, former_sources: FormerSources) -> None:
+        self.samples = Samples()
+        self._view, self._local_worker, self._coordinator = parts
         self._lags = lags
         self._states = states
         self._former_sources = former_sources
@@ -153,7 +141,7 @@ class Overview:
         self._latest: Snapshot | None = None
         self._next_look = self._fresh_until = 0.0
         self._changed_at = inf  # Time of the first change since the last look.
-        view.listeners.append(self._changed)
+        parts.state.listeners.append(self._changed)
         self._copied = _Copied()
         # Times and totals of copied records by link, for the current throughput.
         self._totals: deque[tuple[int, dict[str, int]]] = deque()
@@ -203,7 +191,7 @@ class Overview:
         return {failure.error for failure in self._view.failures(mirror).values()} if has_failed else ()
 
     async def run(self) -> None:
-        """Take a measurement for the history every ten seconds."""
+        """Take a sample every ten seconds."""
         clock = asyncio.get_running_loop().time
         began = clock()
         number, before, before_at = 0, dict[str, int](), _now()
@@ -215,8 +203,8 @@ class Overview:
             for name, lag in _series(snapshot):
                 await turns.share()
                 count = copied.get(name, 0)
-                self.history.put(number, name, _point(lag, (count - before.get(name, count)) / seconds))
-            self.history.complete(number, snapshot.at)
+                self.samples.put(number, name, _point(lag, (count - before.get(name, count)) / seconds))
+            self.samples.complete(number, snapshot.at)
             before, before_at = copied, snapshot.at
             number = int((clock() - began) / STEP_SECONDS) + 1
             await asyncio.sleep(began + number * STEP_SECONDS - clock())

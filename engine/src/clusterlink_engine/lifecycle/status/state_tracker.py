@@ -6,9 +6,8 @@ from collections import Counter
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.lifecycle.status.chronicle import Chronicle
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import (
@@ -19,7 +18,6 @@ from clusterlink_engine.model.states import (
     follow,
     mirror_topic_state,
 )
-from clusterlink_engine.state.view import View
 
 log = logging.getLogger(__name__)
 
@@ -34,11 +32,9 @@ _LOOK_PAUSE = 200
 class StateTracker:
     """Checks all states periodically, because most of them change without a request."""
 
-    def __init__(self, view: View, local_worker: LocalWorker, coordinator: Coordinator, chronicle: Chronicle) -> None:
-        self._chronicle = chronicle
-        self._view = view
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+    def __init__(self, parts: Parts, recorder: EventRecorder) -> None:
+        self._recorder = recorder
+        self._view, self._local_worker, self._coordinator = parts
         # By ids that are never reused, so a re-created link or topic does not continue the state of the old one.
         self._links: dict[str, Entered[LinkState]] = {}
         self._mirrors: dict[tuple[str, str], Entered[MirrorTopicState]] = {}
@@ -63,12 +59,12 @@ class StateTracker:
             entered, runtime = self.link(link), self._local_worker.find(link.name)
             if entered is not None and runtime is not None:
                 states[link.name] = entered.state
-                self._chronicle.link(link, entered, runtime)
-                self._chronicle.tasks(link)
+                self._recorder.link(link, entered, runtime)
+                self._recorder.tasks(link)
         for mirror in mirrors:
             found = self.mirror(mirror)
             if found is not None and mirror.link in states:
-                self._chronicle.mirror(mirror, found, states[mirror.link])
+                self._recorder.mirror(mirror, found, states[mirror.link])
 
     def counts(self) -> Counter[tuple[str, MirrorTopicState]]:
         """Return the number of mirror topics by link and state, as of the last check."""
@@ -77,11 +73,11 @@ class StateTracker:
 
     def losses(self) -> Counter[tuple[str, str]]:
         """Return the offsets that were lost recently, by link and mirror topic."""
-        return self._chronicle.losses.totals()
+        return self._recorder.losses.totals()
 
     def forget_losses(self, mirror: MirrorTopic) -> bool:
         """Forget the recent losses of a mirror topic, and return whether it had any."""
-        return self._chronicle.losses.forget(mirror.link, mirror.name)
+        return self._recorder.losses.forget(mirror.link, mirror.name)
 
     def link(self, link: Link) -> Entered[LinkState] | None:
         """Return the current state of a link, or None if the link is not running."""

@@ -9,8 +9,6 @@ from clusterlink_engine.admin.destruction import Accepted
 from clusterlink_engine.admin.open_transactions import described, open_transactions
 from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.aio import Tasks
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.errors import (
     BrokerRefusedError,
@@ -20,6 +18,7 @@ from clusterlink_engine.errors import (
     Side,
     is_retriable,
 )
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.seeding import Seeding, hasten_deletion
 from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_gone
@@ -31,7 +30,6 @@ from clusterlink_engine.model.setting_limits import tiering
 from clusterlink_engine.model.topic_settings import desired_settings, mirror_settings, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.state.records import key_of
-from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.error_codes import Code, name_of
 from clusterlink_engine.wire.metadata import TopicInfo
 
@@ -52,18 +50,9 @@ class Creation:
             topics.
     """
 
-    def __init__(
-        self,
-        state: StateStore,
-        local_worker: LocalWorker,
-        coordinator: Coordinator,
-        tasks: Tasks,
-        history: DestructionHistory,
-    ) -> None:
+    def __init__(self, parts: Parts, tasks: Tasks, history: DestructionHistory) -> None:
         self.new: set[str] = set()
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+        self._state, self._local_worker, self._coordinator = parts
         self._tasks = tasks
         self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
         self._history = history

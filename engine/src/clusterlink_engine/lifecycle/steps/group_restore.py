@@ -9,15 +9,13 @@ from clusterlink_engine.admin.consumer_groups import list_groups
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Committed, Offsets, commit_offsets, fetch_offsets, is_in_use
 from clusterlink_engine.admin.loading import when_loaded
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterUnavailableError, KafkaError
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
 from clusterlink_engine.model.names import OFFSETS_TOPIC
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.state.records import key_of
-from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.group_offsets import with_restored
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import broker_error
@@ -31,10 +29,8 @@ _LOADING_SECONDS = 15.0
 class GroupRestore:
     """Last step of truncate and restore."""
 
-    def __init__(self, state: StateStore, local_worker: LocalWorker, coordinator: Coordinator) -> None:
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+    def __init__(self, parts: Parts) -> None:
+        self._state, self._local_worker, self._coordinator = parts
 
     async def restore_offsets(self, mirror: MirrorTopic) -> str:
         """Commit the saved offsets as soon as the mirror has all records that both topics had.

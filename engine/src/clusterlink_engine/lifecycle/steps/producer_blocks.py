@@ -9,14 +9,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import NotLeadingError
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.storing import store_steps
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.topic_settings import BLOCK
 from clusterlink_engine.retries import Delays
 from clusterlink_engine.runtime.flow import ClusterHandle
-from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
 
@@ -27,9 +26,8 @@ _APPLY_SECONDS = 0.5
 class ProducerBlocks:
     """Blocks of the producers at the sources of mirror topics."""
 
-    def __init__(self, state: StateStore, local_worker: LocalWorker) -> None:
-        self._state = state
-        self._local_worker = local_worker
+    def __init__(self, parts: Parts) -> None:
+        self._state, self._local_worker = parts.state, parts.local_worker
 
     async def present(self, mirror: MirrorTopic) -> Mapping[str, str]:
         """Return the values that the settings of the block have at the source now.

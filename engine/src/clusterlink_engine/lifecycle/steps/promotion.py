@@ -15,9 +15,8 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from clusterlink_engine.admin.open_transactions import described, open_transactions
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError, NotLeadingError
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.rounds import Round
@@ -32,7 +31,6 @@ from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.switchovers import late_write
 from clusterlink_engine.printable import counted, duration, some_of
 from clusterlink_engine.replication.status import PartitionStatus, silence_of
-from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.task import task_error
 from clusterlink_engine.wire.error_codes import Code, broker_error, name_of
 
@@ -124,16 +122,12 @@ class _Groups:
 class Promotion:
     """Step of mirror topics in the phase PROMOTING."""
 
-    def __init__(
-        self, state: StateStore, local_worker: LocalWorker, coordinator: Coordinator, blocks: ProducerBlocks
-    ) -> None:
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+    def __init__(self, parts: Parts, blocks: ProducerBlocks) -> None:
+        self._state, self._local_worker, self._coordinator = parts
         self._blocks = blocks
         self._progress: defaultdict[str, _Progress] = defaultdict(_Progress)
         self._groups: dict[tuple[str, Direction], _Groups] = {}
-        state.listeners.append(self._forget)
+        parts.state.listeners.append(self._forget)
 
     async def catch_up(self, mirrors: Sequence[MirrorTopic]) -> Mapping[str, str | Exception]:
         """Start to seal those mirror topics of one link and direction that are ready, and return what the others wait for.

@@ -4,16 +4,14 @@ import logging
 
 from clusterlink_engine.admin.destruction import Accepted
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, KafkaError, is_retriable
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
 from clusterlink_engine.state.records import key_of
-from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
 
@@ -21,13 +19,9 @@ log = logging.getLogger(__name__)
 class Removal:
     """Steps of mirror topics in the phases DELETING and DETACHING."""
 
-    def __init__(
-        self, state: StateStore, local_worker: LocalWorker, coordinator: Coordinator, history: DestructionHistory
-    ) -> None:
+    def __init__(self, parts: Parts, history: DestructionHistory) -> None:
         self._history = history
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+        self._state, self._local_worker, self._coordinator = parts
 
     async def delete(self, mirror: MirrorTopic) -> str:
         """Delete the topic, then the records of the mirror topic.

@@ -6,8 +6,7 @@ from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.aio import all_of
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
 from clusterlink_engine.model import transitions
@@ -16,7 +15,6 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import ABOUT_RECORDS
 from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, mirror_settings, own_config
 from clusterlink_engine.runtime.flow import ClusterHandle
-from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
 
@@ -24,10 +22,8 @@ log = logging.getLogger(__name__)
 class Reversal:
     """Steps that reverse one mirror topic, or a cohort."""
 
-    def __init__(self, state: StateStore, local_worker: LocalWorker, coordinator: Coordinator) -> None:
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+    def __init__(self, parts: Parts) -> None:
+        self._state, self._local_worker, self._coordinator = parts
 
     async def switch_direction(self, mirrors: Sequence[MirrorTopic]) -> None:
         """Store that the sources of sealed mirror topics are the mirrors from now on. No record is written to them yet.

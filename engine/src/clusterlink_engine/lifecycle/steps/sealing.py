@@ -15,9 +15,8 @@ from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.aio import all_of
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import BrokerRefusedError, is_retriable
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.late_seals import FILLERS_REMAIN
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
 from clusterlink_engine.lifecycle.steps.side_change import note_side_change
@@ -29,7 +28,6 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, own_settings
-from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
 
@@ -50,17 +48,8 @@ _NEWS_SECONDS = 0.3
 class Sealing:
     """Steps of mirror topics in the phases SEALING and RELEASING."""
 
-    def __init__(
-        self,
-        state: StateStore,
-        local_worker: LocalWorker,
-        coordinator: Coordinator,
-        guard: WriteGuard,
-        reversal: Reversal,
-    ) -> None:
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+    def __init__(self, parts: Parts, guard: WriteGuard, reversal: Reversal) -> None:
+        self._state, self._local_worker, self._coordinator = parts
         self._guard = guard
         self._reversal = reversal
         self._timers = WaitTimers()

@@ -3,8 +3,7 @@
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
@@ -16,7 +15,6 @@ from clusterlink_engine.lifecycle.steps.reversal import Reversal
 from clusterlink_engine.lifecycle.steps.sealing import Sealing
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.state.store import StateStore
 
 Waits = Mapping[str, str | Exception]
 """Sentence or error about what a mirror topic waits for, by its name. It is empty or missing if the step is complete."""
@@ -64,25 +62,17 @@ def _by_cohort(
     return Step(when, run_all, lambda mirror: (mirror.cohort or mirror.name, mirror.is_being_reversed), is_cancellable)
 
 
-def all_steps(
-    state: StateStore,
-    local_worker: LocalWorker,
-    coordinator: Coordinator,
-    guard: WriteGuard,
-    creation: Creation,
-    history: DestructionHistory,
-) -> tuple[Step, ...]:
+def all_steps(parts: Parts, guard: WriteGuard, creation: Creation, history: DestructionHistory) -> tuple[Step, ...]:
     """Return the steps of all phases that are not stable, and the side steps."""
-    parts = state, local_worker, coordinator
-    blocks, removal, reversal = ProducerBlocks(state, local_worker), Removal(*parts, history), Reversal(*parts)
-    sealing = Sealing(*parts, guard, reversal)
+    blocks, removal, reversal = ProducerBlocks(parts), Removal(parts, history), Reversal(parts)
+    sealing = Sealing(parts, guard, reversal)
     return (
         alone(Phase.CLEARING, creation.clear),
         alone(Phase.CREATING, creation.create),
         alone(Phase.SEEDING, creation.seed),
         Step(
             Phase.PROMOTING,
-            Promotion(*parts, blocks).catch_up,
+            Promotion(parts, blocks).catch_up,
             lambda one: (one.link, one.direction),
             is_cancellable=True,
         ),
@@ -92,9 +82,9 @@ def all_steps(
         alone(Phase.DETACHING, removal.detach),
         alone(Phase.DELETING, removal.delete),
         alone(lambda mirror: mirror.producer_block and not mirror.needs_block, blocks.release),
-        alone(lambda mirror: mirror.stopping.unsealed, LateSeals(*parts).write),
+        alone(lambda mirror: mirror.stopping.unsealed, LateSeals(parts).write),
         alone(
             lambda mirror: mirror.is_restoring and mirror.phase in (Phase.ACTIVE, Phase.STOPPED),
-            GroupRestore(*parts).restore_offsets,
+            GroupRestore(parts).restore_offsets,
         ),
     )

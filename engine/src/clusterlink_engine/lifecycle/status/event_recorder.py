@@ -54,7 +54,7 @@ def _harmless(function: Callable[Arguments, None]) -> Callable[Arguments, None]:
     return call
 
 
-class Chronicle:
+class EventRecorder:
     """Source of all events except those of commands. It exists only in the process that leads.
 
     Attributes:

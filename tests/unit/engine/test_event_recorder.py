@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.errors import ClusterUnavailableError, Side
-from clusterlink_engine.lifecycle.status.chronicle import Chronicle
+from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
 from clusterlink_engine.model.events import Event, EventKind, Occurrence, combine
 from clusterlink_engine.model.links import Link, RemoteCluster
@@ -42,14 +42,14 @@ class Scene:
             inbound=SimpleNamespace(replication=SimpleNamespace(watch=watch)),
         )
         worker: Any = SimpleNamespace(find=lambda _: self.runtime, source_is_mirror=lambda _: False)
-        self.chronicle = Chronicle(self.view, worker, lambda *event: self.occurrences.append(Occurrence(*event)))
+        self.recorder = EventRecorder(self.view, worker, lambda *event: self.occurrences.append(Occurrence(*event)))
 
     def look(self, link: LinkState, state: MirrorTopicState, since: datetime = LONG_AGO) -> None:
         """Report the current states as the periodic check does."""
         self.runtime.error = AWAY if link is LinkState.UNAVAILABLE else None
-        self.chronicle.link(LINK, Entered(link, since), self.runtime)
+        self.recorder.link(LINK, Entered(link, since), self.runtime)
         for one in self.view.mirrors.values():
-            self.chronicle.mirror(one, Entered(state, since), link)
+            self.recorder.mirror(one, Entered(state, since), link)
 
     def events(self) -> list[Event]:
         """Return the events since the last call, as they are written."""
@@ -100,9 +100,9 @@ def test_mirror_topics_that_need_a_moment_after_an_outage_are_no_event() -> None
     scene = Scene(mirror("orders"))
     scene.look(LinkState.UNAVAILABLE, MirrorTopicState.SOURCE_UNAVAILABLE)
     scene.events()
-    scene.chronicle.link(LINK, Entered(LinkState.ACTIVE, datetime.now(UTC)), scene.runtime)
+    scene.recorder.link(LINK, Entered(LinkState.ACTIVE, datetime.now(UTC)), scene.runtime)
     for state in (MirrorTopicState.SOURCE_UNAVAILABLE, MirrorTopicState.ACTIVE):
-        scene.chronicle.mirror(scene.view.mirrors["orders"], Entered(state, LONG_AGO), LinkState.ACTIVE)
+        scene.recorder.mirror(scene.view.mirrors["orders"], Entered(state, LONG_AGO), LinkState.ACTIVE)
     assert scene.states() == [("STATE", "ACTIVE", 0)]
 
 
@@ -158,7 +158,7 @@ def test_failures_losses_and_warnings_of_partitions_are_told_once() -> None:
         ("DATA_LOSS", "", 1),
         ("DATA_LOSS", "RECORDS_MAY_BE_MISSING", 1),
     ]
-    assert scene.chronicle.losses.totals() == {("dr", "orders"): 5}
+    assert scene.recorder.losses.totals() == {("dr", "orders"): 5}
 
 
 def test_losses_are_forgotten_after_half_an_hour() -> None:
@@ -177,12 +177,12 @@ def test_losses_are_forgotten_after_half_an_hour() -> None:
 
 def test_a_sync_task_is_told_when_it_fails_and_when_it_works_again() -> None:
     scene = Scene()
-    scene.chronicle.tasks(LINK)
+    scene.recorder.tasks(LINK)
     scene.task.errors = (TaskError("AUTHORIZATION_ERROR", "No permission."), TaskError("LEFT_ALONE", "A note."))
-    scene.chronicle.tasks(LINK)
-    scene.chronicle.tasks(LINK)
+    scene.recorder.tasks(LINK)
+    scene.recorder.tasks(LINK)
     scene.task.errors = ()
-    scene.chronicle.tasks(LINK)
+    scene.recorder.tasks(LINK)
     assert [event.message for event in scene.events()] == ["AclSync: No permission.", "AclSync works again."]
 
 
@@ -190,10 +190,10 @@ def test_a_sync_task_is_told_when_it_fails_and_when_it_works_again() -> None:
 def test_a_sync_task_that_a_user_stops_does_not_work_again(is_paused: bool) -> None:
     scene = Scene()
     scene.task.errors = (TaskError("AUTHORIZATION_ERROR", "No permission."),)
-    scene.chronicle.tasks(LINK)
+    scene.recorder.tasks(LINK)
     scene.events()
     scene.task.errors, scene.task.is_enabled = (), is_paused
-    scene.chronicle.tasks(LINK.model_copy(update={"paused": is_paused}))
+    scene.recorder.tasks(LINK.model_copy(update={"paused": is_paused}))
     assert scene.events() == []
 
 
@@ -208,7 +208,7 @@ def test_the_next_leader_knows_what_one_event_says_of_several_failovers() -> Non
         for one, seconds in zip(both, (0.2, 0.6), strict=True)
     ]
     scene = Scene(*both)
-    scene.chronicle.catch_up(combine([Occurrence(event, "{topics} are complete.") for event in complete]))
+    scene.recorder.catch_up(combine([Occurrence(event, "{topics} are complete.") for event in complete]))
     assert scene.events() == []
 
 
@@ -220,7 +220,7 @@ def test_the_next_leader_adds_what_its_predecessor_has_not_written(was_written: 
     written = Event(
         time=now + timedelta(seconds=1), kind=EventKind.DATA_LOSS, state="STOPPED", mirror_topics=("orders",)
     )
-    scene.chronicle.catch_up([earlier, written] if was_written else [earlier])
+    scene.recorder.catch_up([earlier, written] if was_written else [earlier])
     assert [event.mirror_topics for event in scene.events()] == ([] if was_written else [("orders",)])
     scene.look(LinkState.ACTIVE, MirrorTopicState.STOPPED)
     assert scene.states() == [("STATE", "ACTIVE", 0)]

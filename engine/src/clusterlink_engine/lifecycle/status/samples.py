@@ -32,7 +32,7 @@ UNKNOWN = Point()
 """Measurement that was not taken."""
 
 
-class History:
+class Samples:
     """Measurements at the same times for many series, which are identified by texts.
 
     The values are stored as 32-bit floats, so numbers above 16 million are rounded to seven digits.
