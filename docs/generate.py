@@ -29,7 +29,7 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_provider.resources.provider import ClusterlinkProvider
-from generator import errors, gateway, rest, versions
+from generator import errors, gateway, rest, rules, versions
 from generator.markdown import name_list, paragraph, table_head, table_row
 from generator.settings import sections
 from generator.sources import DOCS, ROOT
@@ -302,6 +302,7 @@ _PAGES: Mapping[str, Callable[[], tuple[str, list[str]]]] = {
     "reference/command-line.md": _command_line,
     "reference/metrics.md": _metrics,
     "reference/alerts.md": _alerts,
+    "reference/rules.md": rules.page,
     "reference/errors.md": errors.page,
     "reference/terraform.md": _terraform,
     "reference/rest-v3.md": rest.page,

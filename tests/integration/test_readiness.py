@@ -11,6 +11,8 @@ from tests.support import cutover, groups, kafka_scripts, rights, topics
 from tests.support.cutover import RECORDS, as_json, linked
 from tests.support.waiting import wait_until
 
+_LATEST = ("--config", "mirror.start.offset.spec=latest")
+
 
 def _findings(engine):
     found = engine.links.GetLinkReadiness(v1.GetLinkReadinessRequest(link="link"), timeout=30)
@@ -37,7 +39,11 @@ def test_groups_lag_and_pauses_decide_the_exit_code(source_cluster, start_engine
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
     groups.commit(source, topic_name, topic_name, {0: 4})
     groups.commit(source, stray, topic_name, {0: 1})
-    wait_until(lambda: f"{topic_name} {RECORDS - 4}" in _findings(engine)["GROUP_OFFSETS"].text, 30, "the group")
+    wait_until(lambda: f"{topic_name} 0" in _findings(engine)["GROUP_OFFSETS"].text, 30, "the idle group")
+    groups.commit(source, topic_name, topic_name, {0: 5})
+    wait_until(
+        lambda: f"{topic_name} {RECORDS - 5}" in _findings(engine)["GROUP_OFFSETS"].text, 30, "the working group"
+    )
     found = _wait_for(engine, UNSYNCED_GROUPS="WARNING", LAG="READY", FAILBACK="WARNING", REPLICAS="READY")
     assert list(found["UNSYNCED_GROUPS"].names) == [stray]
     assert "is ready for a failover, with warnings" in engine.run("link", "readiness", "link").stdout
@@ -50,6 +56,54 @@ def test_groups_lag_and_pauses_decide_the_exit_code(source_cluster, start_engine
     assert "is unknown; use some of" in engine.run("link", "readiness", "link", "--ignore", "X", code=2).stderr
     engine.run("link", "readiness", "missing", code=2)
     assert not cutover.logged_errors(engine)
+
+
+def test_what_applications_need_at_the_source_is_named(source_cluster, destination_cluster, start_engine, topic_name):
+    source, engine = source_cluster.bootstrap_servers, start_engine()
+    orders, payments, outside = (f"{topic_name}-{suffix}" for suffix in ("shop-orders", "shop-payments", "outside"))
+    topics.create(destination_cluster.bootstrap_servers, payments)
+    for name in (orders, payments, outside):
+        topics.create(source, name)
+        cutover.add_records(source_cluster, name, 100)
+    first, end = topics.log_ends(source, orders)[0] - 100, topics.log_ends(source, orders)[0]
+    groups.commit(source, topic_name, orders, {0: first + 10})
+    groups.commit(source, topic_name, outside, {0: 0})
+    selection = ("--include-topics", f"{topic_name}-shop-.*", "--include-groups", topic_name)
+    engine.run("link", "create", "link", "--source-bootstrap-server", source, *selection, *_LATEST)
+    assert f'Write "{topic_name}-shop-*"' in _wait_for(engine, EMPTY_FILTERS="WARNING")["EMPTY_FILTERS"].text
+
+    engine.run("link", "update", "link", "--include-topics", f"{topic_name}-shop-*")
+    found = _wait_for(
+        engine, LAG="READY", GROUP_OFFSETS="NOT_READY", TOPICS_STAY_BEHIND="NOT_READY", UNMIRRORED_INPUTS="WARNING"
+    )
+    assert f"would skip records: {topic_name} 90." in found["GROUP_OFFSETS"].text
+    assert (found["TOPICS_STAY_BEHIND"].names, found["UNMIRRORED_INPUTS"].names) == ([payments], [outside])
+    assert "may skip" in engine.run("link", "group", "list", "link").stdout
+    engine.run("link", "readiness", "link", code=1)
+    for verb in ("failover", "promote"):
+        preview = engine.run("mirror", verb, "--link", "link", "--all", "--dry-run").stderr
+        assert all(found[code].text in preview for code in ("GROUP_OFFSETS", "TOPICS_STAY_BEHIND")), preview
+
+    # Records that the source has deleted, too, are not the fault of a failover.
+    topics.delete_records(source, orders, {0: end})
+    engine.run("link", "update", "link", "--exclude-topics", payments)
+    assert "TOPICS_STAY_BEHIND" not in _wait_for(engine, GROUP_OFFSETS="READY")
+    engine.run("link", "readiness", "link")
+    assert not cutover.logged_errors(engine)
+
+
+def test_the_end_of_a_chain_does_not_claim_to_be_ready(source_cluster, destination_cluster, start_engine, topic_name):
+    """The last cluster is the first one again, which a prefix allows."""
+    linked(source_cluster, start_engine(), topic_name, [topic_name])
+    engine = start_engine(source_cluster.bootstrap_servers)
+    middle = destination_cluster.bootstrap_servers
+    engine.run("link", "create", "link", "--source-bootstrap-server", middle, "--config", "cluster.link.prefix=end.")
+    engine.run("mirror", "create", f"end.{topic_name}", "--link", "link", "--source-topic", topic_name)
+    found = _wait_for(engine, LAG="READY", CHAINED_TOPICS="UNKNOWN")
+    assert found["CHAINED_TOPICS"].names == [f"end.{topic_name}"]
+    engine.run("link", "readiness", "link", code=2)
+    engine.run("link", "readiness", "link", "--ignore", "CHAINED_TOPICS")
+    assert "is itself a mirror" in engine.run("mirror", "failover", "--link", "link", "--all", "--dry-run").stderr
 
 
 @pytest.mark.slow

@@ -241,10 +241,21 @@ def test_the_age_of_offsets_is_the_time_since_the_source_was_known_to_have_them(
     assert ages.true_at() is None
 
 
+def test_a_group_is_idle_without_members_and_recent_commits_once_its_offsets_are_copied():
+    ages, idle = OffsetAges(), []
+    for offset, at, has_members in ((5, 10, False), (5, 20, True), (9, 30, False), (9, 80, False), (9, 91, False)):
+        ages.seen("g", _at(offset), at, has_members=has_members)
+        ages.copied("g", "orders", {0: Committed(offset, "")}, at, is_ahead=False)
+        idle.append(ages.is_idle("g", "orders"))
+    assert idle == [True, False, False, False, True]
+    ages.copied("g", "orders", None, 92, is_ahead=False)
+    assert not ages.is_idle("g", "orders")
+
+
 def test_offsets_that_were_copied_too_early_are_checked_again():
     ages = OffsetAges()
     ages.copied("g", "orders", {0: Committed(5, "")}, 10, is_ahead=True)
-    assert (ages.seen("g", _at(5), 20), ages.is_ahead("g")) == (False, True)
+    assert (ages.seen("g", _at(5), 20), ages.may_skip("g")) == (False, True)
 
 
 def test_a_group_is_forgotten_only_when_all_coordinators_have_responded():

@@ -3,11 +3,13 @@
 import pytest
 
 from clusterlink_engine.checks.actions import Action, allowed
+from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.checks.facts.link.resources import subjects_of
+from clusterlink_engine.checks.facts.move import Failover, Topic
+from clusterlink_engine.checks.finding import one_for_each_code
 from clusterlink_engine.checks.permissions import Scope
+from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, Side
-from clusterlink_engine.lifecycle.readiness.facts import Facts, Known, Limits, Topic
-from clusterlink_engine.lifecycle.readiness.rules import findings
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.links import AclSync, LinkMode
@@ -41,9 +43,9 @@ def test_no_failback_is_offered_or_promised():
     offered = allowed(active, _BIDIRECTIONAL, MirrorTopicState.ACTIVE, has_warnings=False, may_clear=False)
     assert Action.PROMOTE in offered
     assert Action.REVERSE not in offered
-    facts = Facts(_BIDIRECTIONAL, [Topic(active, TopicLag(0, 1, 0, 1, 0))], failback_needs=Known([]))
-    (finding,) = (one for one in findings(facts, Limits()) if one.code == "FAILBACK")
-    assert (finding.status.name, "than their sources: copy." in finding.text) == ("WARNING", True)
+    facts = Failover(_BIDIRECTIONAL, [Topic(active, TopicLag(0, 1, 0, 1, 0))], failback_needs=Known([]))
+    (finding,) = (one for one in one_for_each_code(judge(facts)) if one.code == "FAILBACK")
+    assert (finding.severity.name, "than their sources: copy." in finding.text) == ("WARNING", True)
 
 
 @pytest.mark.parametrize(

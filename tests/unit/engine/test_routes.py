@@ -11,6 +11,7 @@ from clusterlink_engine.api.access import hash_of, is_command
 from clusterlink_engine.api.errors import code_of, details_of
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.checks.facts.status import look
+from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.errors import (
     ClusterUnavailableError,
     FailedPreconditionError,
@@ -21,6 +22,7 @@ from clusterlink_engine.errors import (
     TooManyCallsError,
 )
 from clusterlink_engine.gateway.process import is_final
+from clusterlink_engine.leader.launch import Launch, SwitchoverOptions
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
 from clusterlink_engine.model import route_rules
@@ -42,10 +44,8 @@ from clusterlink_engine.observability.routes import route_metrics
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.commands import Routes
 from clusterlink_engine.routes.enrollment import Enrollment
-from clusterlink_engine.routes.findings import Finding
 from clusterlink_engine.routes.gateways import SILENT_SECONDS, Gateways
 from clusterlink_engine.routes.history import RouteHistory
-from clusterlink_engine.routes.launch import Launch, SwitchoverOptions
 from clusterlink_engine.settings import Api, Limits
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
@@ -298,7 +298,7 @@ def launch_of(engine, *findings):
     [([], False, True), ([False], False, False), ([False], True, True), ([False, True], True, False)],
 )
 async def test_findings_decide_whether_a_switchover_starts(engine, refusals, accepts, starts, validate_only):
-    findings = [Finding("CODE", "Text.", refuses) for refuses in refusals]
+    findings = [Finding("CODE", Severity.ERROR if refuses else Severity.WARNING, "Text.") for refuses in refusals]
     wanted = SwitchoverOptions(Side.LOCAL, accepts_risks=accepts)
     launched = await launch_of(engine, *findings).run("apps", wanted, validate_only=validate_only)
     assert launched.findings == findings
@@ -465,5 +465,9 @@ async def test_a_new_leader_takes_no_gateway_for_dead_that_may_still_look_for_it
 
 def test_consent_covers_only_the_risks_that_were_shown():
     wanted = SwitchoverOptions(Side.LOCAL, accepted_codes=["SHOWN"])
-    findings = Finding("SHOWN", "", refuses=False), Finding("NEW", "", refuses=False), Finding("SHOWN", "")
+    findings = (
+        Finding("SHOWN", Severity.WARNING, ""),
+        Finding("NEW", Severity.WARNING, ""),
+        Finding("SHOWN", Severity.ERROR, ""),
+    )
     assert list(map(wanted.accepts, findings)) == [True, False, False]

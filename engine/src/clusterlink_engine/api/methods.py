@@ -27,9 +27,8 @@ from clusterlink_engine.lifecycle.commands.discarded import read_discarded
 from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
-from clusterlink_engine.lifecycle.status import left_behind
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups, groups_with_members
-from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Stop
 from clusterlink_proto import v1
 
@@ -274,12 +273,12 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
             response.consequences.extend(consequences.of_change(wanted, known, leader.state.links))
         possible = [one.mirror for one in outcomes if one.mirror and not one.error]
         if wanted.validate_only and wanted.action in Stop.__members__:
-            await asyncio.gather(
+            is_orderly = wanted.action is not Action.FAILOVER
+            _, findings = await asyncio.gather(
                 _add_groups(leader, response, possible, wanted.action),
-                _add_left_behind(leader, response, possible, is_for_all=wanted.is_for_all),
+                preview_findings(leader, possible, is_orderly=is_orderly),
             )
-        if wanted.validate_only and wanted.action is Action.FAILOVER:
-            response.readiness.extend(await preview_findings(leader, possible))
+            response.readiness.extend(findings)
         return response
 
     return {
@@ -291,19 +290,6 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         "AcknowledgeFormerSource": acknowledge,
         "ChangeMirrorTopics": change,
     }
-
-
-async def _add_left_behind(
-    leader: Leader, response: v1.ChangeMirrorTopicsResponse, mirrors: Iterable[MirrorTopic], *, is_for_all: bool
-) -> None:
-    """Add the topics without a mirror to the preview of a promote, reverse or failover."""
-    for name, direction in sorted({(mirror.link, mirror.direction) for mirror in mirrors if mirror.phase in MIRRORED}):
-        is_failback = is_for_all and direction is Direction.LOCAL_TO_REMOTE
-        link = leader.state.link(name)
-        if text := await left_behind.topics_left_behind(
-            leader.state, leader.local_worker, link, direction, is_failback=is_failback
-        ):
-            response.consequences.add(code=left_behind.CODE, text=text)
 
 
 async def _add_groups(

@@ -1,4 +1,4 @@
-"""The method GetLinkReadiness, and its findings in the preview of a failover."""
+"""The method GetLinkReadiness, and its findings in the preview of a promote, reverse or failover."""
 
 import asyncio
 import time
@@ -6,17 +6,27 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from clusterlink_engine.api.convert_mirrors import affected_group, mirror_lag
+from clusterlink_engine.checks.facts.move import MaxLag
+from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
+from clusterlink_engine.checks.selection import GATHERED, RULES
 from clusterlink_engine.errors import InvalidArgumentError, NotFoundError
 from clusterlink_engine.leader.wiring import Leader
-from clusterlink_engine.lifecycle.readiness.facts import Code, Finding, Limits, Status
-from clusterlink_engine.lifecycle.readiness.rules import overall
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
 
 # Time for which a caller waits for the clusters. A failover must hardly be delayed by a source that hangs.
-_WAIT_SECONDS, _PREVIEW_SECONDS = 4.0, 0.7
+_WAIT_SECONDS, _FAILOVER_SECONDS = 4.0, 0.7
+
+_CODES = sorted({code for rule in RULES if rule.kind in GATHERED["link readiness"] for code in rule.codes})
+
+_STATUSES = {
+    Severity.OK: v1.READINESS_STATUS_READY,
+    Severity.WARNING: v1.READINESS_STATUS_WARNING,
+    Severity.UNKNOWN: v1.READINESS_STATUS_UNKNOWN,
+    Severity.ERROR: v1.READINESS_STATUS_NOT_READY,
+}
 
 _MAX_GROUPS = 1000
 _MAX_NAMES = 100
@@ -32,56 +42,57 @@ async def get_link_readiness(leader: Leader, request: v1.GetLinkReadinessRequest
     for field in ("max_lag_ms", "max_lag_records"):
         if getattr(request, field) < 0:
             raise InvalidArgumentError(f"`{field}` is negative; use 0 or more.", field=field)
-    if unknown := sorted(set(request.ignore) - set(Code)):
+    if unknown := sorted(set(request.ignore) - set(_CODES)):
         raise InvalidArgumentError(
-            f'The check "{printable(unknown[0], 50)}" is unknown; use some of {", ".join(Code)}.', field="ignore"
+            f'The check "{printable(unknown[0], 50)}" is unknown; use some of {", ".join(_CODES)}.', field="ignore"
         )
-    limits = Limits(
-        request.max_lag_ms if request.HasField("max_lag_ms") else Limits().milliseconds,
+    max_lag = MaxLag(
+        request.max_lag_ms if request.HasField("max_lag_ms") else MaxLag().milliseconds,
         request.max_lag_records if request.HasField("max_lag_records") else None,
     )
-    facts, findings = await leader.readiness.report(request.link, limits, _WAIT_SECONDS)
+    facts, findings = await leader.readiness.report(request.link, max_lag, _WAIT_SECONDS)
     groups = sorted(facts.copied_groups, key=lambda group: (not group.may_skip, -group.records, group.name))
     return v1.LinkReadiness(
         link=request.link,
-        status=_status(overall(findings, request.ignore)),
-        findings=[_finding(request.link, one, is_ignored=one.code in request.ignore) for one in findings],
-        at_risk=mirror_lag(combined(one.lag for one in facts.topics), time.time_ns() // 1_000_000),
+        status=_STATUSES[
+            max((found.severity for found in findings if found.code not in request.ignore), default=Severity.OK)
+        ],
+        findings=[_finding(request.link, found, is_ignored=found.code in request.ignore) for found in findings],
+        at_risk=mirror_lag(combined(topic.lag for topic in facts.topics), time.time_ns() // 1_000_000),
         groups=map(affected_group, groups[:_MAX_GROUPS]),
         group_count=len(groups),
         mirror_topic_count=len(facts.topics),
     )
 
 
-async def preview_findings(leader: Leader, mirrors: Iterable[MirrorTopic]) -> list[v1.ReadinessFinding]:
-    """Return the findings for a failover of some mirror topics, by link."""
+async def preview_findings(
+    leader: Leader, mirrors: Iterable[MirrorTopic], *, is_orderly: bool
+) -> list[v1.ReadinessFinding]:
+    """Return the findings for some mirror topics, by link. `is_orderly` means a promote or reverse instead of a failover."""
     names: defaultdict[str, set[str]] = defaultdict(set)
     for mirror in mirrors:
         names[mirror.link].add(mirror.name)
 
     async def of(link: str) -> list[v1.ReadinessFinding]:
         try:
-            report = await leader.readiness.report(link, Limits(), _PREVIEW_SECONDS, names[link])
+            seconds = _WAIT_SECONDS if is_orderly else _FAILOVER_SECONDS
+            report = await leader.readiness.report(link, MaxLag(), seconds, names[link], is_orderly=is_orderly)
         except NotFoundError:
             return []  # The link was deleted in the meantime.
-        return [_finding(link, one) for one in report.findings if report.facts.topics]
+        return [_finding(link, found) for found in report.findings if report.facts.topics]
 
-    return [finding for found in await asyncio.gather(*map(of, sorted(names))) for finding in found]
+    return [finding for some in await asyncio.gather(*map(of, sorted(names))) for finding in some]
 
 
 def _finding(link: str, finding: Finding, *, is_ignored: bool = False) -> v1.ReadinessFinding:
     return v1.ReadinessFinding(
         link=link,
         code=finding.code,
-        status=_status(finding.status),
-        text=printable(finding.text),
+        status=_STATUSES[finding.severity],
+        text=printable(finding.text, MAX_TEXT),
         command=finding.command,
-        names=map(printable, finding.names[:_MAX_NAMES]),
-        name_count=len(finding.names),
+        names=map(printable, finding.subject[:_MAX_NAMES]),
+        name_count=len(finding.subject),
         age_ms=round(finding.age * 1000),
         ignored=is_ignored,
     )
-
-
-def _status(status: Status) -> v1.ReadinessStatus.ValueType:
-    return v1.ReadinessStatus.Value(f"READINESS_STATUS_{status.name}")

@@ -3,9 +3,12 @@
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.checks.facts.status import RouteNow, look
+from clusterlink_engine.checks.finding import MAX_TEXT
+from clusterlink_engine.checks.selection import refuses
+from clusterlink_engine.leader.launch import SwitchoverOptions
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.routes.launch import SwitchoverOptions
+from clusterlink_engine.printable import printable
 from clusterlink_engine.routes.step import now_ms
 from clusterlink_proto import v1
 
@@ -81,8 +84,10 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         return v1.SwitchoverResponse(
             route=_described(leader, launched.route),
             findings=[
-                v1.SwitchoverFinding(code=one.code, message=one.message, refuses=one.refuses)
-                for one in launched.findings
+                v1.SwitchoverFinding(
+                    code=finding.code, message=printable(finding.text, MAX_TEXT), refuses=refuses(finding)
+                )
+                for finding in launched.findings
             ],
             is_started=launched.is_started,
         )

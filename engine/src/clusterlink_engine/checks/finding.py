@@ -6,6 +6,9 @@ from typing import NamedTuple
 
 from clusterlink_engine.errors import Side
 
+MAX_TEXT = 5000
+"""Length at which the API cuts the text of a finding, because clusters determine the names in it."""
+
 
 class Severity(IntEnum):
     """How bad a finding is. A higher value is worse. `api/` translates it into the scale of each command."""
@@ -64,6 +67,20 @@ class Finding(NamedTuple):
     state: str = ""
     since: float = 0
     requirement: Requirement | None = None
+
+
+def one_for_each_code(findings: Iterable[Finding]) -> list[Finding]:
+    """Return the worst finding of each code, with the texts and subjects of the others that are not OK."""
+    by_code: dict[str, Finding] = {}
+    for finding in worst_first(dict.fromkeys(finding._replace(subject=tuple(finding.subject)) for finding in findings)):
+        if (worst := by_code.setdefault(finding.code, finding)) is not finding and finding.severity is not Severity.OK:
+            by_code[finding.code] = worst._replace(
+                text=f"{worst.text} {finding.text}",
+                command=worst.command or finding.command,
+                subject=(*worst.subject, *finding.subject),
+                age=max(worst.age, finding.age),
+            )
+    return list(by_code.values())
 
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:

@@ -11,6 +11,8 @@ from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.checks.facts.link.gathering import EngineSettings
 from clusterlink_engine.checks.link_check import LinkCheck
 from clusterlink_engine.checks.permission_watch import PermissionWatch
+from clusterlink_engine.checks.readiness import Readiness
+from clusterlink_engine.checks.switchover import RouteChecks, stray_client
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.group import Membership
 from clusterlink_engine.coordination.messages import WorkerReport
@@ -19,6 +21,7 @@ from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.reader import EventReader, Query
 from clusterlink_engine.events.topic import EventTopic
+from clusterlink_engine.leader.launch import Launch
 from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
@@ -26,7 +29,6 @@ from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.commands.verifications import Verifications
 from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.readiness.report import Readiness
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
@@ -39,13 +41,11 @@ from clusterlink_engine.lifecycle.steps.table import all_steps
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.shards import ShardAssignment
-from clusterlink_engine.routes.checks import Checks
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.commands import Routes
 from clusterlink_engine.routes.enrollment import Enrollment
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.routes.history import RouteHistory
-from clusterlink_engine.routes.launch import Launch
 from clusterlink_engine.routes.switchover import Switchovers
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
@@ -98,14 +98,10 @@ class Routing:
         self.gateways = Gateways(state)
         self.routes = Routes(state, self._clusters)
         self.enrollment = Enrollment(state, self.gateways)
-        self.checks = Checks(
-            *parts,
-            self.gateways,
-            lags=status.lags,
-            state_tracker=status.state_tracker,
-            local_security=leader.settings.local_cluster,
+        self.checks = RouteChecks(
+            parts, self.gateways, status.lags, status.state_tracker, leader.settings.local_cluster
         )
-        self.switchovers = Switchovers(*parts, self.gateways, tasks, leader.reconciler.waits_for)
+        self.switchovers = Switchovers(*parts, self.gateways, tasks, leader.reconciler.waits_for, stray_client)
         self.launch = Launch(state, self.enrollment, self._clusters, self.checks, self.switchovers)
 
     def start(self, tasks: Tasks) -> None:
@@ -183,7 +179,12 @@ class Leader:
         self.link_check = LinkCheck(engine_settings, state, self.routing.gateways.clients)
         self.permissions = PermissionWatch(self.link_check, state)
         self.readiness = Readiness(
-            *parts, self.status.lags, self.permissions.missing_for_failback, turns=turns, tasks=tasks
+            parts,
+            self.status.lags,
+            self.permissions.missing_for_failback,
+            settings.local_cluster,
+            turns=turns,
+            tasks=tasks,
         )
 
     def _commands(self, parts: Parts, mirror_topics: MirrorTopics) -> Commands:

@@ -15,7 +15,7 @@ from clusterlink_engine.lifecycle.steps.promotion import missing_offsets
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import PreparedId, Route, RoutePhase, Seat, source_side
-from clusterlink_engine.routes import findings, groups, producers
+from clusterlink_engine.routes import groups, producers
 from clusterlink_engine.routes.step import LOOK_SECONDS, Step, now_ms
 
 # Lag at which the pause may begin.
@@ -66,8 +66,8 @@ async def hold(step: Step) -> None:
     """Wait until the mirrors have everything, and read the tables: the step of the phase HOLDING."""
     await step.await_gateways()
     # A client may have begun since the checks. What it has written to another topic would stay behind.
-    for finding in findings.of_other_topics(step.switchover.topics, step.parts.gateways.clients(step.route)):
-        raise FailedPreconditionError(finding.message)
+    if (stray := step.parts.stray_client(step.switchover.topics, step.parts.gateways.clients(step.route))) is not None:
+        raise FailedPreconditionError(stray)
     step.waits = f"new groups and transactional ids are being prepared on the {step.switchover.to} cluster"
     await _claim_groups(step, step.reported_groups)
     seats, prepared = await both(_take_seats(step), _prepare_ids(step))

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -12,6 +12,7 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, KafkaError, NotLeadingError, Side, is_retriable
 from clusterlink_engine.model import switchovers
+from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Route, RoutePhase, Switchover, other_side
@@ -46,6 +47,10 @@ def now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
+StrayClient = Callable[[Collection[str], Collection[RouteClient]], str | None]
+"""Check that describes a client which uses other topics than those that move. It returns None if there is none."""
+
+
 @dataclass(frozen=True, slots=True)
 class Parts:
     """Parts of the leader with which switchovers work. `waits_for` tells what the step of a mirror topic waits for."""
@@ -55,6 +60,7 @@ class Parts:
     coordinator: Coordinator
     gateways: Gateways
     waits_for: Callable[[str], str]
+    stray_client: StrayClient
 
     def flow_from(self, route: Route, side: Side) -> ReplicationFlow:
         """Return the flow of a route's link that has its sources on a side.

@@ -21,7 +21,7 @@ from clusterlink_engine.model.routes import Route, RoutePhase
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.routes import arrival, departure
 from clusterlink_engine.routes.gateways import Gateways
-from clusterlink_engine.routes.step import LOOK_SECONDS, Parts, Step, now_ms
+from clusterlink_engine.routes.step import LOOK_SECONDS, Parts, Step, StrayClient, now_ms
 from clusterlink_engine.routes.table_upkeep import keep_tables
 from clusterlink_engine.state.store import StateStore
 
@@ -57,9 +57,10 @@ class Switchovers:
         gateways: Gateways,
         tasks: Tasks,
         waits_for: Callable[[str], str] = lambda _: "",
+        stray_client: StrayClient = lambda *_: None,
     ) -> None:
         """Set the parts of the leader. No step runs before `run`. See `Parts` for `waits_for`."""
-        self._parts = Parts(state, local_worker, coordinator, gateways, waits_for)
+        self._parts = Parts(state, local_worker, coordinator, gateways, waits_for, stray_client)
         self._state = state
         self._tasks = tasks
         self._created = asyncio.Event()

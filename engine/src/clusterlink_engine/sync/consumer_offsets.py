@@ -7,6 +7,7 @@ the parts on which an earlier run still works. So a coordinator that does not re
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Sequence
 from functools import partial
 
@@ -154,6 +155,7 @@ class ConsumerOffsetSync(MirrorSyncTask):
             self._selected[node] = snapshot.types.keys()
             self._topics[node] = {name: {topic for topic, _ in offsets} for name, offsets in snapshot.offsets.items()}
             parts[node, "settings"] = partial(self._settings.sync, snapshot.types, group_prefix(link))
+            parts[node, "skipped"] = partial(self._count_skipped, snapshot, mirrors)
             try:
                 late = await self._await_output(snapshot, mirrors)
             except OutputLostError:
@@ -180,7 +182,9 @@ class ConsumerOffsetSync(MirrorSyncTask):
             OutputLostError: They must not be copied.
         """
         moved = [
-            name for name, offsets in snapshot.offsets.items() if not self.ages.seen(name, offsets, snapshot.read_at)
+            name
+            for name, offsets in snapshot.offsets.items()
+            if not self.ages.seen(name, offsets, snapshot.read_at, has_members=name in snapshot.working)
         ]
         seconds = value_of(self._link().config, OFFSET_WAIT_MS) / 1000
         if not moved:
@@ -196,6 +200,28 @@ class ConsumerOffsetSync(MirrorSyncTask):
             f"caught up; the property {OFFSET_WAIT_MS} sets the time."
         )
         return [TaskError(OFFSETS_AHEAD, text)]
+
+    async def _count_skipped(self, snapshot: Snapshot, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
+        """Note which groups are below the start of a mirror topic, while its source still has these records."""
+        used = {topic for offsets in snapshot.offsets.values() for topic, _ in offsets}
+        starts = {(topic, index): log[0] for topic in used for index, log in self._mirrors.logs(topic).items()}
+        below = {
+            name: {key: value.offset for key, value in offsets.items() if value.offset < starts.get(key, 0)}
+            for name, offsets in snapshot.offsets.items()
+        }
+        sources = {mirror.name: mirror.source_topic for mirror in mirrors}
+        wanted = {(sources[topic], index) for offsets in below.values() for topic, index in offsets}
+        there = await self._source.log_starts(wanted) if wanted else {}
+        if there.keys() != wanted:
+            return []  # The last result stays, because a source that is failing must not change it.
+        for name, offsets in below.items():
+            skipped = Counter({topic: 0 for topic, _ in snapshot.offsets[name]})
+            for (topic, index), offset in offsets.items():
+                first = max(offset, there[sources[topic], index])
+                skipped[topic] += max(starts[topic, index] - first, 0)
+            for topic, records in skipped.items():
+                self.ages.skips(name, topic, records)
+        return []
 
     async def _finish(self, nodes: Collection[int], mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
         """Do what needs the groups of all coordinators."""

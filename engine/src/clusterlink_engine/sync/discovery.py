@@ -116,7 +116,7 @@ class AutoCreateMirror(SyncTask):
         new = await self._eligible(new, names)
         room = max(_MAX_TOPICS - len(known), 0)
         found = await self._without_mirrors(new, room + 1, errors)
-        copies = await asyncio.to_thread(_copies_of_ours, found, link.topic_prefix, [*selected, *known])
+        copies = await asyncio.to_thread(copies_of_ours, found, link.topic_prefix, [*selected, *known])
         errors.extend(_left_alone(name, link.topic_prefix) for name in copies)
         found = [name for name in found if name not in copies]
         if len(found) > room:
@@ -231,7 +231,7 @@ def _selected(
     return selected, [name for name in selected if name not in known]
 
 
-def _copies_of_ours(topics: Collection[str], prefix: str, originals: Collection[str]) -> dict[str, None]:
+def copies_of_ours(topics: Collection[str], prefix: str, originals: Collection[str]) -> dict[str, None]:
     """Return the remote topics that seem to be copies of the link's mirror topics, in order. Run this in a thread."""
     known = frozenset(originals)
     return {name: None for name in sorted(topics) if _is_copy_of_ours(name, prefix, known)}

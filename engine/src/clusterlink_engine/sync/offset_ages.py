@@ -2,8 +2,12 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from math import inf
 
 from clusterlink_engine.admin.group_offsets import Committed, Offsets, by_topic
+
+# A consumer that assigns partitions itself is not a member of its group. Only its commits show that it works.
+_IDLE_SECONDS = 60.0
 
 
 @dataclass(slots=True)
@@ -17,6 +21,10 @@ class _Copy:
         is_ahead: Whether they were copied before the records that the group has written.
         is_left_alone: Whether the group works on the mirror topic, so that its offsets there are no copy.
         newest_at: Time of the newest offsets that were to be copied. Older ones must not replace them.
+        at_source: Offsets that the source had at the last look.
+        moved_at: Last time at which these were seen to have changed.
+        is_idle: Whether the group had no members then, and had not committed for a while.
+        skipped: Records from these offsets on that the source has, and that are below the start of the mirror.
     """
 
     true_at: float
@@ -24,6 +32,10 @@ class _Copy:
     is_ahead: bool = False
     is_left_alone: bool = False
     newest_at: float = 0.0
+    at_source: Mapping[int, Committed] | None = None
+    moved_at: float = -inf
+    is_idle: bool = False
+    skipped: int = 0
 
 
 class OffsetAges:
@@ -32,12 +44,15 @@ class OffsetAges:
     def __init__(self) -> None:
         self._groups: dict[str, dict[str, _Copy]] = {}
 
-    def seen(self, group: str, source: Offsets, at: float) -> bool:
+    def seen(self, group: str, source: Offsets, at: float, *, has_members: bool = False) -> bool:
         """Note the offsets that a group had at the source, and return whether they were all copied safely before."""
         copies, is_known = self._groups.setdefault(group, {}), True
         topics = by_topic(source)
         for topic, offsets in topics.items():
             copy = copies.setdefault(topic, _Copy(at))
+            if copy.at_source not in (None, offsets):
+                copy.moved_at = at
+            copy.at_source, copy.is_idle = offsets, not has_members and at - copy.moved_at > _IDLE_SECONDS
             if copy.offsets == offsets:
                 copy.true_at = max(copy.true_at, at)
             is_known = is_known and copy.offsets == offsets and not copy.is_ahead
@@ -59,6 +74,11 @@ class OffsetAges:
         copy.offsets, copy.is_ahead, copy.is_left_alone = offsets, is_ahead, False
         if offsets is not None:
             copy.true_at = at
+
+    def skips(self, group: str, topic: str, records: int) -> None:
+        """Note how many records a group has not read at the source, and would not find on a mirror topic."""
+        if copy := self._groups.get(group, {}).get(topic):
+            copy.skipped = records
 
     def left_alone(self, group: str, topic: str) -> None:
         """Note that a group has offsets of its own on a mirror topic."""
@@ -97,9 +117,18 @@ class OffsetAges:
         """Return the time of the oldest copied offset of a group, or of all. None if it is unknown."""
         return min((copy.true_at for copy in self._copies(group, topics)), default=None)
 
-    def is_ahead(self, group: str, topics: Collection[str] | None = None) -> bool:
-        """Return whether a group may skip records after a failover."""
-        return any(copy.is_ahead for copy in self._copies(group, topics))
+    def is_idle(self, group: str, topic: str) -> bool:
+        """Return whether a group did not work on a source topic at the last look, and its offsets are copied."""
+        copy = self._groups.get(group, {}).get(topic)
+        return copy is not None and copy.is_idle and copy.offsets == copy.at_source
+
+    def skipped(self, group: str, topics: Collection[str]) -> int:
+        """Return the number of records that a group would skip, because mirror topics start after its offsets."""
+        return sum(copy.skipped for copy in self._copies(group, topics))
+
+    def may_skip(self, group: str, topics: Collection[str] | None = None) -> bool:
+        """Return whether a group may skip records after a failover, for that reason or because it is ahead of its output."""
+        return any(copy.is_ahead or copy.skipped for copy in self._copies(group, topics))
 
     def _copies(self, group: str | None, topics: Collection[str] | None) -> Iterable[_Copy]:
         groups = self._groups.values() if group is None else [self._groups.get(group, {})]

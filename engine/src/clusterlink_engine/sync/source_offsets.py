@@ -2,14 +2,18 @@
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
+from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.consumer_groups import SHARE, chunks, describe_listed
+from clusterlink_engine.admin.coordinators import at_leaders
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Offsets, fetch_offsets
 from clusterlink_engine.admin.share_offsets import fetch_positions, fetch_start_offsets, has_share_groups, started
 from clusterlink_engine.aio import Turns
+from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -17,6 +21,7 @@ from clusterlink_engine.sync.group_offsets import without_undecided
 from clusterlink_engine.sync.task import OFFSETS_UNDECIDED, SHARE_GROUPS_UNSUPPORTED, TOO_MANY, TaskError, task_error
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_engine.wire.protocol.types import TopicPartition
 
 # Limits for one link: groups with offsets on mirrored topics, and the memory of these offsets.
 # Otherwise a hostile cluster could report millions, and the engine would commit and remember them.
@@ -33,6 +38,8 @@ _AT_ONCE = 8
 # Maximum number of rejected groups of the source that are remembered until the end of a run.
 _MAX_ERRORS = 1000
 
+_STARTS_SECONDS = 1.0
+
 
 @dataclass(slots=True)
 class Snapshot:
@@ -44,6 +51,7 @@ class Snapshot:
         offsets: Committed offsets by mirror topic and partition, by the name of the group on the cluster of the mirror.
             Groups that have no partition of these topics are missing.
         shared: Those names that belong to share groups.
+        working: Those names whose groups have members.
         errors: Errors of groups, which do not stop the others.
     """
 
@@ -51,6 +59,7 @@ class Snapshot:
     types: dict[str, str] = field(default_factory=dict)
     offsets: dict[str, Offsets] = field(default_factory=dict)
     shared: set[str] = field(default_factory=set)
+    working: set[str] = field(default_factory=set)
     errors: list[TaskError] = field(default_factory=list)
 
 
@@ -88,7 +97,8 @@ class SourceOffsets:
         names = {mirror.source_topic: mirror.name for mirror in mirrors}
         async with self._reading:
             snapshot = Snapshot(asyncio.get_running_loop().time())
-            listed = {group.group_id: group.type for group in await describe_listed(self._source, node)}
+            described = await describe_listed(self._source, node)
+            listed = {group.group_id: group.type for group in described}
             selected = await asyncio.to_thread(_selected, link.consumer_offset_sync.group_filters, listed)
             snapshot.types = {name: listed[name] for name in selected[:_MAX_LISTED]}
             committed: dict[str, Offsets] = {}
@@ -108,6 +118,7 @@ class SourceOffsets:
         ids = {mirror.source_topic: mirror.source_topic_id for mirror in mirrors if mirror.source_topic in used}
         same = await self._source.hedged(partial(self._source.unchanged, ids))
         prefix, turns = group_prefix(link), Turns()
+        snapshot.working = {prefix + group.group_id for group in described if group.has_members}
         for group, offsets in committed.items():
             await turns.share()
             if any(topic in same for topic, _ in offsets):
@@ -134,6 +145,21 @@ class SourceOffsets:
             found |= starts
             errors += [*refused, *reading_errors(source, unknown)]
         snapshot.errors += errors[: max(_MAX_ERRORS - len(snapshot.errors), 0)]
+        return found
+
+    async def log_starts(self, keys: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+        """Return the log starts of partitions. Those whose leaders do not respond at once are missing."""
+        found: dict[TopicPartition, int] = {}
+
+        async def ask(
+            node: int, some: list[TopicPartition]
+        ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, int]]:
+            starts = await partitions.log_starts(self._source, node, some)
+            found.update((key, start.offset) for key, start in starts.items() if not start.error)
+            return dict.fromkeys(some, 0), {}
+
+        with suppress(KafkaError, TimeoutError):
+            await asyncio.wait_for(at_leaders(self._source, keys, ask, "Reading the start of"), _STARTS_SECONDS)
         return found
 
     async def unlisted(self, link: Link, listed: Collection[str]) -> list[TaskError]:

@@ -22,13 +22,14 @@ LagsByTopic = Mapping[str, Mapping[int, PartitionLag]]
 
 
 class AffectedGroup(NamedTuple):
-    """Consumer group in a preview. See the message of this name in the API."""
+    """Consumer group in a preview. See the message of this name in the API. For `skipped`, see `OffsetAges`."""
 
     name: str
     is_synced: bool
     records: int
     age: float | None = None
     may_skip: bool = False
+    skipped: int = 0
 
 
 async def groups_with_members(
@@ -74,7 +75,11 @@ async def copied_groups(
         for key, record in list(view.groups.items()):
             await turns.share()
             topic, _, group = key.partition("/")
-            if ids.get(topic) == record.topic_id and record.written:
+            if ids.get(topic) != record.topic_id or not record.written:
+                continue
+            if sync.ages.is_idle(group, topic):
+                repeated[group].append(0)
+            else:
                 # The last stored commit may not have arrived, and a partition without one is read from its start.
                 copied = sync.ages.offsets(group, topic) or {
                     index: min(marks)[0] for index, marks in record.written.items()
@@ -83,7 +88,8 @@ async def copied_groups(
                 repeated[group] += [-1] * bool(copied.keys() - lags[topic].keys())
         for group, counts in sorted(repeated.items()):
             records = -1 if -1 in counts else sum(counts)
-            found.append(AffectedGroup(group, True, records, sync.age(group, ids), sync.ages.is_ahead(group, ids)))
+            skips = sync.ages.may_skip(group, ids), sync.ages.skipped(group, ids)
+            found.append(AffectedGroup(group, True, records, sync.age(group, ids), *skips))
     return found
 
 

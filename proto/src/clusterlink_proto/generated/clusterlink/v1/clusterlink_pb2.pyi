@@ -2834,7 +2834,9 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
 
     @property
     def readiness(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ReadinessFinding]:
-        """Only for a failover with `validate_only`: the findings of GetLinkReadiness for these mirror topics."""
+        """Only with `validate_only`: the findings of GetLinkReadiness for these mirror topics. A promote or
+        reverse has only those that waiting does not resolve.
+        """
 
     def __init__(
         self,
@@ -3410,9 +3412,8 @@ class ReadinessFinding(google.protobuf.message.Message):
     IGNORED_FIELD_NUMBER: builtins.int
     link: builtins.str
     code: builtins.str
-    """Stable name of the check: MIRROR_TOPICS, LAG, GROUP_OFFSETS, UNSYNCED_GROUPS, USERS, ACLS, QUOTAS,
-    REPLICAS or FAILBACK. These appear only if they are not READY: SOURCE, SYNC_ERRORS, FAILED_TOPICS,
-    PAUSED_TOPICS, INCOMPLETE_TOPICS, DEGRADED_TOPICS, STOPPED_TOPICS, REVERSED_TOPICS and UNWISE_TOPICS.
+    """Stable name of the check; docs/reference/rules.md lists them. MIRROR_TOPICS, LAG, GROUP_OFFSETS,
+    UNSYNCED_GROUPS, USERS, ACLS, QUOTAS, REPLICAS and FAILBACK also appear if they are READY.
     """
     status: global___ReadinessStatus.ValueType
     text: builtins.str

@@ -3,13 +3,14 @@
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from clusterlink_engine.checks.finding import Finding
+from clusterlink_engine.checks.selection import refuses
+from clusterlink_engine.checks.switchover import RouteChecks
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.route_rules import check_max_pause
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.routes.checks import Checks
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.enrollment import Enrollment
-from clusterlink_engine.routes.findings import Finding
 from clusterlink_engine.routes.switchover import Switchovers
 from clusterlink_engine.state.store import StateStore
 
@@ -25,7 +26,7 @@ class SwitchoverOptions(NamedTuple):
 
     def accepts(self, finding: Finding) -> bool:
         """Return whether a switchover may start in spite of a finding."""
-        return not finding.refuses and (self.accepts_risks or finding.code in self.accepted_codes)
+        return not refuses(finding) and (self.accepts_risks or finding.code in self.accepted_codes)
 
 
 class Launched(NamedTuple):
@@ -44,7 +45,7 @@ class Launch:
         state: StateStore,
         enrollment: Enrollment,
         clusters: RouteClusters,
-        checks: Checks,
+        checks: RouteChecks,
         switchovers: Switchovers,
     ) -> None:
         self._state = state
@@ -69,7 +70,7 @@ class Launch:
                 if route.active is wanted.to:
                     return Launched(route)
                 findings = await self._checks.findings(route, wanted.max_pause_ms, wanted.dead_gateways)
-                if any(one.refuses if validate_only else not wanted.accepts(one) for one in findings):
+                if any(refuses(found) if validate_only else not wanted.accepts(found) for found in findings):
                     return Launched(self._state.route(name), findings)
                 if not validate_only:
                     await self._clusters.refresh(route)  # A topic or a broker may be only a moment old.

@@ -1,12 +1,10 @@
-"""Gather the facts for the checks of a switchover, and find the clients that go past the gateways. Nothing is changed."""
+"""Gather the facts for a switchover, and find the clients that go past the gateways. Nothing is changed."""
 
 import asyncio
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from clusterlink_engine.admin import clients
-from clusterlink_engine.admin.acls import describe_acls
 from clusterlink_engine.admin.consumer_groups import SHARE, STREAMS, ListedGroup
 from clusterlink_engine.admin.coordinators import at_coordinators
 from clusterlink_engine.admin.group_members import describe_members
@@ -16,34 +14,44 @@ from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.admin.producers import describe_transactions
 from clusterlink_engine.admin.share_offsets import fetch_start_offsets, has_share_groups
 from clusterlink_engine.aio import all_of
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
+from clusterlink_engine.checks.facts.known import Known
+from clusterlink_engine.checks.facts.move import Access, Coverage, SourceTopics
+from clusterlink_engine.checks.facts.route import (
+    GatewayClients,
+    RouteClients,
+    RouteContact,
+    RouteSetup,
+    TopicFacts,
+    Usage,
+    past_gateways,
+    unseen_producers,
+)
+from clusterlink_engine.checks.facts.survey import mirrored_topics, own_users, read_access, read_topics
+from clusterlink_engine.checks.finding import Finding
+from clusterlink_engine.checks.selection import for_switchover, judge
 from clusterlink_engine.errors import (
-    BrokerRefusedError,
     ClusterTimeoutError,
     KafkaError,
     Side,
     StateUnavailableError,
-    UnsupportedClusterError,
 )
-from clusterlink_engine.lifecycle.status import left_behind
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.affected_groups import copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import total
-from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MIRRORED
 from clusterlink_engine.model.route_tables import PartitionProducer
 from clusterlink_engine.model.routes import Route, other_side, source_side
 from clusterlink_engine.printable import some_of
-from clusterlink_engine.routes import findings, groups, producers
-from clusterlink_engine.routes.findings import Access, Facts, Finding, TopicFacts, Usage
+from clusterlink_engine.routes import groups, producers
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.routes.step import now_ms
+from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.security.connection import Security
-from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.error_codes import Code
 
 _RESPONSE_SECONDS = 5.0
 _CHECK_SECONDS = 15.0
@@ -54,23 +62,13 @@ _SECOND_LOOK_SECONDS = 1.5
 Value = TypeVar("Value")
 
 
-class Checks:
+class RouteChecks:
     """Checks of all routes. It exists only in the process that leads."""
 
     def __init__(
-        self,
-        state: StateStore,
-        local_worker: LocalWorker,
-        coordinator: Coordinator,
-        gateways: Gateways,
-        *,
-        lags: Lags,
-        state_tracker: StateTracker,
-        local_security: Security,
+        self, parts: Parts, gateways: Gateways, lags: Lags, state_tracker: StateTracker, local_security: Security
     ) -> None:
-        self._state = state
-        self._local_worker = local_worker
-        self._coordinator = coordinator
+        self._state, self._local_worker, self._coordinator = parts
         self._gateways = gateways
         self._lags = lags
         self._state_tracker = state_tracker
@@ -89,24 +87,25 @@ class Checks:
         """
         alive = {name: process for name, process in route.gateways.items() if name not in dead_gateways}
         route = route.model_copy(update={"gateways": alive})
-        old, target = self._cluster(route, route.active), self._cluster(route, other_side(route.active))
-        if dead := [one for one in await all_of(_unreachable(route, cluster) for cluster in (old, target)) if one]:
-            return dead
+        flow = self._flow(route)
+        clusters = flow.source.cluster, flow.destination.cluster
+        errors = zip(clusters, await all_of(map(_silence, clusters)), strict=True)
+        if silent := {cluster.side: error for cluster, error in errors if error is not None}:
+            return for_switchover(judge(RouteContact(route, silent)))
         overfull = [name for name, report in self._gateways.reports(route).items() if report.has_more_clients]
-        found = list(findings.of_gateways(route, self._gateways.absent(route), overfull))
-        # Without complete reports, each client of a gateway would seem to go past the gateways.
-        has_reports = not found
-        found += findings.of_target(route, self._gateways.target_problems(route))
-        found += findings.of_topics(route, self._topics(route))
-        if text := await self._left_behind(route):
-            found.append(Finding(left_behind.CODE, text, refuses=False))
-        if has_reports:
-            try:
-                facts = await _in_time(old, self._facts(route, old, target, max_pause_ms or route.max_pause_ms))
-                found += findings.of_clients(facts)
-            except KafkaError as error:
-                found.append(findings.unchecked(error))
-        return findings.ordered(found)
+        setup = RouteSetup(
+            route, self._topics(route), self._gateways.absent(route), overfull, self._gateways.target_problems(route)
+        )
+        facts: list[object] = [setup]
+        try:
+            facts.append(await _in_time(clusters[0], self._coverage(route, flow)))
+            if setup.has_all_clients:
+                facts += await _in_time(
+                    clusters[0], self._clients(route, *clusters, max_pause_ms or route.max_pause_ms)
+                )
+        except KafkaError as error:
+            facts.append(RouteContact(route, {}, error))
+        return for_switchover(await asyncio.to_thread(judge, *facts))
 
     async def clients_past_gateways(self, route: Route) -> list[RouteClient]:
         """Return the clients that use the topics of a route on its active cluster without a gateway.
@@ -115,23 +114,31 @@ class Checks:
             KafkaError: The cluster does not respond.
             StateUnavailableError: The link of the route is not running.
         """
-        active = self._cluster(route, route.active)
+        active = self._flow(route).source.cluster
 
         async def look() -> Usage:
             return await self._usage(route, active, await groups.list_all(active))
 
-        return findings.past_gateways(await _in_time(active, look()))
+        return past_gateways(await _in_time(active, look()))
 
-    async def _left_behind(self, route: Route) -> str:
-        direction = next(one for one in Direction if source_side(one) is route.active)
-        link = self._state.link(route.link)
-        return await left_behind.topics_left_behind(self._state, self._local_worker, link, direction)
-
-    def _cluster(self, route: Route, side: Side) -> Cluster:
+    def _flow(self, route: Route) -> ReplicationFlow:
+        """Return the flow from the active cluster of a route to the other one."""
         runtime = self._local_worker.find(route.link)
-        if runtime is None:
-            raise StateUnavailableError(f'The link "{route.link}" is not running yet; try again in a moment.')
-        return runtime.inbound.source.cluster if side is Side.REMOTE else runtime.inbound.destination.cluster
+        for flow in runtime.flows if runtime is not None else ():
+            if source_side(flow.direction) is route.active:
+                return flow
+        raise StateUnavailableError(f'The link "{route.link}" is not running yet; try again in a moment.')
+
+    async def _coverage(self, route: Route, flow: ReplicationFlow) -> Coverage:
+        state, link = self._state, self._state.link(route.link)
+        # Without filters, the gateways tell which topics the clients need.
+        topics = await read_topics(state, link, flow) if link.auto_create_mirror_topics.enable else SourceTopics()
+        mirrors = [mirror for mirror in route.mirrors_among(state.mirrors.values()) if mirror.phase in MIRRORED]
+        lags = {mirror.name: self._lags.of(mirror, self._coordinator.statuses(mirror.name)) for mirror in mirrors}
+        copied = await copied_groups(state, self._local_worker, mirrors, lags)
+        return Coverage(
+            link, other_side(route.active), Known(topics), mirrored_topics(state, link, flow.direction), copied
+        )
 
     def _topics(self, route: Route) -> dict[str, TopicFacts]:
         found = {}
@@ -150,56 +157,61 @@ class Checks:
         own = link.producer_id if active.side is Side.LOCAL else link.remote_producer_id
 
         async def writers() -> list[PartitionProducer]:
-            return [one for one in await producers.producers_of(active, topics) if one.producer_id != own]
+            return [
+                producer for producer in await producers.producers_of(active, topics) if producer.producer_id != own
+            ]
 
         names = [group.group_id for group in listed if group.has_members and group.type not in (SHARE, STREAMS)]
         described, found = await asyncio.gather(describe_members(active, names), writers())
         groups.raise_passing(described.errors.values())
         owners = await producers.owners_of(active, found)
         usage = Usage(now_ms(), topics, self._gateways.clients(route), described.results, found, owners=owners)
-        if not findings.unseen_producers(usage) and not findings.past_gateways(usage):
+        if not unseen_producers(usage) and not past_gateways(usage):
             return usage
         await asyncio.sleep(_SECOND_LOOK_SECONDS)
         # A producer that has begun since is left out, because its gateway may not have reported it yet.
-        known = {one.producer_id for one in found}
-        changed = {one.producer_id for one in set(await writers()) - set(found)} & known
+        known = {producer.producer_id for producer in found}
+        changed = {producer.producer_id for producer in set(await writers()) - set(found)} & known
         usage = replace(usage, now=now_ms(), changed=frozenset(changed))
         while True:
             latest = replace(usage, clients=[*usage.clients, *self._gateways.clients(route)])
-            if not (self._gateways.is_learning(route) and findings.past_gateways(latest)):
+            if not (self._gateways.is_learning(route) and past_gateways(latest)):
                 return latest
             await self._gateways.news(_SECOND_LOOK_SECONDS)
 
-    async def _facts(self, route: Route, old: Cluster, target: Cluster, max_pause_ms: int) -> Facts:
+    async def _clients(self, route: Route, old: Cluster, target: Cluster, max_pause_ms: int) -> list[object]:
         listed = await groups.list_all(old)
         usage, old_access, target_access = await asyncio.gather(
-            self._usage(route, old, listed), _access(old), _access(target)
+            self._usage(route, old, listed), read_access(old), read_access(target)
         )
         moving = await groups.find_groups(old, target, usage.topics, usage.seen_groups)
-        names = await producers.ids_to_move(old, route, usage.seen_ids, usage.owners)
-        securities = (self._local_security, self._state.link(route.link).remote.security)
-        facts = Facts(
-            route,
-            max_pause_ms,
-            usage,
-            moving,
-            await _other_groups(old, listed, usage.topics, moving),
-            denied=[*await _denied(old, moving, names), *await _denied(target, moving, names)],
-            old_access=old_access,
-            target_access=target_access,
-            own_users=frozenset(security.sasl.username for security in securities if security.sasl is not None),
-        )
-        if facts.denied:
-            return facts
-        there, transactions, target_transactions = await asyncio.gather(
-            describe_members(target, moving), describe_transactions(old, names), describe_transactions(target, names)
-        )
-        return replace(
-            facts,
-            target_groups=there.complete(),
-            transactions=transactions,
-            target_transactions=target_transactions,
-        )
+        ids = await producers.ids_to_move(old, route, usage.seen_ids, usage.owners)
+        denied = [*await _denied(old, moving, ids), *await _denied(target, moving, ids)]
+        others = await _other_groups(old, listed, usage.topics, moving)
+        clients = RouteClients(route, max_pause_ms, usage, moving, others, denied=denied)
+        if not denied:
+            there, transactions, target_transactions = await asyncio.gather(
+                describe_members(target, moving), describe_transactions(old, ids), describe_transactions(target, ids)
+            )
+            clients = replace(
+                clients,
+                target_groups=there.complete(),
+                transactions=transactions,
+                target_transactions=target_transactions,
+            )
+        used = {"TOPIC": usage.topics, "GROUP": moving, "TRANSACTIONAL_ID": clients.transactions}
+        names = {kind: {name: name for name in some} for kind, some in used.items()}
+        users = own_users(self._state.link(route.link), self._local_security)
+        return [
+            GatewayClients(usage.topics, usage.clients),
+            clients,
+            Access(target.side, old_access, target_access, names, users),
+        ]
+
+
+def stray_client(topics: Collection[str], clients: Collection[RouteClient]) -> str | None:
+    """Return the sentences about a client of the gateways that uses other topics than these, or None."""
+    return next((finding.text for finding in judge(GatewayClients(topics, clients))), None)
 
 
 async def _in_time(cluster: Cluster, work: Awaitable[Value], seconds: float = _CHECK_SECONDS) -> Value:
@@ -209,11 +221,11 @@ async def _in_time(cluster: Cluster, work: Awaitable[Value], seconds: float = _C
         raise ClusterTimeoutError(f"A broker has not responded within {seconds:g} s.", side=cluster.side) from error
 
 
-async def _unreachable(route: Route, cluster: Cluster) -> Finding | None:
+async def _silence(cluster: Cluster) -> KafkaError | None:
     try:
         await _in_time(cluster, cluster.hedged(lambda: cluster.topics([])), _RESPONSE_SECONDS)
     except KafkaError as error:
-        return findings.unreachable(route, cluster.side, str(error))
+        return error
     return None
 
 
@@ -240,27 +252,6 @@ async def _denied(cluster: Cluster, group_names: Collection[str], transactional_
         (AclResourceType.TRANSACTIONAL_ID, AclOperation.WRITE, "transactional ids", transactional_ids),
     ):
         codes = await all_of(attempt(cluster, kind, operation, [name]) for name in names)
-        if denied := sorted(f'"{name}"' for one in codes for name, code in one.items() if verdict(code) is False):
+        if denied := sorted(f'"{name}"' for some in codes for name, code in some.items() if verdict(code) is False):
             found.append(f"{operation.name} on these {noun} of the {cluster.side} cluster: {some_of(denied)}")
     return found
-
-
-async def _access(cluster: Cluster) -> Access:
-    unreadable = []
-
-    async def read(what: str, request: Awaitable[Value]) -> Value | None:
-        try:
-            return await request
-        except UnsupportedClusterError:
-            return None
-        except BrokerRefusedError as error:
-            if error.code == Code.CLUSTER_AUTHORIZATION_FAILED:
-                unreadable.append(what)
-            elif error.code not in (Code.SECURITY_DISABLED, Code.UNSUPPORTED_VERSION):
-                raise
-            return None
-
-    users = await read("SCRAM users", clients.scram_users(cluster))
-    acls = await read("ACLs", describe_acls(cluster))
-    quotas = await read("quotas", clients.quotas(cluster))
-    return Access(users, acls, quotas, tuple(unreadable))

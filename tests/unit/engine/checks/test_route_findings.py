@@ -6,6 +6,18 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.admin.group_members import Group, Member
+from clusterlink_engine.checks import selection
+from clusterlink_engine.checks.facts.known import Known
+from clusterlink_engine.checks.facts.move import Access
+from clusterlink_engine.checks.facts.route import (
+    GatewayClients,
+    RouteClients,
+    RouteContact,
+    RouteSetup,
+    TopicFacts,
+    Usage,
+)
+from clusterlink_engine.checks.finding import Finding
 from clusterlink_engine.errors import ClusterTimeoutError, Side
 from clusterlink_engine.model.acls import Acl, denial
 from clusterlink_engine.model.gateway_reports import RouteClient
@@ -15,9 +27,8 @@ from clusterlink_engine.model.route_tables import PartitionProducer, Transaction
 from clusterlink_engine.model.routes import MAX_TABLE_ENTRIES, Route
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.replication.gap_strategy import transactional_ids
-from clusterlink_engine.routes import findings
-from clusterlink_engine.routes.findings import Access, Facts, Finding, TopicFacts, Usage
 from clusterlink_engine.wire.connection import CLIENT_ID
+from tests.unit.engine.checks.moves import CLUSTER, cluster
 
 _NOW = 10**12
 _ORDERS = frozenset({"orders"})
@@ -36,16 +47,31 @@ _USAGE = Usage(
     ],
     owners={2: "tx"},
 )
-_FACTS = Facts(_ROUTE, 5000, _USAGE, ["billing"], transactions={"tx": TransactionState(2, 0)})
+_FACTS = RouteClients(_ROUTE, 5000, _USAGE, ["billing"], transactions={"tx": TransactionState(2, 0)})
 
 
 def _found(usage: dict[str, Any] | None = None, **changes: Any) -> list[Finding]:
-    return findings.ordered(findings.of_clients(replace(_FACTS, usage=replace(_USAGE, **usage or {}), **changes)))
+    facts = replace(_FACTS, usage=replace(_USAGE, **usage or {}), **changes)
+    return _judge(GatewayClients(facts.usage.topics, facts.usage.clients), facts)
+
+
+def _judge(*facts):
+    return selection.for_switchover(selection.judge(*facts))
+
+
+def _of_setup(route=_ROUTE, topics=None, **changes):
+    active = {"orders": TopicFacts(MirrorTopicState.ACTIVE, TopicLag(0, 0, 0, _NOW, 0))}
+    return _judge(RouteSetup(route, active if topics is None else topics, **changes))
+
+
+def _of_access(source=CLUSTER, target=CLUSTER, own_users=()):
+    names = {"TOPIC": {"orders": "orders"}, "GROUP": {"billing": "billing"}, "TRANSACTIONAL_ID": {"tx": "tx"}}
+    return _judge(Access(Side.LOCAL, source, target, names, own_users))
 
 
 def _is_one(found: list[Finding], code: str, *words: str, refuses: bool = True) -> None:
-    assert [(finding.code, finding.refuses) for finding in found] == [(code, refuses)]
-    assert [word for word in words if word not in found[0].message] == []
+    assert [(finding.code, selection.refuses(finding)) for finding in found] == [(code, refuses)]
+    assert [word for word in words if word not in found[0].text] == []
 
 
 def _acl(user: str = "app", name: str = "orders", pattern: str = "LITERAL", operation: str = "READ") -> Acl:
@@ -55,19 +81,20 @@ def _acl(user: str = "app", name: str = "orders", pattern: str = "LITERAL", oper
 
 def test_clients_behind_the_gateways_pass() -> None:
     assert _found() == []
-    assert list(findings.of_gateways(_ROUTE, [], [])) == []
+    assert _of_setup() == []
 
 
 def test_a_dead_cluster_points_to_the_failover_only_if_it_is_the_active_one() -> None:
-    _is_one([findings.unreachable(_ROUTE, Side.REMOTE, "Refused.")], "ACTIVE_CLUSTER_UNAVAILABLE", "mirror failover")
-    assert "failover" not in findings.unreachable(_ROUTE, Side.LOCAL, "Refused.").message
-    _is_one([findings.unchecked(ClusterTimeoutError("No response.", side=Side.LOCAL))], "CHECK_FAILED", "Try again")
+    error = ClusterTimeoutError("No response.", side=Side.LOCAL)
+    _is_one(_judge(RouteContact(_ROUTE, {Side.REMOTE: error})), "ACTIVE_CLUSTER_UNAVAILABLE", "mirror failover")
+    assert "failover" not in _judge(RouteContact(_ROUTE, {Side.LOCAL: error}))[0].text
+    _is_one(_judge(RouteContact(_ROUTE, {}, error)), "CHECK_FAILED", "Try again")
 
 
 def test_gateways_must_exist_and_report_all_clients() -> None:
-    _is_one(list(findings.of_gateways(_ROUTE.changed(gateways={}), [], [])), "NO_GATEWAY", "serve --route apps")
-    _is_one(list(findings.of_gateways(_ROUTE, ["g"], [])), "GATEWAY_SILENT", '"g"')
-    _is_one(list(findings.of_gateways(_ROUTE, [], ["g"])), "TOO_MANY_CLIENTS", '"g"')
+    _is_one(_of_setup(_ROUTE.changed(gateways={})), "NO_GATEWAY", "serve --route apps")
+    _is_one(_of_setup(silent=["g"]), "GATEWAY_SILENT", '"g"')
+    _is_one(_of_setup(overfull=["g"]), "TOO_MANY_CLIENTS", '"g"')
 
 
 @pytest.mark.parametrize(
@@ -81,11 +108,11 @@ def test_gateways_must_exist_and_report_all_clients() -> None:
 )
 def test_topics_must_be_mirrored(state: MirrorTopicState, records: int, milliseconds: int, codes: list[str]) -> None:
     topics = {"orders": TopicFacts(state, TopicLag(records, 1, 0, _NOW, milliseconds))}
-    assert [finding.code for finding in findings.of_topics(_ROUTE, topics)] == codes
+    assert [finding.code for finding in _of_setup(_ROUTE, topics)] == codes
 
 
 def test_topics_must_exist() -> None:
-    found = findings.of_topics(_ROUTE.changed(topics=("orders",)), {})
+    found = _of_setup(_ROUTE.changed(topics=("orders",)), {})
     assert [finding.code for finding in found] == ["NO_TOPICS", "TOPIC_NOT_ACTIVE"]
 
 
@@ -117,7 +144,7 @@ def test_other_members_are_not_in_the_way(member: Member) -> None:
 def test_a_producer_past_the_gateways_counts_until_it_has_stopped(age: int, has_changed: bool, counts: bool) -> None:
     producers = [PartitionProducer("orders", 0, 77, 0, 5, _NOW - age)]
     found = _found({"producers": producers, "changed": frozenset({77} if has_changed else ())})
-    assert ["id 77 writes to" in finding.message for finding in found] == [True] * counts
+    assert ["id 77 writes to" in finding.text for finding in found] == [True] * counts
 
 
 def test_a_transactional_producer_past_the_gateways_is_named_but_not_the_engine() -> None:
@@ -171,32 +198,28 @@ def test_too_many_producers_are_refused() -> None:
 
 def test_missing_permissions_of_the_engine_are_named() -> None:
     _is_one(_found(denied=["READ on billing"]), "PERMISSION_MISSING", "READ on billing")
-    _is_one(_found(target_access=Access(unreadable=("ACLs",))), "ACCESS_NOT_COMPARED", "local", refuses=False)
+    unreadable = CLUSTER._replace(acls=Known(error="Denied on the local cluster."))
+    _is_one(_of_access(target=unreadable), "ACCESS_NOT_COMPARED", "local", refuses=False)
 
 
-@pytest.mark.parametrize(("acls", "refuses"), [(None, True), ({_acl()}, True), ({_acl(name="other")}, False)])
-def test_a_missing_user_refuses_unless_acls_keep_it_from_the_route(acls: set[Acl] | None, refuses: bool) -> None:
-    old = Access(frozenset({("app", "SCRAM-SHA-256"), ("link", "SCRAM-SHA-256")}), frozenset(acls) if acls else None)
-    found = _found(old_access=old, target_access=Access(frozenset()), own_users=frozenset({"link"}))
-    _is_one(found, "USER_MISSING", '"app"', refuses=refuses)
+@pytest.mark.parametrize(("acls", "refuses"), [((), True), ({_acl()}, True), ({_acl(name="other")}, False)])
+def test_a_missing_user_refuses_unless_acls_keep_it_from_the_route(acls, refuses):
+    old = cluster(*acls, users=["app", "link"], has_authorizer=bool(acls))
+    _is_one(_of_access(old, cluster(has_authorizer=False), ["link"]), "USER_MISSING", '"app"', refuses=refuses)
 
 
 def test_missing_acls_and_quotas_ask() -> None:
-    old = Access(acls=frozenset({_acl(), _acl(name="other"), denial("orders")}))
-    _is_one(
-        _found(old_access=old, target_access=Access(acls=frozenset())), "ACLS_MISSING", f": {_acl()}.", refuses=False
-    )
-    wider = Access(acls=frozenset({_acl(name="ord", pattern="PREFIXED", operation="ALL")}))
-    assert _found(old_access=old, target_access=wider) == _found(old_access=old) == []
-    old = Access(quotas=frozenset({("user=app", "producer_byte_rate")}))
-    _is_one(
-        _found(old_access=old, target_access=Access(quotas=frozenset())), "QUOTAS_MISSING", "user=app", refuses=False
-    )
+    old = cluster(_acl(), _acl(name="other"), denial("orders"))
+    _is_one(_of_access(old), "ACLS_MISSING", f": {_acl()}.", refuses=False)
+    wider = cluster(_acl(name="ord", pattern="PREFIXED", operation="ALL"))
+    assert _of_access(old, wider) == _of_access(old, cluster(has_authorizer=False)) == []
+    old = CLUSTER._replace(quotas=Known(frozenset({("user=app", "producer_byte_rate")})))
+    _is_one(_of_access(old), "QUOTAS_MISSING", "user=app", refuses=False)
 
 
 def test_refusals_come_first_and_many_findings_are_counted() -> None:
     clients = [replace(_CLIENT, client_id=f"app\n{index}", lacks_idempotence=True) for index in range(25)]
     found = _found({"clients": clients}, denied=["READ"])
-    assert [finding.refuses for finding in found] == [True] + [False] * 21
-    assert "5 more findings" in found[-1].message
-    assert all(finding.message.isprintable() for finding in found)
+    assert [selection.refuses(finding) for finding in found] == [True] + [False] * 21
+    assert "5 more findings" in found[-1].text
+    assert all(finding.text.isprintable() for finding in found)

@@ -1,0 +1,185 @@
+"""Report whether applications could move to the mirrors now, within a bounded time whatever the state of the source."""
+
+import asyncio
+import time
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from clusterlink_engine.aio import CallerTurns, Tasks
+from clusterlink_engine.checks.facts.move import Access, Coverage, Cutover, Failover, MaxLag, Topic
+from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
+from clusterlink_engine.checks.finding import Finding, one_for_each_code
+from clusterlink_engine.checks.selection import judge
+from clusterlink_engine.errors import Side
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups
+from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.model.active_side import following
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
+from clusterlink_engine.model.routes import other_side, source_side
+from clusterlink_engine.security.connection import Security
+from clusterlink_engine.sync.source_offsets import group_prefix
+
+# The clusters are also read without a caller, so that there are results when the source goes down.
+_INTERVAL_SECONDS = 300.0
+_LOOK_SECONDS = 30.0
+
+# Callers within this time share one reading.
+_FRESH_SECONDS = 2.0
+
+
+class Report(NamedTuple):
+    """Findings about a link, the worst first, and the facts behind them."""
+
+    facts: Failover
+    findings: Sequence[Finding]
+
+
+class Readiness:
+    """Readiness of all links for a failover, promote or reverse."""
+
+    def __init__(
+        self,
+        parts: Parts,
+        lags: Lags,
+        missing_for_failback: Callable[[str], list[str]],
+        local_security: Security,
+        *,
+        turns: CallerTurns,
+        tasks: Tasks,
+    ) -> None:
+        """Start without any knowledge. `tasks` continue the readings that take longer than a caller waits."""
+        self._state, self._local_worker, self._coordinator = parts
+        self._lags = lags
+        self._missing_for_failback = missing_for_failback
+        self._local_security = local_security
+        self._turns = turns
+        self._tasks = tasks
+        self._surveys: dict[tuple[str, Direction], Survey] = {}  # By the id of the link.
+
+    async def report(
+        self,
+        name: str,
+        max_lag: MaxLag,
+        seconds: float,
+        only: Collection[str] | None = None,
+        *,
+        is_orderly: bool = False,
+    ) -> Report:
+        """Return the readiness of a link.
+
+        Args:
+            name: Name of the link.
+            max_lag: Largest lag that counts as ready.
+            seconds: Time to wait for the clusters. After it, their last results are used.
+            only: Names of the mirror topics to which applications would move. None for all.
+            is_orderly: Whether it is for a promote or reverse, which waits for the last records and offsets.
+
+        Raises:
+            NotFoundError: The link does not exist.
+        """
+        link = self._state.link(name, "link")
+        directions = [direction for direction in Direction if self._following(name, direction, only)]
+        surveys = {way: self._refresh(link, way, _FRESH_SECONDS) for way in directions or [Direction.REMOTE_TO_LOCAL]}
+        waits = [survey.task for survey in surveys.values() if survey.task is not None]
+        if only is None:  # A preview has just read the log ends itself.
+            mirrors = [mirror for direction in directions for mirror in self._following(name, direction)]
+            waits.append(self._tasks.start("reading log ends", self._lags.look(mirrors)))
+        if waits:
+            await asyncio.wait(waits, timeout=seconds)
+        async with self._turns as turns:
+            failover = await self._failover(name, max_lag, only, next(iter(surveys.values())), turns)
+            facts: list[object] = [] if is_orderly else [failover]
+            for direction, survey in surveys.items():
+                mirrors = [topic.mirror for topic in failover.topics if topic.mirror.direction is direction]
+                cutover = self._cutover(failover.link, direction, survey, mirrors, failover.copied_groups)
+                facts += [cutover.coverage, cutover, *([cutover.access] if mirrors else [])]
+            # Comparing thousands of ACLs with thousands of topics takes too long for the event loop.
+            return Report(failover, one_for_each_code(await asyncio.to_thread(judge, *facts)))
+
+    async def run(self) -> None:
+        """Read the clusters of all links that mirror something, again and again."""
+        while True:
+            await asyncio.sleep(_LOOK_SECONDS)
+            links = {link.link_id: link for link in self._state.links.values()}
+            self._surveys = {key: survey for key, survey in self._surveys.items() if key[0] in links}
+            for link in links.values():
+                for direction in Direction:
+                    if not link.paused and self._following(link.name, direction):
+                        self._refresh(link, direction, _INTERVAL_SECONDS)
+
+    def _following(self, link: str, direction: Direction, only: Collection[str] | None = None) -> list[MirrorTopic]:
+        mirrors = following(self._state.mirrors_of(link), link, direction)
+        return [mirror for mirror in mirrors if only is None or mirror.name in only]
+
+    def _refresh(self, link: Link, direction: Direction, max_age: float) -> Survey:
+        """Start to read the clusters of a link, unless that is in progress or its results still apply."""
+        survey = self._surveys.setdefault((link.link_id, direction), Survey())
+        runtime = self._local_worker.find(link.name)
+        if runtime is None or (survey.task is not None and not survey.task.done()):
+            return survey
+        mirrors = self._following(link.name, direction)
+        scope = (
+            link.mode,
+            link.auto_create_mirror_topics,
+            runtime.error is None,
+            [mirror.topic_id for mirror in mirrors],
+        )
+        if scope != survey.scope or time.monotonic() - survey.began_at > max_age:
+            survey.scope, survey.began_at = scope, time.monotonic()
+            reading = survey.read(self._state, link, runtime, runtime.flow(direction), mirrors)
+            survey.task = self._tasks.start(f"comparing the clusters of link {link.name}", reading)
+        return survey
+
+    def _cutover(
+        self,
+        link: Link,
+        direction: Direction,
+        survey: Survey,
+        mirrors: Sequence[MirrorTopic],
+        groups: Sequence[AffectedGroup],
+    ) -> Cutover:
+        side = source_side(direction)
+        to, names = other_side(side), {"TOPIC": {mirror.source_topic: mirror.name for mirror in mirrors}}
+        users = own_users(link, self._local_security)
+        return Cutover(
+            Access(to, survey.access(side), survey.access(to), names, users, group_prefix(link)),
+            Coverage(link, to, survey.known(side, "topics"), mirrored_topics(self._state, link, direction), groups),
+            mirrors,
+            survey.known(side, "groups"),
+            survey.known(side, "replicas"),
+            survey.known(to, "replicas"),
+        )
+
+    async def _failover(
+        self, name: str, max_lag: MaxLag, only: Collection[str] | None, survey: Survey, turns: CallerTurns
+    ) -> Failover:
+        state, topics, lags = self._state, [], {}
+        for mirror in [mirror for direction in Direction for mirror in self._following(name, direction, only)]:
+            await turns.share()
+            known = lags[mirror.name] = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
+            lag = self._lags.total(mirror, known, time.time_ns() // 1_000_000)
+            topics.append(Topic(mirror, lag, bool(state.failures(mirror)), bool(state.warnings(mirror))))
+        link, runtime = state.link(name, "link"), self._local_worker.find(name)
+        copying = [topic.mirror for topic in topics if topic.mirror.phase in MIRRORED and runtime is not None]
+        syncs = runtime.syncs if runtime is not None else {}
+        failback = survey.known(Side.REMOTE, "failback")
+        if lacking := self._missing_for_failback(name):
+            failback = replace(failback, value=sorted({*lacking, *(failback.value or ())}))
+        others = (mirror.name for mirror in state.mirrors_of(name) if mirror.name not in lags)
+        return Failover(
+            link,
+            topics,
+            max_lag,
+            stopped=[other for other in others if only is None or other in only],
+            source_error=str(runtime.error) if runtime is not None and runtime.error is not None else None,
+            sync_errors=[
+                kind
+                for kind, tasks in syncs.items()
+                if any(not error.is_note for task in tasks for error in task.errors)
+            ],
+            copied_groups=await copied_groups(state, self._local_worker, copying, lags),
+            failback_needs=failback,
+        )

@@ -1,0 +1,75 @@
+"""Rules for the offsets of consumer groups."""
+
+from collections.abc import Iterator
+
+from clusterlink_engine.checks.facts.known import dated, unchecked
+from clusterlink_engine.checks.facts.move import Coverage, Cutover, Failover
+from clusterlink_engine.checks.finding import Finding, Severity
+from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.model.filters import select
+from clusterlink_engine.printable import command_line, some_of
+from clusterlink_engine.sync.source_offsets import group_prefix
+
+
+@rule(Coverage, "GROUP_OFFSETS")
+def skipped_records(facts: Coverage) -> Iterator[Finding]:
+    """Check that no group is below the start of a mirror topic, where the source still has records."""
+    if groups := sorted((group for group in facts.copied_groups if group.skipped), key=lambda group: -group.skipped):
+        shown = some_of([f"{group.name} {group.skipped:,}" for group in groups])
+        text = (
+            f"Mirror topics start after the offsets of these groups, so they would skip records: {shown}. Let them catch "
+            "up at the source, or exclude them in the group filters if they are not used."
+        )
+        command = command_line("link group list", [facts.link.name])
+        yield Finding("GROUP_OFFSETS", Severity.ERROR, text, command, [group.name for group in groups])
+
+
+@rule(Failover, "GROUP_OFFSETS")
+def repeated_records(facts: Failover) -> Iterator[Finding]:
+    """Check that no group's offsets are ahead of its output, and count the records that each would read again."""
+    code, groups = "GROUP_OFFSETS", sorted(facts.copied_groups, key=lambda group: -group.records)
+    command = command_line("link group list", [facts.link.name])
+    if names := [group.name for group in groups if group.may_skip and not group.skipped]:
+        text = (
+            f"The copied offsets of these groups are ahead of their output, so they may skip records: {some_of(names)}."
+        )
+        yield Finding(code, Severity.ERROR, text, command, names)
+    elif names := [group.name for group in groups if group.records < 0]:
+        text = f"It is unknown how many records these groups would read again: {some_of(names)}."
+        yield Finding(code, Severity.UNKNOWN, text, command, names)
+    elif groups:
+        repeats = some_of([f"{group.name} {group.records:,}" for group in groups])
+        yield Finding(code, Severity.OK, f"Records that each group would read again, at most: {repeats}.")
+    elif facts.topics:
+        yield Finding(code, Severity.OK, "No offsets of consumer groups were copied.")
+
+
+@rule(Cutover, "UNSYNCED_GROUPS")
+def unsynced_groups(facts: Cutover) -> Iterator[Finding]:
+    """Check that the link copies the offsets of all groups on these topics. It is only a warning for one without members."""
+    code, link, known = "UNSYNCED_GROUPS", facts.coverage.link, facts.groups
+    if not facts.mirrors:
+        return
+    if known.value is None:
+        yield unchecked(code, "consumer groups", known)
+        return
+    sources, prefix = {mirror.source_topic for mirror in facts.mirrors}, group_prefix(link)
+    groups = {group.name: group for group in known.value.groups if not group.topics.isdisjoint(sources)}
+    sync, copied = link.consumer_offset_sync, {group.name for group in facts.coverage.copied_groups}
+    selected = set(select(sync.group_filters, groups) if sync.enable else ())
+    gap = known.value.gap or (None if sources <= known.value.topics else "Some topics are newer than the comparison.")
+    if names := sorted(groups.keys() - selected):
+        text = (
+            f"The link does not copy the offsets of these groups, so they would start by their auto.offset.reset: "
+            f"{some_of(names)}. Add them to the group filters of the link. {gap or ''}"
+        )
+        severity = Severity.ERROR if any(groups[name].has_members for name in names) else Severity.WARNING
+        found = Finding(code, max(severity, Severity.UNKNOWN) if gap else severity, text.rstrip(), subject=names)
+    elif gap:
+        found = Finding(code, Severity.UNKNOWN, f"Not all consumer groups were checked. {gap}")
+    elif names := sorted(name for name in selected if prefix + name not in copied):
+        text = f"The link selects these groups, but has not copied their offsets yet: {some_of(names)}."
+        found = Finding(code, Severity.WARNING, text, command_line("link task list", [link.name]), names)
+    else:
+        found = Finding(code, Severity.OK, "The link copies the offsets of all groups on these topics.")
+    yield dated(found, known)

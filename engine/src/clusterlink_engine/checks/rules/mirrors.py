@@ -1,0 +1,157 @@
+"""Rules for the condition of mirror topics before they are used."""
+
+from collections.abc import Iterator, Sequence
+
+from clusterlink_engine.checks.facts.known import dated, unchecked
+from clusterlink_engine.checks.facts.move import Cutover, Failover
+from clusterlink_engine.checks.finding import Finding, Severity
+from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.model.lag import combined
+from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
+from clusterlink_engine.model.links import Direction, LinkMode
+from clusterlink_engine.model.mirrors import MIRRORED, Phase
+from clusterlink_engine.printable import command_line, counted, duration, some_of
+
+
+@rule(Failover, "MIRROR_TOPICS")
+def any_topics(facts: Failover) -> Iterator[Finding]:
+    """Check that the link mirrors a topic."""
+    if facts.topics:
+        yield Finding(
+            "MIRROR_TOPICS", Severity.OK, f"A failover concerns {counted(len(facts.topics), 'mirror topic')}."
+        )
+    else:
+        yield Finding("MIRROR_TOPICS", Severity.ERROR, "The link mirrors no topic.", _listing(facts))
+
+
+@rule(Failover, "FAILED_TOPICS", "PAUSED_TOPICS", "INCOMPLETE_TOPICS")
+def working_topics(facts: Failover) -> Iterator[Finding]:
+    """Check that no mirror topic is failed, paused or still seeding."""
+    link, listing = facts.link, _listing(facts)
+    names = [topic.mirror.name for topic in facts.topics if topic.has_failed]
+    yield from _named("FAILED_TOPICS", Severity.ERROR, "Failed, so some partitions get no new records", names, listing)
+    names = [topic.mirror.name for topic in facts.topics if topic.mirror.paused or link.paused]
+    resume = command_line("mirror resume", names) if len(names) <= 5 else listing
+    resume = command_line("link resume", [link.name]) if link.paused else resume
+    yield from _named("PAUSED_TOPICS", Severity.ERROR, "Paused, so no records or offsets are copied", names, resume)
+    names = [
+        mirror.name
+        for mirror, *_ in facts.topics
+        if mirror.phase is Phase.SEEDING or mirror.phase not in MIRRORED or mirror.is_restoring
+    ]
+    yield from _named("INCOMPLETE_TOPICS", Severity.ERROR, "Still being created, seeded or restored", names, listing)
+
+
+@rule(Failover, "DEGRADED_TOPICS", "STOPPED_TOPICS", "REVERSED_TOPICS")
+def unusual_topics(facts: Failover) -> Iterator[Finding]:
+    """Warn of mirror topics that are degraded, stopped or reversed."""
+    names, verify = (
+        [topic.mirror.name for topic in facts.topics if topic.has_warnings],
+        command_line("verify", [facts.link.name]),
+    )
+    yield from _named("DEGRADED_TOPICS", Severity.WARNING, "May differ from the source", names, verify)
+    yield from _named("STOPPED_TOPICS", Severity.WARNING, "No longer mirrored", facts.stopped, _listing(facts))
+    names = [mirror.name for mirror, *_ in facts.topics if mirror.direction is Direction.LOCAL_TO_REMOTE]
+    yield from _named("REVERSED_TOPICS", Severity.WARNING, "Reversed, so a failover leads to the remote cluster", names)
+
+
+@rule(Failover, "SOURCE", "SYNC_ERRORS")
+def source_and_tasks(facts: Failover) -> Iterator[Finding]:
+    """Warn if the remote cluster is unavailable, or a sync task has errors."""
+    if facts.source_error is not None:
+        text = (
+            f"The remote cluster is unavailable. A failover to the local cluster does not need it. {facts.source_error}"
+        )
+        yield Finding("SOURCE", Severity.WARNING, text, command_line("link check", [facts.link.name]))
+    else:
+        text = "These tasks have errors, so topics, settings, offsets or ACLs may be missing"
+        command = command_line("link task list", [facts.link.name])
+        yield from _named("SYNC_ERRORS", Severity.WARNING, text, facts.sync_errors, command)
+
+
+@rule(Failover, "LAG")
+def lag(facts: Failover) -> Iterator[Finding]:
+    """Check that the lag is known, and not above `--max-lag` or `--max-lag-records`."""
+    if not facts.topics:
+        return
+    total, limit = combined(topic.lag for topic in facts.topics), facts.max_lag
+    severity = Severity.UNKNOWN if total.unknown_partitions or not total.heard_at else Severity.OK
+    text = f"At risk are {counted(total.records, 'known record')}, and the writes of {duration(total.milliseconds / 1000)}."
+    if total.source_is_mirror:
+        text += " This does not include what the source lacks itself."
+    if total.unknown_partitions:
+        text += f" The lag of {counted(total.unknown_partitions, 'partition')} is unknown."
+    if not total.heard_at:
+        text = "The lag is unknown, because the source has not reported its log ends to this engine leader."
+    elif limit.records is not None and total.records > limit.records:
+        severity, text = Severity.ERROR, f"{text} The limit is {counted(limit.records, 'record')}."
+    elif total.milliseconds > limit.milliseconds:
+        severity, text = Severity.ERROR, f"{text} The limit is {limit.milliseconds / 1000:g} s."
+    yield Finding("LAG", severity, text, "" if severity is Severity.OK else _listing(facts))
+
+
+@rule(Failover, "CHAINED_TOPICS")
+def chains(facts: Failover) -> Iterator[Finding]:
+    """Check that no source is itself a mirror topic, because its own lag is unknown here."""
+    if names := [topic.mirror.name for topic in facts.topics if topic.lag.source_is_mirror]:
+        text = (
+            f"{SOURCE_IS_MIRROR} This concerns {some_of(names)}. Check the readiness of the link that feeds the source, "
+            "and ignore this check here."
+        )
+        yield Finding("CHAINED_TOPICS", Severity.UNKNOWN, text, subject=names)
+
+
+@rule(Cutover, "REPLICAS")
+def replicas(facts: Cutover) -> Iterator[Finding]:
+    """Check that no mirror topic has fewer replicas than its source."""
+    source, target = facts.source_replicas, facts.target_replicas
+    if not facts.mirrors:
+        return
+    if source.value is None or target.value is None:
+        yield unchecked("REPLICAS", "replicas", source, target)
+        return
+    counts = {
+        mirror.name: (target.value.get(mirror.name, 0), source.value.get(mirror.source_topic, 0))
+        for mirror in facts.mirrors
+    }
+    found = Finding("REPLICAS", Severity.OK, "No mirror topic has fewer replicas than its source.")
+    if names := [name for name, (here, there) in counts.items() if 0 < here < there]:
+        fewer = some_of([f"{name} ({counts[name][0]} instead of {counts[name][1]})" for name in names])
+        found = Finding("REPLICAS", Severity.WARNING, f"Fewer replicas than at the source: {fewer}.", subject=names)
+    elif names := [name for name, both in counts.items() if not all(both)]:
+        text = f"A cluster has not described these topics, so their replicas were not compared: {some_of(names)}."
+        found = Finding("REPLICAS", Severity.UNKNOWN, text, subject=names)
+    yield dated(found, source, target)
+
+
+@rule(Failover, "FAILBACK")
+def failback(facts: Failover) -> Iterator[Finding]:
+    """Check that the mode, prefix and permissions of the link, and the names of its topics, allow a failback."""
+    code, link, known = "FAILBACK", facts.link, facts.failback_needs
+    if not facts.topics:
+        return
+    if link.topic_prefix:
+        yield Finding(code, Severity.WARNING, "A failback is not possible, because the link has a topic prefix.")
+        return
+    text = "There is no failback for mirror topics with other names than their sources"
+    yield from _named(code, Severity.WARNING, text, [mirror.name for mirror, *_ in facts.topics if mirror.renamed])
+    if link.mode is not LinkMode.BIDIRECTIONAL:
+        text = "A failback needs the mode BIDIRECTIONAL, which can also be set after the failover."
+        yield Finding(code, Severity.WARNING, text, command_line("link update", [link.name], mode="BIDIRECTIONAL"))
+    elif known.value is None:
+        yield unchecked(code, "permissions for a failback", known)
+    elif known.value:
+        text = f"A failback lacks these permissions on the remote cluster: {some_of(known.value)}."
+        yield dated(Finding(code, Severity.WARNING, text, command_line("link check", [link.name]), known.value), known)
+    else:
+        text = "The link is BIDIRECTIONAL, and no permission is known to be missing."
+        yield dated(Finding(code, Severity.OK, text), known)
+
+
+def _named(code: str, severity: Severity, text: str, names: Sequence[str], command: str = "") -> Iterator[Finding]:
+    if names:
+        yield Finding(code, severity, f"{text}: {some_of(names)}.", command, names)
+
+
+def _listing(facts: Failover) -> str:
+    return command_line("mirror list", link=facts.link.name)

@@ -1,1 +1,0 @@
-"""Readiness of a link for a failover: `survey` reads the clusters, `rules` judges, and `report` joins both."""
