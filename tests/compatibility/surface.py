@@ -23,7 +23,7 @@ from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorP
 
 import generate
 from clusterlink_engine.api import request_limits
-from clusterlink_engine.api.errors import Refusal
+from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.cli.main import make_parser
 from clusterlink_engine.cli.verification import command as verify
 from clusterlink_engine.gateway.rules.requests import APIS
@@ -108,7 +108,8 @@ def gateway():
     """Yield the settings of a gateway with their ranges, and the requests that it offers to Kafka's clients."""
     schema = GatewaySettings.model_json_schema()
     yield from _of_schema("setting ", schema, schema["$defs"])
-    yield from _ranges("setting ", schema)
+    # The frozen lines have the former name of this class, which users do not see.
+    yield from (line.replace(" ClientLimits.", " Limits.") for line in _ranges("setting ", schema))
     for key, offered in APIS.items():
         yield from (f"request {key} version {version}" for version in range(offered.lowest, offered.highest + 1))
 
@@ -167,7 +168,7 @@ async def _routes():
             if method.name.startswith("Get"):  # All messages are converted by the same rules.
                 facts += (f"{method.name}: {line}" for line in scripts.shape(json.loads(body)))
     for code in grpc.StatusCode:
-        refusals.append(Refusal(code, "Refused.", ()))
+        refusals.append(FailedCall(code, "Refused.", ()))
         head, body = await _request(app, "POST", "/api/LinkService/GetLink")
         facts += (f"{code.name}: {line}" for line in (head, *scripts.shape(json.loads(body))))
     return facts
@@ -211,7 +212,7 @@ async def _rest_v3():
     for route in rest.routes(Http()):
         await call(route, *route.split())
     for code in grpc.StatusCode:
-        refusals.append(Refusal(code, "Refused.", ()))
+        refusals.append(FailedCall(code, "Refused.", ()))
         await call(code.name, "GET", "/clusters")
     return facts
 

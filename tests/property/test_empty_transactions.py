@@ -20,10 +20,10 @@ _BEFORE = st.lists(st.sampled_from("12m_"), max_size=5)
 def _copied(before: list[str], after: list[str], rule: FirstSequence) -> tuple[Broker, Writer]:
     """Copy a log up to the end of its part `before`."""
     broker, (writer,) = begin_log(0, [*before, *after], [1], rule, markers=False)
-    writer.partition.hold_at = end = log(0, before)[-1].last_offset + 1
+    writer.partition.write_limit = end = log(0, before)[-1].last_offset + 1
     while writer.partition.log_end < end:
         writer.work()
-    writer.partition.hold_at = None
+    writer.partition.write_limit = None
     return broker, writer
 
 

@@ -6,7 +6,7 @@ from itertools import islice, repeat
 
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.copy_plan import Copy, Filler, Gap, PlanStep, Recode
-from clusterlink_engine.core.events import AppendError, Fetched, LogState, Probe, ProbeResult, Producer, Step
+from clusterlink_engine.core.events import AppendError, Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.core.send_window import WINDOW
@@ -75,12 +75,12 @@ class Writer:
     def in_flight(self) -> int:
         return len(self.requests) + len(self.responses)
 
-    def apply(self, step: Step | None) -> None:
+    def apply(self, step: PartitionStep | None) -> None:
         if step is not None:
             self._follow_up(step)
             self.queue.extend(step.plan)
 
-    def _follow_up(self, step: Step) -> None:
+    def _follow_up(self, step: PartitionStep) -> None:
         """Do what the core wants beside the writing of its plan."""
         if step.trim_to is not None:
             self.trim_to = step.trim_to

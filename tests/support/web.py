@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from google.protobuf.message import Message
 
 from clusterlink_engine.api.audit import caller_metadata
-from clusterlink_engine.api.errors import Refusal
+from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.model.events import Event
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.web.server import WebServer
@@ -42,7 +42,7 @@ class FakeProcess:
         self.ready = False
         self.events: list[Event] = []
         self.asked: list[tuple[str, str, Message]] = []
-        self.response: Message | Refusal = v1.Engine(version="1.2.3")
+        self.response: Message | FailedCall = v1.Engine(version="1.2.3")
         self.responses: dict[str, Message] = {}  # By method, instead of `response`.
         self.callers: list[str] = []
         local = {"bootstrap_servers": "broker:9092"}
@@ -57,7 +57,7 @@ class FakeProcess:
     def add_event(self, event: Event, _: str) -> None:
         self.events.append(event)
 
-    async def execute(self, service: str, method: str, request: Message) -> Message | Refusal:
+    async def execute(self, service: str, method: str, request: Message) -> Message | FailedCall:
         self.asked.append((service, method, request))
         self.callers.append(caller_metadata()[0][1].decode())
         return self.responses.get(method, self.response)

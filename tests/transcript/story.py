@@ -39,10 +39,10 @@ from clusterlink_engine.core.batch_header import (
     TIMESTAMP_TYPE_BIT,
     TRANSACTIONAL_BIT,
     BatchHeader,
-    Refusal,
+    FailureReason,
 )
 from clusterlink_engine.core.copy_plan import Copy, Filler, Gap, PlanStep, Recode, Tombstones
-from clusterlink_engine.core.events import AppendError, Fetched, ProbeResult, Producer, Step
+from clusterlink_engine.core.events import AppendError, Fetched, PartitionStep, ProbeResult, Producer
 from clusterlink_engine.core.gap_filling import TransactionFilling
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.core.partition import Partition
@@ -105,7 +105,7 @@ def _last_batch(words: Words) -> BatchHeader | None:
     )
 
 
-def told(step: Step | None) -> str:
+def told(step: PartitionStep | None) -> str:
     """Put a step into words."""
     if step is None:
         return "nothing to do"
@@ -181,7 +181,7 @@ class Teller:
             ),
             "trimmed": self._trimmed,
             "condemn": lambda words: self._apply(
-                self.partition.condemn(Refusal(MirrorError(words.bare[0]), " ".join(words.bare[1:])))
+                self.partition.condemn(FailureReason(MirrorError(words.bare[0]), " ".join(words.bare[1:])))
             ),
         }
 
@@ -191,7 +191,7 @@ class Teller:
         outcome = [self._events[event](words), repr(self.partition)]
         return [*outcome, "the mirror went back"] if self.partition.times_gone_back > times else outcome
 
-    def _apply(self, step: Step | None) -> str:
+    def _apply(self, step: PartitionStep | None) -> str:
         if step is not None:
             if step.probe is not None or step.failure is not None:
                 self._waiting.clear()

@@ -161,7 +161,7 @@ class Process:
             Side.LOCAL, local.bootstrap_servers, local, timeout=replication.request_timeout_ms / 1000
         )
         lease = Lease()
-        self._state_topic = StateTopic(local, settings.state, end, lease.holds)
+        self._state_topic = StateTopic(local, settings.state, end, lease.is_valid)
         admin = TopicAdmin(self._cluster)
         self._topics = Topics(self._cluster, admin, settings.state.topic)
         self._provisioner = StateTopicProvisioner(self._topics, admin, settings.state)
@@ -444,7 +444,7 @@ class Process:
             self.leader.events.close()
         # First reject new requests. Then write or drop the fetched records, wait for the responses, and store the progress.
         await self._server.refuse(_API_GRACE_SECONDS)
-        holds = self._membership.lease.holds
+        holds = self._membership.lease.is_valid
         if holds():
             await self._release_shards(DRAIN_SECONDS + _RELEASE_SECONDS)
         await self._local_worker.stop(DRAIN_SECONDS if holds() else 0.0)

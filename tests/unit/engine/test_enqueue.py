@@ -5,9 +5,9 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from clusterlink_engine.aio import Turns
-from clusterlink_engine.core.batch_header import BatchHeader, Refusal
+from clusterlink_engine.core.batch_header import BatchHeader, FailureReason
 from clusterlink_engine.core.copy_plan import Copy, PlanStep, Recode
-from clusterlink_engine.core.events import ProbeResult, Producer, Step
+from clusterlink_engine.core.events import PartitionStep, ProbeResult, Producer
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.enqueue import enqueue
 from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame
@@ -33,7 +33,7 @@ class _Scene:
     def offer(self) -> None:
         self.offers += 1
 
-    async def enqueue(self, *plan: PlanStep) -> Step | None:
+    async def enqueue(self, *plan: PlanStep) -> PartitionStep | None:
         return await enqueue(
             plan, self.batches, self.part, queue=self.queue, core=self.core, turns=Turns(), offer=self.offer
         )
@@ -54,13 +54,13 @@ async def test_a_copied_batch_holds_the_frame_until_it_is_released() -> None:
 async def test_a_batch_that_waits_for_other_partitions_needs_no_memory(step: Callable[[BatchHeader], PlanStep]) -> None:
     """Its bytes were kept uncounted: up to 128 MiB for each partition of a topic that was being seeded."""
     scene = _Scene([10, 11])
-    scene.core.hold_at = 11
+    scene.core.write_limit = 11
     await scene.enqueue(step(scene.batches[10].header))
     assert scene.usage.bytes == 0
     assert scene.queue.postponed_end == 12
     assert (scene.queue.next_batch_end, scene.queue.next_gap_end) == (None, None), "nothing can be written"
     scene.queue.drop()
-    scene.core.hold_at = 12
+    scene.core.write_limit = 12
     await scene.enqueue(step(scene.batches[10].header))
     assert scene.queue.postponed_end is None
     assert scene.queue.next_batch_end == 12
@@ -111,7 +111,7 @@ async def test_a_record_where_the_mirror_ends_in_a_marker_ends_the_plan() -> Non
     scene = _Scene([9, 11], [12])
     step = await scene.enqueue(Recode(scene.batches[9].header, 9), Copy(scene.batches[12].header))
     assert step is not None
-    assert isinstance(step.failure, Refusal)
+    assert isinstance(step.failure, FailureReason)
     assert not scene.queue
 
 

@@ -26,7 +26,9 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
     flow.source.topics.described.return_value = SimpleNamespace(error=0, topic_id="s")
     flow.source.topics.log_ends.return_value = {0: 9}
     flow.config_sync.sync_last.return_value = flow.offset_sync.sync_last.return_value = []
-    coordinator = SimpleNamespace(statuses=lambda _: {0: SimpleNamespace(log_end=9, is_copying=True, is_held=False)})
+    coordinator = SimpleNamespace(
+        statuses=lambda _: {0: SimpleNamespace(log_end=9, is_copying=True, waits_for_transaction=False)}
+    )
     blocks = AsyncMock()
     blocks.announce.return_value = {"t"}
     monkeypatch.setattr(promotion, "open_transactions", AsyncMock(return_value={}))

@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from grpc import StatusCode
 
 from clusterlink_engine.api.access import METHODS, hash_of
-from clusterlink_engine.api.errors import Refusal, refusal_of
+from clusterlink_engine.api.errors import FailedCall, refusal_of
 from clusterlink_engine.api.plain import to_json
 from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, InvalidArgumentError, NotFoundError
 from clusterlink_engine.settings import Role
@@ -148,7 +148,7 @@ async def test_errors(error: ClusterlinkError, status: int, expected: dict[str, 
 async def test_an_error_without_details() -> None:
     """As gRPC has it if the leader does not respond."""
     async with serving() as process:
-        process.response = Refusal(StatusCode.UNAVAILABLE, "connection lost")
+        process.response = FailedCall(StatusCode.UNAVAILABLE, "connection lost")
         response = await process.post(GET)
         assert (response.status, response.json["message"], response.json["reason"]) == (503, "connection lost", "")
 

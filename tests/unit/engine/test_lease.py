@@ -26,16 +26,16 @@ def test_a_lease_ends_with_the_first_clock(monkeypatch: pytest.MonkeyPatch, late
     lease.extend(start, 9.0)
     monkeypatch.setattr(time, "clock_gettime", lambda _: start.running + later.running)
     monkeypatch.setattr(time, "time", lambda: start.wall + later.wall)
-    assert lease.holds() is holds
+    assert lease.is_valid() is holds
 
 
 def test_a_lease_follows_a_clock_that_was_set_back() -> None:
     lease, moment = Lease(), grant.now()
     lease.extend(moment._replace(wall=moment.wall + 3600), 9.0)
     lease.extend(moment, 9.0)
-    assert lease.holds()
+    assert lease.is_valid()
     lease.end()
-    assert not lease.holds()
+    assert not lease.is_valid()
 
 
 async def test_a_doubt_ends_only_with_a_later_heartbeat() -> None:

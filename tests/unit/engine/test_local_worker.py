@@ -55,7 +55,7 @@ class _Runtime:
         del self._cursors[topic]
 
     def mirror(self, mirror, grants):
-        core = SimpleNamespace(hold_at=None)
+        core = SimpleNamespace(write_limit=None)
         self._cursors[mirror.name] = [SimpleNamespace(index=index, core=core, seal=lambda: None) for index in grants]
         for index in grants:
             self.started_with.setdefault(index, self.worker.view.progress(mirror.name, mirror.topic_id, index))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, Refusal
+from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, FailureReason
 from clusterlink_engine.core.events import Probe, ProbeResult, Producer
 from clusterlink_engine.core.log_ownership import Certainty, Fill, LogOwnership
 from clusterlink_engine.model.states import MirrorError
@@ -59,7 +59,7 @@ def test_a_log_that_this_link_wrote_is_continued_or_read_again(
 )
 def test_a_log_that_is_not_ours_is_refused(result: ProbeResult, error: MirrorError, said: str) -> None:
     found = LogOwnership("orders-0", _OURS, _START).judge(result, in_doubt=False)
-    assert isinstance(found, Refusal)
+    assert isinstance(found, FailureReason)
     assert found.error is error
     assert said in found.message
 
@@ -69,7 +69,7 @@ def test_records_that_are_lost_while_a_gap_is_filled_may_be_replaced_by_markers(
     ownership.certain, ownership.doubtful_fill = Certainty(20, 0, 20), Fill(20, 23, 1)
     assert ownership.judge(_read(21, Producer(1, -1)), in_doubt=False) == Certainty(21, 1, 0)
     found = ownership.judge(_read(18, Producer(0, 17)), in_doubt=False)
-    assert isinstance(found, Refusal)
+    assert isinstance(found, FailureReason)
     assert "while the gap at offset 20 was being filled. It ends at offset 18" in found.message
 
 

@@ -1,6 +1,6 @@
 """What is deleted at the start of a mirror's log, and what is stored before that."""
 
-from clusterlink_engine.core.events import Step
+from clusterlink_engine.core.events import PartitionStep
 from clusterlink_engine.core.log_start import MAX_TRIMS_REFUSED, LogStart
 from clusterlink_engine.core.memory import Memory, StoreRequest
 from clusterlink_engine.model.states import MirrorWarning
@@ -17,10 +17,10 @@ def test_the_new_start_is_stored_before_records_are_deleted() -> None:
     """Otherwise the next owner would conclude that another client has deleted them."""
     start, request = _start(Memory(), source=30)
     assert start.follow_source(29) is None, "the mirror does not reach this offset yet"
-    assert start.follow_source(40) == Step(must_store=True)
+    assert start.follow_source(40) == PartitionStep(must_store=True)
     assert start.follow_source(40) is None, "it is not stored yet"
     request.finish()
-    assert start.follow_source(40) == Step(trim_to=30)
+    assert start.follow_source(40) == PartitionStep(trim_to=30)
     assert start.follow_source(40) is None, "the brokers are deleting"
     assert start.moved(30, "orders-0", 40, is_sealing=False) is None
     assert start.is_right
@@ -28,7 +28,7 @@ def test_the_new_start_is_stored_before_records_are_deleted() -> None:
 
 def test_a_seal_follows_only_when_the_next_owner_cannot_take_it_for_a_filler() -> None:
     start, request = _start(Memory(fillers=(10, 50)), at=10)
-    assert start.prepare_seal(10) == Step(must_store=True)
+    assert start.prepare_seal(10) == PartitionStep(must_store=True)
     assert request.blocks_writes
     assert start.fillers[1] <= 10
     assert start.prepare_seal(10) is None
@@ -36,7 +36,7 @@ def test_a_seal_follows_only_when_the_next_owner_cannot_take_it_for_a_filler() -
 
 def test_fillers_are_deleted_before_the_seal_and_records_of_the_source_are_kept() -> None:
     start, _ = _start(Memory(fillers=(0, 20)), source=30)
-    assert start.prepare_seal(40) == Step(trim_to=20)
+    assert start.prepare_seal(40) == PartitionStep(trim_to=20)
 
 
 def test_a_failover_completes_although_the_fillers_cannot_be_deleted() -> None:

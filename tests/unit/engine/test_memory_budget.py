@@ -41,8 +41,8 @@ def test_a_frame_counts_until_its_last_holder_let_go() -> None:
     budget = Budget(100)
     frame = Frame(budget, memoryview(bytearray(60)))
     part = frame.part(BufferUsage(), None)
-    part.hold()
-    part.hold()
+    part.retain()
+    part.retain()
     frame.finish()  # the source has cut it
     assert budget.room == 40
     part.release()
@@ -57,8 +57,8 @@ def test_each_holder_holds_a_frame_once_and_whole() -> None:
     partitions, broker = [BufferUsage(), BufferUsage()], BufferUsage()
     parts = [frame.part(partition, broker) for partition in partitions]
     for part in parts:
-        part.hold()
-        part.hold()
+        part.retain()
+        part.retain()
     frame.finish()
     assert [holding.bytes for holding in (*partitions, broker)] == [60, 60, 60]
     parts[0].release()
@@ -74,7 +74,7 @@ def held(budget: Budget, partition: BufferUsage, broker: BufferUsage) -> Part:
     """Let a partition hold one byte more, in a frame of its own."""
     frame = Frame(budget, memoryview(bytearray(1)))
     part = frame.part(partition, broker)
-    part.hold()
+    part.retain()
     frame.finish()
     return part
 
@@ -115,7 +115,7 @@ def test_a_large_buffer_is_used_again_once_no_batch_holds_it() -> None:
     buffer = pool.allocate(100_000)
     frame = Frame(budget, memoryview(buffer))
     part = frame.part(BufferUsage(), None)
-    part.hold()
+    part.retain()
     frame.finish()
     assert pool.allocate(100_000) is not buffer
     part.release()
@@ -130,7 +130,7 @@ def test_an_abandoned_buffer_is_counted_off_and_never_used_again() -> None:
     buffer = pool.allocate(100_000)
     frame = Frame(budget, memoryview(buffer))
     part = frame.part(BufferUsage(), None)
-    part.hold()
+    part.retain()
     part.abandon()
     frame.finish()
     assert budget.room == 1 << 20
@@ -142,7 +142,7 @@ def test_what_describes_very_many_tiny_batches_counts() -> None:
     frame = Frame(budget, memoryview(bytearray(70_000)))
     part = frame.part(partition, broker)
     for _ in range(1000):
-        part.hold(70)
+        part.retain(70)
     frame.finish()
     assert budget.room < 100_000
     assert partition.bytes == broker.bytes > 900_000

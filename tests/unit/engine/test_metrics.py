@@ -19,7 +19,11 @@ async def test_metrics_of_thousands_of_partitions_do_not_delay_the_mirroring(mon
     view, status = (
         View(),
         SimpleNamespace(
-            log_end=5, blocked_by=Blocker.OPEN_TRANSACTION, is_held=True, has_failed=False, offsets_filled=0
+            log_end=5,
+            blocked_by=Blocker.OPEN_TRANSACTION,
+            waits_for_transaction=True,
+            has_failed=False,
+            offsets_filled=0,
         ),
     )
     status.lag = lambda: PartitionLag(5, 7, 1, 1)

@@ -8,7 +8,9 @@ from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.wire.error_codes import Code
 from tests.support.statuses import STATUS
 
-_COPIED = STATUS._replace(log_state=LogState.COPYING.value, log_end=10, is_held=False, has_sink=True, write_error=0)
+_COPIED = STATUS._replace(
+    log_state=LogState.COPYING.value, log_end=10, waits_for_transaction=False, has_sink=True, write_error=0
+)
 _PROBED = _COPIED._replace(log_state=LogState.PROBING.value, log_end=-1)
 
 
@@ -18,7 +20,7 @@ _PROBED = _COPIED._replace(log_state=LogState.PROBING.value, log_end=-1)
         ([_COPIED, _COPIED], ("", 0)),
         ([_COPIED, _COPIED._replace(log_end=9)], ("1 offset is missing in 1 partition", 1)),
         (
-            [_COPIED._replace(log_end=4, is_held=True), _COPIED._replace(log_end=8)],
+            [_COPIED._replace(log_end=4, waits_for_transaction=True), _COPIED._replace(log_end=8)],
             ("8 offsets are missing in 2 partitions, 1 of which wait for an open transaction", 8),
         ),
         # Nothing is known of a partition whose process has died, or which is being probed.

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.core.batch_header import Refusal
+from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.core.topic_rules import (
     MAX_PARTITIONS,
     Grow,
@@ -398,7 +398,7 @@ def test_what_a_broker_claims_about_a_source_topic(
     sighting: TopicObservation, claim: MirrorError | Grow | None
 ) -> None:
     found = claim_about_source("id", 3, sighting)
-    if isinstance(found, Refusal):
+    if isinstance(found, FailureReason):
         assert found.error is claim
         assert '"orders"' in found.message
     else:
@@ -434,7 +434,7 @@ def test_a_source_does_not_decide_alone_how_many_partitions_are_made() -> None:
 def test_a_claim_counts_when_several_brokers_agree_for_a_while() -> None:
     claim, other = claim_about_mirror("id", MISSING), claim_about_mirror("id", seen("other"))
 
-    def outcome(*said: tuple[float, str, Refusal | None], brokers: int = 3) -> Refusal | None:
+    def outcome(*said: tuple[float, str, FailureReason | None], brokers: int = 3) -> FailureReason | None:
         suspicion = Suspicion()
         for now, broker, what in said:
             suspicion.hear(what, broker, now, longest_silence=60)

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.coordination.progress import ProgressKeeper
-from clusterlink_engine.core.batch_header import Refusal
+from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.errors import StateFencedError
 from clusterlink_engine.model.mirrors import PartitionProgress
@@ -54,7 +54,7 @@ def test_a_partition_that_moved_takes_nothing_from_those_that_did_not() -> None:
         cursors = [cast("Any", _Cursor(index)) for index in range(5)]
         for cursor in cursors:
             keeper.warned(cursor, MirrorWarning.RECORDS_MAY_BE_MISSING, f"{cursor.index}: the log start moved.")
-        keeper.failed(cursors[4], Refusal(MirrorError.FOREIGN_WRITE, "another client wrote"))
+        keeper.failed(cursors[4], FailureReason(MirrorError.FOREIGN_WRITE, "another client wrote"))
         async with asyncio.timeout(PATIENCE):
             await cursors[4].settled.wait()
             while len(stored) < 4:  # noqa: ASYNC110 - of a fake store

@@ -11,7 +11,7 @@ from grpc import StatusCode
 
 from clusterlink_engine.api import convert
 from clusterlink_engine.api.access import hash_of, is_command
-from clusterlink_engine.api.errors import Refusal, refusal_of
+from clusterlink_engine.api.errors import FailedCall, refusal_of
 from clusterlink_engine.errors import (
     AlreadyExistsError,
     ClusterlinkError,
@@ -371,7 +371,7 @@ async def test_nothing_looks_deleted_without_a_leader_or_on_another_route() -> N
     async with served() as rest:
         for route in ("POST /topics", "GET /topics/orders", "POST /acls", "PATCH /links/dr", "GET /kafka/v3/"):
             assert (await rest(route)).status == 501, route
-        rest.process.responses, rest.process.response = {}, Refusal(StatusCode.UNAVAILABLE, "no leader")
+        rest.process.responses, rest.process.response = {}, FailedCall(StatusCode.UNAVAILABLE, "no leader")
         for route, (body, _, _) in ROUTES.items():
             assert (await rest(filled(route), body)).status == 503, route
 

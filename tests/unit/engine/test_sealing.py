@@ -21,7 +21,9 @@ def _state(**fields):
 
 
 def _status(log_end: int, *, is_sealed: bool = False) -> SimpleNamespace:
-    return SimpleNamespace(log_end=log_end, is_sealed=is_sealed, has_seal=is_sealed, is_copying=True, is_held=False)
+    return SimpleNamespace(
+        log_end=log_end, is_sealed=is_sealed, has_seal=is_sealed, is_copying=True, waits_for_transaction=False
+    )
 
 
 class _Scene:

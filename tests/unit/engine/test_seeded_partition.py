@@ -53,13 +53,13 @@ def _read_end(mirrored: Cursor) -> None:
 async def test_tiny_batches_that_are_released_are_written_although_more_follow() -> None:
     """Merged with the newest ones, they ended above the limit again and again."""
     mirrored = cursor(0, merges=True)
-    mirrored.hold_until(4)
+    mirrored.limit_writes(4)
     ends = []
     for source_end in range(6, 10):
         await _fetch(mirrored, *(batch(offset, 1) for offset in range(mirrored.core.fetch_offset, source_end)))
         ends.append(_write(mirrored))
         assert mirrored.waits_at is not None
-        mirrored.hold_until(mirrored.waits_at)
+        mirrored.limit_writes(mirrored.waits_at)
         _read_end(mirrored)
     assert ends == [0, 6, 7, 8]
 
@@ -67,14 +67,14 @@ async def test_tiny_batches_that_are_released_are_written_although_more_follow()
 async def test_a_long_gap_is_released_in_halves() -> None:
     """As one portion, it left nothing that could close a segment for the log cleaner."""
     mirrored = cursor(0)
-    mirrored.hold_until(0)
+    mirrored.limit_writes(0)
     await _fetch(mirrored, batch(8))
     ends: list[int] = []
     while mirrored.core.log_end < 8:
         _write(mirrored)
         assert not mirrored.may_fill
         assert mirrored.waits_at is not None
-        mirrored.hold_until(mirrored.waits_at)
+        mirrored.limit_writes(mirrored.waits_at)
         assert mirrored.waits_at is None
         mirrored.filled(mirrored.next_gap(500)[0].end)
         ends.append(mirrored.core.log_end)
@@ -85,7 +85,7 @@ def _with_head() -> Cursor:
     """Return a partition that writes only fillers, up to the log start of its source."""
     mirrored = cursor(0)
     mirrored.core = Partition("orders-0", mirrored.producer_id, first_offset=_FIRST)
-    mirrored.core.hold_at = _FIRST
+    mirrored.core.write_limit = _FIRST
     mirrored.core.gaps.bulk_until = _END - 10_000
     mirrored.probed(ProbeResult(0, 0, 0, None, None, settled=True))
     return mirrored
@@ -149,20 +149,20 @@ def _apply(mirror: MirrorTopic, mirrored: Cursor) -> None:
 
 
 @pytest.mark.parametrize(
-    ("changes", "hold_at"),
+    ("changes", "write_limit"),
     [({}, _FIRST), ({"has_head": False}, _END - 10_000), ({"phase": Phase.ACTIVE, "has_head": False}, None)],
     ids=["head", "no-head", "active"],
 )
-async def test_a_process_continues_when_the_record_says_so(changes: dict[str, object], hold_at: int | None) -> None:
+async def test_a_process_continues_when_the_record_says_so(changes: dict[str, object], write_limit: int | None) -> None:
     mirrored = _with_head()
     _apply(with_fields(_SEEDED, **changes), mirrored)
-    assert mirrored.core.hold_at == hold_at
+    assert mirrored.core.write_limit == write_limit
 
 
 async def test_a_partition_that_waits_for_others_can_be_failed_over() -> None:
     """Its last offset, the seal, waited for the end of the seeding."""
     mirrored = cursor(0)
-    mirrored.hold_until(6)
+    mirrored.limit_writes(6)
     await _fetch(mirrored, batch(0), batch(3), batch(6))
     assert (_write(mirrored), mirrored.waits_at) == (6, 9)
     mirrored.core._late.given_up(9)

@@ -36,7 +36,7 @@ def _mirror(*, log_end: int, epochs: tuple[tuple[int, int], ...] = ()) -> Partit
 def test_the_epoch_behind_a_hole_is_remembered_although_a_seeded_mirror_must_not_have_it_yet() -> None:
     """Else the next fetch, at the end of the hole, would name the epoch before it, and the source would say that it ended."""
     partition = _mirror(log_end=0)
-    partition.hold_at = 120
+    partition.write_limit = 120
     partition.fetched(response(_batch(0, 99, 0), _batch(15100, 15109, 4)))
     assert partition.fetch_offset == 15100
     assert partition.memory.source_epochs == ((0, 0), (-1, 100), (4, 15100))

@@ -19,9 +19,9 @@ def _position(offset: int, *, compares_last: bool = False) -> SourcePosition:
 
 
 def _plan(
-    position: SourcePosition, *batches: BatchHeader, log_end: int = 10, hold_at: int | None = None
+    position: SourcePosition, *batches: BatchHeader, log_end: int = 10, write_limit: int | None = None
 ) -> list[PlanStep]:
-    return position.plan(batches, [], log_start=0, log_end=log_end, hold_at=hold_at)
+    return position.plan(batches, [], log_start=0, log_end=log_end, write_limit=write_limit)
 
 
 def test_the_next_fetch_begins_after_what_is_planned() -> None:
@@ -30,11 +30,11 @@ def test_the_next_fetch_begins_after_what_is_planned() -> None:
     assert position.offset == 20
 
 
-@pytest.mark.parametrize(("hold_at", "end"), [(None, 30), (15, 20), (16, 20), (20, 30), (30, 30)])
-def test_what_is_held_back_is_fetched_again_later(hold_at: int | None, end: int) -> None:
+@pytest.mark.parametrize(("write_limit", "end"), [(None, 30), (15, 20), (16, 20), (20, 30), (30, 30)])
+def test_what_is_held_back_is_fetched_again_later(write_limit: int | None, end: int) -> None:
     """One step above the limit is planned, because the queue shows with it that it waits."""
     position = _position(10)
-    _plan(position, _batch(10, 14), _batch(15, 19), _batch(20, 29), hold_at=hold_at)
+    _plan(position, _batch(10, 14), _batch(15, 19), _batch(20, 29), write_limit=write_limit)
     assert position.offset == end
 
 

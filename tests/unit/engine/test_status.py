@@ -74,15 +74,15 @@ def test_both_ways_say_the_same() -> None:
         assert together == glance_at([first]).beside(glance_at([second]))
 
 
-_RUNNING = STATUS._replace(is_held=False, has_sink=True, write_error=0)
+_RUNNING = STATUS._replace(waits_for_transaction=False, has_sink=True, write_error=0)
 
 
 @pytest.mark.parametrize(
     ("changes", "blocker"),
     [
         ({}, None),
-        ({"is_held": True}, Blocker.OPEN_TRANSACTION),
-        ({"write_error": 10, "is_held": True}, Blocker.WRITE_REFUSED),
+        ({"waits_for_transaction": True}, Blocker.OPEN_TRANSACTION),
+        ({"write_error": 10, "waits_for_transaction": True}, Blocker.WRITE_REFUSED),
         ({"waits_for_state": True}, Blocker.STATE_NOT_WRITABLE),
         ({"has_sink": False}, Blocker.NO_MIRROR_LEADER),
         ({"fetch_error": 6}, Blocker.FETCH_REFUSED),

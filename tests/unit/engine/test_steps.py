@@ -245,11 +245,13 @@ async def test_a_seeding_survives_the_deletion_of_its_mirror_topic() -> None:
     assert not seeding._is_copied()
 
 
-@pytest.mark.parametrize(("hold_at", "is_copied"), [(100, False), (5000, True)])
-async def test_a_process_that_still_writes_the_head_has_not_copied_anything(hold_at: int, *, is_copied: bool) -> None:
+@pytest.mark.parametrize(("write_limit", "is_copied"), [(100, False), (5000, True)])
+async def test_a_process_that_still_writes_the_head_has_not_copied_anything(
+    write_limit: int, *, is_copied: bool
+) -> None:
     """The topic became ACTIVE at once if another process had its partitions. Consumers then saw fillers in its gaps."""
     _, state, _ = _make(mirror_topic(phase=Phase.SEEDING))
-    status = STATUS._replace(log_start=100, log_end=hold_at, hold_at=hold_at, bulk_until=5000)
+    status = STATUS._replace(log_start=100, log_end=write_limit, write_limit=write_limit, bulk_until=5000)
     coordinator = SimpleNamespace(statuses=lambda _: dict.fromkeys(range(state.mirrors["t"].partition_count), status))
     seeding = Seeding("t", cast("Any", None), cast("Any", None), state, cast("Any", coordinator))
     assert seeding._is_copied() is is_copied

@@ -81,7 +81,7 @@ class _Scene:
         return flow
 
     def _statuses(self, _):
-        return {0: SimpleNamespace(log_end=self.log_end, is_copying=True, is_held=False)}
+        return {0: SimpleNamespace(log_end=self.log_end, is_copying=True, waits_for_transaction=False)}
 
     async def _wait_until(self, holds, _):
         await asyncio.sleep(0.001)

@@ -7,7 +7,7 @@ from typing import Any, cast
 
 import pytest
 
-from clusterlink_engine.core.batch_header import Refusal
+from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle import topic_watcher
 from clusterlink_engine.model.links import Direction, Link, RemoteCluster
@@ -53,7 +53,7 @@ class _Scene:
     """
 
     def __init__(self) -> None:
-        self.failures: list[Refusal] = []
+        self.failures: list[FailureReason] = []
         self.mirror = _MIRROR
         self.replicas = 1
         self.doubts: dict[str, str] = {}

@@ -20,7 +20,7 @@ from tests.support.statuses import STATUS
             grants={0: ShardGrant(7, settled=True), 63: ShardGrant(8, settled=False)},
             gap_producer_ids=(1, 2**40),
         ),
-        Command(number=6, holds={("a/b", 0): 2**40, ("a", 3): 0}),
+        Command(number=6, write_limits={("a/b", 0): 2**40, ("a", 3): 0}),
         Command(number=7, goodbye=True),
     ],
 )

@@ -40,7 +40,7 @@ _STEPS = st.one_of(
 
 
 @given(st.lists(_STEPS, max_size=4), st.from_regex(r"[a-z]{1,4}", fullmatch=True))
-def test_paths_round_trip(steps: list[paths.Step], first: str) -> None:
+def test_paths_round_trip(steps: list[paths.PathStep], first: str) -> None:
     path = (first, *steps)
     assert paths.parse(paths.show(path)) == path
 

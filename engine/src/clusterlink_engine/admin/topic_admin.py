@@ -191,7 +191,7 @@ class TopicAdmin:
         rest = {name: value for name, value in changes.items() if name != CLEANUP_POLICY}
         for name in limits if refusals else ():
             del rest[name]
-            refusals[name] = _held_back(name, refusals[CLEANUP_POLICY])
+            refusals[name] = _skipped(name, refusals[CLEANUP_POLICY])
         return {**refusals, **await apply_allowed(rest, alter)}
 
     async def grow(self, topic: str, partition_count: int) -> None:
@@ -270,6 +270,6 @@ async def _apply_by_halves(
     return {**await _apply_by_halves(first, apply), **await _apply_by_halves(second, apply)}
 
 
-def _held_back(name: str, cause: BrokerRefusedError) -> BrokerRefusedError:
+def _skipped(name: str, cause: BrokerRefusedError) -> BrokerRefusedError:
     text = f"{name} was not changed, because retention would delete records while {CLEANUP_POLICY} is wrong. {cause}"
     return BrokerRefusedError(text, side=cause.side, code=cause.code, name=cause.name, retriable=False)

@@ -93,7 +93,7 @@ class Admission(aio.ServerInterceptor):  # type: ignore[type-arg] # the class is
             except ClusterlinkError as error:
                 refusal = refusal_of(error)
             finally:
-                request = None  # see `Refusal`
+                request = None  # see `FailedCall`
             await context.abort(*refusal)
 
         # A stream handler gets control before the request arrives, and until the response was sent. On the

@@ -10,7 +10,7 @@ from grpc import StatusCode, aio
 
 from clusterlink_engine.api.access import is_command
 from clusterlink_engine.api.audit import caller_metadata
-from clusterlink_engine.api.errors import Refusal, refusal_of
+from clusterlink_engine.api.errors import FailedCall, refusal_of
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError
 from clusterlink_proto import rpc, v1
@@ -27,7 +27,7 @@ class Calls:
     """Methods of the API. Callers must be authenticated and authorized before.
 
     Only the leader executes methods. Other processes forward the calls to it. A method never raises
-    an exception: it returns a `Refusal`, because the traceback of an exception would keep the
+    an exception: it returns a `FailedCall`, because the traceback of an exception would keep the
     request in memory.
     """
 
@@ -67,7 +67,7 @@ class Calls:
 
     async def execute(
         self, service: str, method: str, request: Message, *, timeout: float | None = None, was_forwarded: bool = False
-    ) -> Message | Refusal:
+    ) -> Message | FailedCall:
         """Execute a method here, or forward the call to the leader.
 
         A change runs to its end even if the caller disconnects or its deadline passes, because it
@@ -98,13 +98,13 @@ class Calls:
             return refusal_of(error)
         except Exception:
             log.exception("unexpected error in %s.%s", service, method)
-            return Refusal(StatusCode.INTERNAL, "Unexpected error in the engine; see its log for details.", ())
+            return FailedCall(StatusCode.INTERNAL, "Unexpected error in the engine; see its log for details.", ())
         finally:
-            del request, task  # see `Refusal`
+            del request, task  # see `FailedCall`
 
     async def _forward(
         self, place: str, service: str, method: str, request: Message, timeout: float | None
-    ) -> Message | Refusal:
+    ) -> Message | FailedCall:
         stub = rpc.Stub(self._transport.channel(place), v1.DESCRIPTOR, service)
         call = getattr(stub, method)(
             request, metadata=(*self._marks, *caller_metadata()), timeout=timeout or _FORWARD_SECONDS
@@ -117,11 +117,11 @@ class Calls:
         except asyncio.CancelledError:
             if not self._refuses or call not in self._waiting:
                 raise
-            return Refusal(StatusCode.UNAVAILABLE, "The engine process stops; try again in a few seconds.")
+            return FailedCall(StatusCode.UNAVAILABLE, "The engine process stops; try again in a few seconds.")
         except aio.AioRpcError as error:
             # The type stubs do not know that this is the type that `abort` accepts.
             metadata: Any = error.trailing_metadata()
-            return Refusal(error.code(), error.details() or "", tuple(metadata or ()))
+            return FailedCall(error.code(), error.details() or "", tuple(metadata or ()))
         finally:
             self._waiting.discard(call)
-            del request, call  # see `Refusal`
+            del request, call  # see `FailedCall`

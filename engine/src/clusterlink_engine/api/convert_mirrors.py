@@ -321,7 +321,7 @@ def _partition(index: int, now: MirrorNow, idle: str) -> v1.MirrorPartition:
         )
         message.state = now.entered.state if is_unreadable else status.log_state
         message.source_last_stable_offset = status.source_last_stable
-        message.held_by_open_transaction = status.is_held
+        message.held_by_open_transaction = status.waits_for_transaction
         message.offsets_filled = status.offsets_filled
         message.log_start_offset, message.log_end_offset = status.log_start, status.log_end
         message.source_high_watermark = status.source_high_watermark

@@ -28,7 +28,7 @@ from clusterlink_proto.rpc import DETAILS_KEY
 DOMAIN = "clusterlink.v1"
 
 
-class Refusal(NamedTuple):
+class FailedCall(NamedTuple):
     """Result of a call that failed: the arguments for `abort` of a gRPC context.
 
     Call `abort` outside the `except` block, and first set local variables that hold the request to
@@ -86,12 +86,12 @@ def details_of(error: ClusterlinkError) -> tuple[tuple[str, bytes], ...]:
     return ((DETAILS_KEY, status.SerializeToString()),)
 
 
-def refusal_of(error: ClusterlinkError) -> Refusal:
+def refusal_of(error: ClusterlinkError) -> FailedCall:
     """Return the result of a call that failed with an error."""
-    return Refusal(code_of(error), str(error), details_of(error))
+    return FailedCall(code_of(error), str(error), details_of(error))
 
 
-def plain_error(refusal: Refusal) -> dict[str, str]:
+def plain_error(refusal: FailedCall) -> dict[str, str]:
     """Return the code, reason, message and field of a refusal as plain data."""
     plain = {"code": refusal.code.name, "reason": "", "message": refusal.message, "field": ""}
     info, request = error_details_pb2.ErrorInfo(), error_details_pb2.BadRequest()

@@ -13,7 +13,7 @@ from clusterlink_engine.api.admission import Admission
 from clusterlink_engine.api.audit import accept_caller, audited
 from clusterlink_engine.api.calls import FORWARDED, Calls
 from clusterlink_engine.api.certificates import Certificates
-from clusterlink_engine.api.errors import Refusal
+from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.api.listeners import add_address
 from clusterlink_engine.api.methods import methods_of
 from clusterlink_engine.api.peers.service import Peers
@@ -151,7 +151,7 @@ class Server:
             response = await self.calls.execute(
                 service, method, request, timeout=context.time_remaining(), was_forwarded=was_forwarded
             )
-            del request  # see `Refusal`
-            return await context.abort(*response) if isinstance(response, Refusal) else response
+            del request  # see `FailedCall`
+            return await context.abort(*response) if isinstance(response, FailedCall) else response
 
         return call

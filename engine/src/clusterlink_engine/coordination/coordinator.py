@@ -154,7 +154,7 @@ class Coordinator:
     async def wait_until_stopped(self, topic: str, unless: Callable[[MirrorTopic], bool] = lambda _: False) -> None:
         """Wait until no process writes to a mirror topic any more. The state must already say that it is stopped.
 
-        The wait also ends if `unless` holds for its record.
+        The wait also ends if `unless` is true for its record.
         """
         waited_for = {member.member_id: member.sent for member in self._members.values()}
         while not self._is_stopped(topic, waited_for):
@@ -186,21 +186,21 @@ class Coordinator:
         settled = set(self._state.failures(mirror)).union(*(member.settled(topic) for member in self._members.values()))
         return settled.issuperset(range(mirror.partition_count))
 
-    async def wait_until(self, holds: Callable[[], bool], seconds: float) -> bool:
-        """Wait for a condition on the status of partitions for at most this time, and return whether it holds."""
+    async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:
+        """Wait for a condition on the status of partitions for at most this time, and return whether it is met."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                while not holds():
+                while not condition():
                     await self._next_news()
-        return holds()
+        return condition()
 
-    def hold(self, holds: Mapping[Key, int]) -> None:
+    def limit_writes(self, limits: Mapping[Key, int]) -> None:
         """Tell the owners of these partitions up to which offset they may be written while they are seeded."""
         for member in self._members.values():
-            indexes = {topic: member.statuses(topic).keys() for topic in {topic for topic, _ in holds}}
-            owned = {key: holds[key] for key in holds if key[1] in indexes[key[0]]}
+            indexes = {topic: member.statuses(topic).keys() for topic in {topic for topic, _ in limits}}
+            owned = {key: limits[key] for key in limits if key[1] in indexes[key[0]]}
             if owned:
-                member.send(holds=owned)
+                member.send(write_limits=owned)
 
     def _changed(self) -> None:
         """Check conditions and the assignment again, because something has changed in this process."""
@@ -448,7 +448,7 @@ class Coordinator:
                     await self._expel(name, worker, alive[name].session_seconds)
                 continue
             if worker.expelled_for and clock() < self._expelled.setdefault(name, clock() + worker.expelled_for):
-                continue  # Its last lease may still hold.
+                continue  # Its last lease may still be valid.
             for transactional_id in transactional_ids(self._state_topic, worker.slot):
                 await init_producer(self._cluster, transactional_id)
             log.info(

@@ -97,7 +97,7 @@ class Membership:
 
     Attributes:
         cluster: Local cluster.
-        lease: Write lease of this process. It holds only while the process is a member.
+        lease: Write lease of this process. It is valid only while the process is a member.
         group_view: The group as of the last rebalance.
         member_id: Id that the coordinator assigned. Empty before.
     """

@@ -65,7 +65,7 @@ class Command:
         slot: Slot of the process. It never changes.
         grants: Grants of all shards of the process.
         gap_producer_ids: All producer ids that fill gaps, or may have filled some.
-        holds: By partition, the offset up to which batches may be written.
+        write_limits: By partition, the offset up to which batches may be written.
         goodbye: Whether the process may end, because it has no shards left and that is stored.
     """
 
@@ -75,15 +75,15 @@ class Command:
     slot: int | None = None
     grants: Mapping[int, ShardGrant] | None = None
     gap_producer_ids: tuple[int, ...] | None = None
-    holds: Mapping[Key, int] | None = None
+    write_limits: Mapping[Key, int] | None = None
     goodbye: bool = False
 
     def encode(self) -> bytes:
         """Encode the command for another process."""
         parts = ((name, getattr(self, name)) for name in self.__slots__)
         values = {name: value for name, value in parts if value is not None and value is not False}
-        if self.holds is not None:
-            values["holds"] = [[*key, offset] for key, offset in self.holds.items()]
+        if self.write_limits is not None:
+            values["write_limits"] = [[*key, offset] for key, offset in self.write_limits.items()]
         return json.dumps(values).encode()
 
     @staticmethod
@@ -94,8 +94,8 @@ class Command:
             values["grants"] = {int(shard): ShardGrant(*grant) for shard, grant in values["grants"].items()}
         if "gap_producer_ids" in values:
             values["gap_producer_ids"] = tuple(values["gap_producer_ids"])
-        if "holds" in values:
-            values["holds"] = {(topic, index): offset for topic, index, offset in values["holds"]}
+        if "write_limits" in values:
+            values["write_limits"] = {(topic, index): offset for topic, index, offset in values["write_limits"]}
         return Command(**values)
 
 

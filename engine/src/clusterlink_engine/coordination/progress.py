@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import islice
 
 from clusterlink_engine.aio import Tasks
-from clusterlink_engine.core.batch_header import Refusal
+from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.errors import ClusterlinkError, StateFencedError, is_retriable
 from clusterlink_engine.model.applications import is_purged_by_streams
@@ -66,7 +66,7 @@ class ProgressKeeper:
             self._lost[cursor] += lost
         self._store_soon(cursor)
 
-    def failed(self, cursor: Cursor, refusal: Refusal) -> None:
+    def failed(self, cursor: Cursor, refusal: FailureReason) -> None:
         """Store that a partition has failed. Only its first failure is kept."""
         self._failures.setdefault(cursor, Failure(**refusal._asdict()))
         self._store_soon(cursor)

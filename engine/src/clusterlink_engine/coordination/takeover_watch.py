@@ -34,7 +34,7 @@ _RESPONSE_SECONDS = _WAIT_MS / 1000 + 30.0
 _PAUSE_MS = 500
 _UNREACHABLE_BYTES = 16 * 1024 * 1024
 
-# Longest time for which a re-authentication may hold up all writes. Afterwards the connection is replaced.
+# Longest time for which a re-authentication may delay all writes. Afterwards the connection is replaced.
 _RENEWAL_SECONDS = 1.0
 
 

@@ -137,8 +137,8 @@ class LocalWorker:
                 self.view.apply(records)
         if command.grants is not None and not command.is_snapshot:
             self._align()  # After the records, because they have the progress of the new partitions.
-        for (topic, index), hold_at in (command.holds or {}).items():
-            self._hold(topic, index, hold_at)
+        for (topic, index), write_limit in (command.write_limits or {}).items():
+            self._raise_limit(topic, index, write_limit)
         if command.goodbye:
             self.said_goodbye.set()
         self.number = command.number
@@ -157,10 +157,10 @@ class LocalWorker:
                 drained = former is None or former.is_drained
                 self._grants[shard] = WriteGrant(self._lease, generation, settled=settled and drained)
 
-    def _hold(self, topic: str, index: int, hold_at: int) -> None:
+    def _raise_limit(self, topic: str, index: int, write_limit: int) -> None:
         for cursor in self.cursors(topic):
-            if cursor.index == index and cursor.core.hold_at is not None:
-                cursor.hold_until(max(cursor.core.hold_at, hold_at))
+            if cursor.index == index and cursor.core.write_limit is not None:
+                cursor.limit_writes(max(cursor.core.write_limit, write_limit))
 
     # Links and partitions.
 
@@ -303,9 +303,9 @@ class LocalWorker:
             for cursor in runtime.cursors(mirror.name):
                 cursor.seal()
         for cursor in runtime.cursors(mirror.name):
-            before, hold_at = cursor.core.hold_at, mirror.hold_at(cursor.index)
-            if before is not None and cursor.index in grants and (hold_at is None or hold_at > before):
-                cursor.hold_until(hold_at)  # The head is deleted, or seeding has ended.
+            before, write_limit = cursor.core.write_limit, mirror.write_limit(cursor.index)
+            if before is not None and cursor.index in grants and (write_limit is None or write_limit > before):
+                cursor.limit_writes(write_limit)  # The head is deleted, or seeding has ended.
         if grants:
             runtime.flow(mirror.direction).config_sync.run_now_for(mirror.name)
 

@@ -41,7 +41,7 @@ class BatchHeader(NamedTuple):
     max_timestamp: int = -1
 
 
-class Refusal(NamedTuple):
+class FailureReason(NamedTuple):
     """Reason why a partition cannot continue, as an error code and a message.
 
     If the logs of source and mirror differ, `exact_below` is an offset below which they are known to be equal.

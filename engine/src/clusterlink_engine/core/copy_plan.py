@@ -14,7 +14,7 @@ from clusterlink_engine.core.batch_header import (
     TIMESTAMP_TYPE_BIT,
     TRANSACTIONAL_BIT,
     BatchHeader,
-    Refusal,
+    FailureReason,
 )
 from clusterlink_engine.model.states import MirrorError
 
@@ -124,14 +124,14 @@ class Reading(NamedTuple):
 
     pieces: list[PlanStep]
     end: int
-    refusal: Refusal | None
+    refusal: FailureReason | None
 
-    def until(self, hold_at: int | None) -> "Reading":
-        """Omit everything after the first step that ends above the offset `hold_at`. None means no limit."""
-        if hold_at is None:
+    def until(self, write_limit: int | None) -> "Reading":
+        """Omit everything after the first step that ends above the offset `write_limit`. None means no limit."""
+        if write_limit is None:
             return self
         for number, piece in enumerate(self.pieces[:-1]):
-            if piece.end > hold_at:
+            if piece.end > write_limit:
                 return Reading(self.pieces[: number + 1], piece.end, None)
         return self
 
@@ -211,8 +211,8 @@ def _add_gap(pieces: list[PlanStep], gap: Gap) -> None:
         pieces.append(gap)
 
 
-def _old_format(batch: BatchHeader) -> Refusal:
-    return Refusal(
+def _old_format(batch: BatchHeader) -> FailureReason:
+    return FailureReason(
         MirrorError.UNSUPPORTED_MESSAGE_FORMAT,
         f"the source has records of message format {batch.magic} at offset {batch.base_offset}, which were not converted. "
         "Rebuild the mirror topic.",

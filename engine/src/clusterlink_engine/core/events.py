@@ -1,6 +1,6 @@
 """Events and steps of a mirrored partition.
 
-`Partition` takes one event, such as `Fetched` or `ProbeResult`, and returns one `Step`, or None if
+`Partition` takes one event, such as `Fetched` or `ProbeResult`, and returns one `PartitionStep`, or None if
 there is nothing to do. The caller carries out the step before the next event.
 """
 
@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
-from clusterlink_engine.core.batch_header import BatchHeader, Refusal
+from clusterlink_engine.core.batch_header import BatchHeader, FailureReason
 from clusterlink_engine.core.copy_plan import PlanStep
 from clusterlink_engine.model.states import MirrorWarning
 
@@ -123,7 +123,7 @@ class Warn(NamedTuple):
     message: str
 
 
-class Step(NamedTuple):
+class PartitionStep(NamedTuple):
     """Actions that the caller has to carry out after an event.
 
     Attributes:
@@ -147,4 +147,4 @@ class Step(NamedTuple):
     trim_to: int | None = None
     warning: Warn | None = None
     probe: Probe | None = None
-    failure: Refusal | None = None
+    failure: FailureReason | None = None

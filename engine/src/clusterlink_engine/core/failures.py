@@ -1,30 +1,30 @@
 """Reasons why a partition fails, in the words that users read."""
 
-from clusterlink_engine.core.batch_header import Refusal
+from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.printable import command_line
 
 
-def batch_refused(name: str, first: int, end: int, response: str) -> Refusal:
+def batch_refused(name: str, first: int, end: int, response: str) -> FailureReason:
     """Return the reason for a batch that the mirror's cluster does not accept. `response` is the error of the broker."""
-    return Refusal(
+    return FailureReason(
         MirrorError.RECORDS_REFUSED,
         f"{name}: the mirror's cluster refused the source's batch at {_offsets(first, end)}: {response}.",
     )
 
 
-def epoch_refused(name: str, epoch: int) -> Refusal:
+def epoch_refused(name: str, epoch: int) -> FailureReason:
     """Return the reason for a cluster that keeps one epoch for a producer id, instead of one for each partition."""
-    return Refusal(
+    return FailureReason(
         MirrorError.RECORDS_REFUSED,
         f"{name}: the mirror's cluster keeps refusing the producer epoch {epoch} with INVALID_PRODUCER_EPOCH. The engine "
         "needs a separate epoch in each partition, as Apache Kafka keeps it. Use another cluster as the destination.",
     )
 
 
-def batch_displaced(name: str, first: int, end: int, offset: int) -> Refusal:
+def batch_displaced(name: str, first: int, end: int, offset: int) -> FailureReason:
     """Return the reason for a batch that was appended at another offset than `first`."""
-    return Refusal(
+    return FailureReason(
         MirrorError.FOREIGN_WRITE,
         f"Another client wrote to {name}, so the source's batch at {_offsets(first, end)} was appended at offset {offset}. The "
         f"mirror is exact below offset {min(first, offset)}. {_rebuild(name)}",
@@ -32,23 +32,23 @@ def batch_displaced(name: str, first: int, end: int, offset: int) -> Refusal:
     )
 
 
-def foreign_records(name: str, first: int, end: int) -> Refusal:
+def foreign_records(name: str, first: int, end: int) -> FailureReason:
     """Return the reason for offsets that this link did not write."""
-    return Refusal(
+    return FailureReason(
         MirrorError.FOREIGN_WRITE, f"Another client wrote {_offsets(first, end)} of {name}. {_rebuild(name)}", first
     )
 
 
-def foreign_records_in_gap(name: str, first: int, end: int) -> Refusal:
+def foreign_records_in_gap(name: str, first: int, end: int) -> FailureReason:
     """Return the reason for a range of a gap that has something else than the markers of this link."""
-    return Refusal(
+    return FailureReason(
         MirrorError.FOREIGN_WRITE,
         f"Another client wrote to {name} within {_offsets(first, end)}, where the source has no records. {_rebuild(name)}",
         first,
     )
 
 
-def or_marker_written_twice(foreign: Refusal) -> Refusal:
+def or_marker_written_twice(foreign: FailureReason) -> FailureReason:
     """Add the other possible cause of a foreign write on a link that fills gaps with empty transactions."""
     return foreign._replace(
         message=f"{foreign.message} This link fills gaps with empty transactions, so the cause can also be a marker that "
@@ -58,9 +58,9 @@ def or_marker_written_twice(foreign: Refusal) -> Refusal:
     )
 
 
-def foreign_writer(name: str, first_end: int, last_end: int, own_end: int) -> Refusal:
+def foreign_writer(name: str, first_end: int, last_end: int, own_end: int) -> FailureReason:
     """Return the reason for a log end that moves although this link writes nothing."""
-    return Refusal(
+    return FailureReason(
         MirrorError.FOREIGN_WRITE,
         f"Another client writes to {name}. Its log end moved from {first_end} to {last_end} while this link wrote nothing. "
         f"{_rebuild(name)}",
@@ -68,9 +68,9 @@ def foreign_writer(name: str, first_end: int, last_end: int, own_end: int) -> Re
     )
 
 
-def marker_displaced(log_end: int) -> Refusal:
+def marker_displaced(log_end: int) -> FailureReason:
     """Return the reason for a marker before the log end that has the offset of a record."""
-    return Refusal(
+    return FailureReason(
         MirrorError.FOREIGN_WRITE,
         f"the mirror has a transaction marker at offset {log_end - 1}, where the source has a record. The marker was written "
         "twice or too late.",
@@ -78,9 +78,9 @@ def marker_displaced(log_end: int) -> Refusal:
     )
 
 
-def mirror_lost_records(name: str, log_end: int, start_offset: int) -> Refusal:
+def mirror_lost_records(name: str, log_end: int, start_offset: int) -> FailureReason:
     """Return the reason for a mirror that ends before the offset at which this link started to write."""
-    return Refusal(
+    return FailureReason(
         MirrorError.MIRROR_TOPIC_CHANGED,
         f"{name}: the mirror lost records. It ends at offset {log_end}, but it ended at offset {start_offset} when this link "
         f"started to write to it. {_rebuild(name)}",
@@ -88,9 +88,9 @@ def mirror_lost_records(name: str, log_end: int, start_offset: int) -> Refusal:
     )
 
 
-def mirror_lost_records_at_gap(name: str, log_end: int, gap: int) -> Refusal:
+def mirror_lost_records_at_gap(name: str, log_end: int, gap: int) -> FailureReason:
     """Return the reason for a mirror that lost records while the gap at the offset `gap` was being filled."""
-    return Refusal(
+    return FailureReason(
         MirrorError.MIRROR_TOPIC_CHANGED,
         f"{name}: the mirror lost records while the gap at offset {gap} was being filled. It ends at offset {log_end}, but "
         f"markers may have taken the place of records. {_rebuild(name)}",
@@ -98,9 +98,9 @@ def mirror_lost_records_at_gap(name: str, log_end: int, gap: int) -> Refusal:
     )
 
 
-def source_ends_early(log_end: int, fetch_offset: int) -> Refusal:
+def source_ends_early(log_end: int, fetch_offset: int) -> FailureReason:
     """Return the reason for a source that ends before the offset of the next fetch."""
-    return Refusal(
+    return FailureReason(
         MirrorError.UNEXPECTED_TRUNCATION,
         f"the source lost records or was re-created. Its log ends at offset {log_end}, but the mirror has its records up to "
         f"offset {fetch_offset - 1}.",
@@ -108,9 +108,9 @@ def source_ends_early(log_end: int, fetch_offset: int) -> Refusal:
     )
 
 
-def source_differs(name: str, offset: int) -> Refusal:
+def source_differs(name: str, offset: int) -> FailureReason:
     """Return the reason for a source that has something else than the copied record at an offset."""
-    return Refusal(
+    return FailureReason(
         MirrorError.UNEXPECTED_TRUNCATION,
         f"{name}: the source lost records or was re-created. Its record at offset {offset} is not the one that was "
         f"mirrored. {_rebuild(name)}",

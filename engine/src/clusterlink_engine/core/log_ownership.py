@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from clusterlink_engine.core import failures
-from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, Refusal
+from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, FailureReason
 from clusterlink_engine.core.events import SEQUENCE_MASK, Probe, ProbeResult, Producer
 from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
 from clusterlink_engine.model.states import MirrorError
@@ -80,12 +80,12 @@ class LogOwnership:
                 self._gap_first = first
             self._gap_end = gap_end
 
-    def with_other_causes(self, refusal: Refusal) -> Refusal:
+    def with_other_causes(self, refusal: FailureReason) -> FailureReason:
         """Return a refusal that also names a repeated marker, if that can be its cause."""
         may_repeat = refusal.error is MirrorError.FOREIGN_WRITE and isinstance(self.filling, TransactionFilling)
         return failures.or_marker_written_twice(refusal) if may_repeat else refusal
 
-    def judge(self, result: ProbeResult, *, in_doubt: bool) -> Certainty | Probe | Refusal:
+    def judge(self, result: ProbeResult, *, in_doubt: bool) -> Certainty | Probe | FailureReason:
         """Decide how to continue after a probe.
 
         Args:
@@ -115,7 +115,7 @@ class LogOwnership:
             return failures.mirror_lost_records_at_gap(self._name, end, fill.first)
         return self._judge_writers(result, in_doubt=in_doubt)
 
-    def _judge_writers(self, result: ProbeResult, *, in_doubt: bool) -> Certainty | Probe | Refusal:
+    def _judge_writers(self, result: ProbeResult, *, in_doubt: bool) -> Certainty | Probe | FailureReason:
         """Decide who wrote the end of a log that is replicated, and has lost nothing. See `judge`."""
         end, producer = result.log_end, result.producer
         explained = self.explained(producer, end)

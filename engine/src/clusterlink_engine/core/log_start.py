@@ -2,7 +2,7 @@
 
 from collections import deque
 
-from clusterlink_engine.core.events import Step, Warn
+from clusterlink_engine.core.events import PartitionStep, Warn
 from clusterlink_engine.core.memory import Memory, StoreRequest
 from clusterlink_engine.model.states import MirrorWarning
 
@@ -144,7 +144,7 @@ class LogStart:
 
     # Deletion of records.
 
-    def follow_source(self, log_end: int) -> Step | None:
+    def follow_source(self, log_end: int) -> PartitionStep | None:
         """Delete the records that the source has deleted, once the mirror's log reaches that offset."""
         target = self.target(log_end, is_sealing=False)
         if self.at >= target or self.is_moving:
@@ -153,22 +153,22 @@ class LogStart:
             self.trimmed_to = target
             # Otherwise the next owner would conclude that another client deleted the records.
             self._store_request.make()
-            return Step(must_store=True)
+            return PartitionStep(must_store=True)
         return None if self._store_request.is_pending else self._move(target)
 
-    def prepare_seal(self, log_end: int) -> Step | None:
+    def prepare_seal(self, log_end: int) -> PartitionStep | None:
         """Delete the fillers of a mirror that is being sealed. Nothing may be in flight."""
         target = self.target(log_end, is_sealing=True)
         if self.at < target:
             return None if self.is_moving else self._move(target)
         # Otherwise the next owner would treat the seal as a filler and delete everything before it.
-        return Step(must_store=True) if self.end_fillers(log_end) else None
+        return PartitionStep(must_store=True) if self.end_fillers(log_end) else None
 
-    def _move(self, target: int) -> Step:
+    def _move(self, target: int) -> PartitionStep:
         self.is_moving = True
-        return Step(trim_to=target)
+        return PartitionStep(trim_to=target)
 
-    def moved(self, log_start: int | None, name: str, log_end: int, *, is_sealing: bool) -> Step | None:
+    def moved(self, log_start: int | None, name: str, log_end: int, *, is_sealing: bool) -> PartitionStep | None:
         """Process the log start after a deletion. None means that the deletion failed and can be retried.
 
         Returns:
@@ -181,7 +181,7 @@ class LogStart:
         elif is_sealing:
             self._refused += 1
             if self._refused == MAX_TRIMS_REFUSED:
-                return Step(warning=self.leave_fillers(name, log_end))
+                return PartitionStep(warning=self.leave_fillers(name, log_end))
         return None
 
     # Warnings.

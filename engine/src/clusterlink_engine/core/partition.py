@@ -21,7 +21,7 @@ depends on another one:
 
 The caller must follow these rules:
 
-1. Carry out the `Step` that an event returns before the next event.
+1. Carry out the `PartitionStep` that an event returns before the next event.
 2. Write the planned items in their order. Send a batch while `may_send` is true, with the result of
    `begin_send`. Fill a gap while `may_fill` is true, with the result of `begin_fill`.
 3. Call `acknowledged` for each batch in the order of sending, and `filled` for each filled gap. If
@@ -35,9 +35,9 @@ The caller must follow these rules:
 from collections.abc import Sequence
 
 from clusterlink_engine.core import failures
-from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, Refusal
+from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, FailureReason
 from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep
-from clusterlink_engine.core.events import AppendError, Fetched, LogState, Probe, ProbeResult, Producer, Step
+from clusterlink_engine.core.events import AppendError, Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.gap_division import GapDivision
 from clusterlink_engine.core.gap_filling import MarkerFilling
 from clusterlink_engine.core.late_batches import LateBatches
@@ -66,7 +66,7 @@ class Partition:
         batch_refusal: Reason why the mirror's cluster refused the next batch in the last attempt. None if the
             batch was appended, or could not be for another reason, such as a missing permission.
         times_gone_back: Number of times that the mirror's log end was below an acknowledged offset.
-        hold_at: No batch or gap that ends above this offset is written. None means no limit. Set by
+        write_limit: No batch or gap that ends above this offset is written. None means no limit. Set by
             the cursor. Fillers for records that the source has deleted raise it, because they never wait.
         is_sealing: Whether fetching has ended permanently.
         gaps: Decision what each gap is filled with.
@@ -109,10 +109,10 @@ class Partition:
         self.source_high_watermark = -1
         self.source_last_stable = -1
         self.in_doubt = not settled
-        self.failure: Refusal | None = None
-        self.batch_refusal: Refusal | None = None
+        self.failure: FailureReason | None = None
+        self.batch_refusal: FailureReason | None = None
         self.times_gone_back = 0
-        self.hold_at: int | None = None
+        self.write_limit: int | None = None
         self.is_sealing = False
         self.lost_tombstones = LostTombstones(complete_at)
         self.gaps = GapDivision(self.lost_tombstones)
@@ -132,9 +132,10 @@ class Partition:
 
     def __repr__(self) -> str:
         fill = f" filling {self._fill.first}..{self._fill.end}" if self._fill is not None else ""
+        blocked = ", blocked" if self.waits_for_transaction else ""
         return (
             f"<Partition {self.name} {self.log_state.value} log {self.log_start}..{self.log_end} next {self.next_offset} fetch "
-            f"{self.fetch_offset} in flight {len(self._window.flights)}{fill}{', held' if self.is_held else ''}>"
+            f"{self.fetch_offset} in flight {len(self._window.flights)}{fill}{blocked}>"
         )
 
     def retain(self, *, by_itself: bool) -> None:
@@ -178,8 +179,8 @@ class Partition:
         return may and not self.must_wait(end)
 
     def must_wait(self, end: int) -> bool:
-        """Return whether `hold_at` delays what ends at the offset `end` (exclusive)."""
-        return self.hold_at is not None and end > self.hold_at
+        """Return whether `write_limit` delays what ends at the offset `end` (exclusive)."""
+        return self.write_limit is not None and end > self.write_limit
 
     @property
     def may_fetch(self) -> bool:
@@ -218,7 +219,7 @@ class Partition:
     # State of both logs.
 
     @property
-    def is_held(self) -> bool:
+    def waits_for_transaction(self) -> bool:
         """Whether the mirror waits only for the end of an open transaction at the source."""
         return self.log_end >= self.source_last_stable >= 0 and self.source_last_stable < self.source_high_watermark
 
@@ -283,7 +284,7 @@ class Partition:
         """State that has to be stored for the next owner of the partition."""
         return Memory(tuple(self.source_epochs), self._log_start.fillers, self._log_start.trimmed_to)
 
-    def stored(self, memory: Memory) -> Step | None:
+    def stored(self, memory: Memory) -> PartitionStep | None:
         """Continue the work that waited until `memory` was stored. Do nothing if it has changed since."""
         if memory != self.memory:
             return None
@@ -292,7 +293,7 @@ class Partition:
 
     # Events from the source.
 
-    def fetched(self, response: Fetched) -> Step | None:
+    def fetched(self, response: Fetched) -> PartitionStep | None:
         """Process the response to a fetch at `fetch_offset`.
 
         A batch that cannot be mirrored stops fetching. The partition fails when all records before
@@ -304,13 +305,13 @@ class Partition:
         plan = self._plan(response.batches, response.aborted)
         failed = failed or self._settle_refusal()
         if before is None and failed is None and not self.unstored:
-            return Step(plan) if plan else None
-        step = before or Step()
+            return PartitionStep(plan) if plan else None
+        step = before or PartitionStep()
         return step._replace(
             plan=[*step.plan, *plan], must_store=self.unstored, failure=failed.failure if failed is not None else None
         )
 
-    def _source_seen(self, response: Fetched) -> Step | None:
+    def _source_seen(self, response: Fetched) -> PartitionStep | None:
         """Process the offsets at which the source's log starts and ends."""
         if not self._follows_source:
             return None
@@ -325,7 +326,7 @@ class Partition:
             return self._overtaken(log_start)
         return self._missing_records() or self._trim_if_due()
 
-    def out_of_range(self, log_start: int, log_end: int) -> Step | None:
+    def out_of_range(self, log_start: int, log_end: int) -> PartitionStep | None:
         """Process the start and end of the source's log after a fetch was out of range."""
         if not self._follows_source:
             return None
@@ -336,7 +337,7 @@ class Partition:
             return self._overtaken(log_start)
         return None
 
-    def _diverged(self, diverging: tuple[int, int]) -> Step | None:
+    def _diverged(self, diverging: tuple[int, int]) -> PartitionStep | None:
         refusal = self._source.diverged(*diverging) if self._follows_source else None
         return self._fail_with_name(refusal) if refusal is not None else None
 
@@ -346,13 +347,13 @@ class Partition:
             return []
         first = self.fetch_offset
         steps = self._source.plan(
-            batches, aborted, log_start=self.log_start, log_end=self.log_end, hold_at=self.hold_at
+            batches, aborted, log_start=self.log_start, log_end=self.log_end, write_limit=self.write_limit
         )
         if steps and first < self._log_start.fillers[1]:
             self._log_start.keep_from(first)
         return [part for step in steps for part in (self.gaps.divide(step) if isinstance(step, Gap) else [step])]
 
-    def _overtaken(self, log_start: int) -> Step | None:
+    def _overtaken(self, log_start: int) -> PartitionStep | None:
         """Plan fillers for records that the source deleted before they were mirrored. They are deleted afterwards."""
         if self.log_end < self._log_start.fillers[1] < self.fetch_offset:
             # Records wait behind fillers that are not complete. The source has deleted them, too, so fillers replace them.
@@ -362,18 +363,18 @@ class Partition:
             # Fillers could only be deleted together with all older records. Markers take longer, but can stay.
             gap = Gap(self.fetch_offset, log_start)
             self._source.skip(log_start)
-            return Step(plan=[gap], lost=lost, must_store=self.unstored)
+            return PartitionStep(plan=[gap], lost=lost, must_store=self.unstored)
         return self._seed(log_start, lost=lost)
 
-    def _seed(self, end: int, *, lost: int) -> Step:
+    def _seed(self, end: int, *, lost: int) -> PartitionStep:
         filler = Filler(self.fetch_offset, end)
-        if self.hold_at is not None:
-            self.hold_at = max(self.hold_at, end)
+        if self.write_limit is not None:
+            self.write_limit = max(self.write_limit, end)
         self._log_start.add_fillers(filler.first, end, self.log_end)
         self._source.skip(end)
-        return Step(plan=[filler], lost=lost, must_store=self.unstored)
+        return PartitionStep(plan=[filler], lost=lost, must_store=self.unstored)
 
-    def tail_decoded(self, first_record: int) -> Step | None:
+    def tail_decoded(self, first_record: int) -> PartitionStep | None:
         """Compare the last offset of the mirror, which has a marker, with the source's batch at this offset.
 
         Call this only for a `Recode` that starts before `log_end`, and before any part of it is written.
@@ -385,7 +386,7 @@ class Partition:
             return None
         return self._fail_with_name(failures.marker_displaced(self.log_end))
 
-    def _settle_refusal(self) -> Step | None:
+    def _settle_refusal(self) -> PartitionStep | None:
         """Fail the partition if a source batch cannot be mirrored and everything before it is acknowledged."""
         refusal = self._source.refusal
         if refusal is None or self.log_state is not LogState.COPYING or self.log_end < self.fetch_offset:
@@ -394,7 +395,7 @@ class Partition:
 
     # Start of the mirror's log.
 
-    def log_start_seen(self, log_start: int) -> Step | None:
+    def log_start_seen(self, log_start: int) -> PartitionStep | None:
         """Process a log start of the mirror from a periodic check. Another client may have deleted records."""
         is_moving = self._log_start.is_moving or self.is_sealing
         if self.log_state is not LogState.COPYING or is_moving or log_start == self.log_start:
@@ -402,12 +403,12 @@ class Partition:
         self._log_start.at = log_start
         return self._missing_records() or self._trim_if_due()
 
-    def _missing_records(self) -> Step | None:
+    def _missing_records(self) -> PartitionStep | None:
         """Warn about records that another client deleted from the mirror, or withdraw the warning."""
         warning = self._log_start.compare(self.name)
-        return Step(warning=warning) if warning is not None else None
+        return PartitionStep(warning=warning) if warning is not None else None
 
-    def _trim_if_due(self) -> Step | None:
+    def _trim_if_due(self) -> PartitionStep | None:
         """Delete records at the start of the mirror's log if it is time.
 
         This is checked after each event, because a source may report its log start only once.
@@ -418,7 +419,7 @@ class Partition:
             return self._log_start.prepare_seal(self.log_end) if self.is_idle else None
         return self._log_start.follow_source(self.log_end)
 
-    def trimmed(self, log_start: int | None) -> Step | None:
+    def trimmed(self, log_start: int | None) -> PartitionStep | None:
         """Process the new log start of the mirror. None means that the deletion failed and can be retried."""
         warning = self._log_start.moved(log_start, self.name, self.log_end, is_sealing=self.is_sealing)
         return warning or self._trim_if_due()
@@ -449,7 +450,7 @@ class Partition:
         self.next_offset = gap.end
         return self._fill.epoch
 
-    def seal(self) -> Step | None:
+    def seal(self) -> PartitionStep | None:
         """Stop mirroring permanently. The caller has discarded everything that was planned and not sent.
 
         Fillers are deleted first. This does not need the source, because it may be unavailable.
@@ -469,7 +470,7 @@ class Partition:
         self._source.move(self.next_offset + 1)
         return Gap(self.next_offset, self.next_offset + 1)
 
-    def acknowledged(self, error: AppendError | None, base_offset: int, message: str) -> Step | None:
+    def acknowledged(self, error: AppendError | None, base_offset: int, message: str) -> PartitionStep | None:
         """Process the response to the oldest batch in flight.
 
         Args:
@@ -496,7 +497,7 @@ class Partition:
             self._ownership.begins_at_zero = True
         return self._probe(settle=error is AppendError.IN_DOUBT, later=True)
 
-    def _appended(self, flight: Flight, base_offset: int) -> Step | None:
+    def _appended(self, flight: Flight, base_offset: int) -> PartitionStep | None:
         if base_offset != flight.base_offset:
             return self._fail(failures.batch_displaced(self.name, flight.base_offset, flight.end_offset, base_offset))
         self._window.is_remembered = True
@@ -509,7 +510,7 @@ class Partition:
             self._late.log_seen(self.log_end, self._newest_timestamp, has_appended=True)
         return self._settle_refusal() or self._trim_if_due()
 
-    def filled(self, log_end: int) -> Step | None:
+    def filled(self, log_end: int) -> PartitionStep | None:
         """Process the mirror's log end, which was read after a gap was filled without an error.
 
         Only the log end proves that the gap was filled.
@@ -527,7 +528,7 @@ class Partition:
         self._late.log_seen(log_end, self._newest_timestamp)
         return self._settle_refusal() or self._trim_if_due()
 
-    def lost(self) -> Step | None:
+    def lost(self) -> PartitionStep | None:
         """Give up all requests in flight, because the connection broke or a response is overdue."""
         in_doubt = bool(self._window.flights) or self._fill is not None
         self._window.flights.clear()
@@ -538,13 +539,15 @@ class Partition:
 
     # Log end of the mirror.
 
-    def log_end_seen(self, log_end: int) -> Step | None:
+    def log_end_seen(self, log_end: int) -> PartitionStep | None:
         """Process a log end of the mirror. Nothing may have been in flight while it was read."""
         if log_end != self.log_end and self.is_idle:
             return self._probe()
         return None
 
-    def unsteady(self, first_end: int, last_end: int, producer: Producer | None, *, patience: bool) -> Step | None:
+    def unsteady(
+        self, first_end: int, last_end: int, producer: Producer | None, *, patience: bool
+    ) -> PartitionStep | None:
         """Process a log end that moved during a probe, because another process or client is writing.
 
         If the link's own producer id wrote the records, another process of this link still writes
@@ -555,7 +558,7 @@ class Partition:
             return None
         explained = self._ownership.explained(producer, last_end)
         if patience or (explained is not None and explained >= first_end):
-            return Step(probe=Probe(settle=self.in_doubt, later=True))
+            return PartitionStep(probe=Probe(settle=self.in_doubt, later=True))
         own_end = self._ownership.own_end if explained is None else explained
         return self._fail(failures.foreign_writer(self.name, first_end, last_end, own_end))
 
@@ -568,20 +571,20 @@ class Partition:
         """Return the offset from which a probe has to read `marker_ids`, or None. See `LogOwnership`."""
         return self._ownership.markers_from(result.producer, result.log_start, result.log_end)
 
-    def probed(self, result: ProbeResult) -> Step | None:
+    def probed(self, result: ProbeResult) -> PartitionStep | None:
         """Process the result of a probe. Continue at the log end if this link wrote everything before it."""
         if not self.may_probe:
             return None
         found = self._ownership.judge(result, in_doubt=self.in_doubt)
         if isinstance(found, Probe):
-            return Step(probe=found)
-        if isinstance(found, Refusal):
+            return PartitionStep(probe=found)
+        if isinstance(found, FailureReason):
             return self._fail(found)
         if self.batch_refusal is not None and result.refused_for_good:
             return self._fail(self.batch_refusal)
         return self._copy_from(result, found)
 
-    def _copy_from(self, result: ProbeResult, position: Certainty) -> Step | None:
+    def _copy_from(self, result: ProbeResult, position: Certainty) -> PartitionStep | None:
         """Continue at the log end that a probe has read."""
         if result.log_end < self.log_end:
             self.times_gone_back += 1
@@ -620,27 +623,27 @@ class Partition:
 
     # Transitions.
 
-    def refetch(self, *, later: bool = True) -> Step | None:
+    def refetch(self, *, later: bool = True) -> PartitionStep | None:
         """Discard the planned items and fetch them again. `later` backs off first. See `Probe`."""
         return None if self.log_state is LogState.FAILED else self._probe(later=later)
 
-    def condemn(self, refusal: Refusal) -> Step | None:
+    def condemn(self, refusal: FailureReason) -> PartitionStep | None:
         """Fail the partition, because the whole topic cannot be mirrored any more."""
         return None if self.log_state is LogState.FAILED else self._fail(refusal)
 
-    def _probe(self, *, settle: bool = False, later: bool = False) -> Step | None:
+    def _probe(self, *, settle: bool = False, later: bool = False) -> PartitionStep | None:
         self.log_state = LogState.PROBING
         self.in_doubt |= settle
         if settle:
             self._late.given_up(self.next_offset)
-        return Step(probe=Probe(settle=self.in_doubt, later=later))
+        return PartitionStep(probe=Probe(settle=self.in_doubt, later=later))
 
-    def _fail(self, refusal: Refusal) -> Step:
+    def _fail(self, refusal: FailureReason) -> PartitionStep:
         refusal = self._ownership.with_other_causes(refusal)
         self.log_state = LogState.FAILED
         self.failure = refusal
-        return Step(failure=refusal)
+        return PartitionStep(failure=refusal)
 
-    def _fail_with_name(self, refusal: Refusal) -> Step:
+    def _fail_with_name(self, refusal: FailureReason) -> PartitionStep:
         """Fail with a message that does not name the partition yet."""
         return self._fail(refusal._replace(message=f"{self.name}: {refusal.message}"))

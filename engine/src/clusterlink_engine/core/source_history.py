@@ -9,7 +9,7 @@ the first batch that still exists.
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from clusterlink_engine.core.batch_header import BatchHeader, Refusal
+from clusterlink_engine.core.batch_header import BatchHeader, FailureReason
 from clusterlink_engine.core.memory import NO_EPOCH, Epochs, epoch_before, with_epochs_of, with_hole
 from clusterlink_engine.model.states import MirrorError
 
@@ -38,7 +38,7 @@ class SourceHistory:
         """Return the epoch of the last fetched record before an offset. NO_EPOCH disables the comparison."""
         return NO_EPOCH if self.dispute is not None else epoch_before(self.epochs, offset)
 
-    def contradict(self, epoch: int, end_offset: int, fetch_offset: int) -> int | Refusal:
+    def contradict(self, epoch: int, end_offset: int, fetch_offset: int) -> int | FailureReason:
         """Process a response that says that the source's log differs before the fetch offset.
 
         Args:
@@ -57,7 +57,7 @@ class SourceHistory:
             fetched, epoch, fetch_offset, min(end_offset, fetch_offset), f", up to offset {end_offset - 1}"
         )
 
-    def compare(self, batches: Iterable[BatchHeader], fetch_offset: int) -> int | Refusal:
+    def compare(self, batches: Iterable[BatchHeader], fetch_offset: int) -> int | FailureReason:
         """Compare the first batch that the source has at or after the start of the disputed epoch.
 
         Returns:
@@ -89,7 +89,7 @@ class SourceHistory:
         """Register that the source has no records between an offset and the next fetched batch."""
         self.epochs = with_hole(self.epochs, start)
 
-    def add(self, batches: Sequence[BatchHeader], *, wanted: int, end: int, log_start: int) -> bool | Refusal:
+    def add(self, batches: Sequence[BatchHeader], *, wanted: int, end: int, log_start: int) -> bool | FailureReason:
         """Remember the epochs of fetched batches. See `with_epochs_of` for the arguments.
 
         Returns:
@@ -104,7 +104,7 @@ class SourceHistory:
         )
         newer = next((epoch for epoch, start in epochs if epoch > behind_hole and start <= behind), NO_EPOCH)
         if newer != NO_EPOCH and self.epoch_before(wanted) == NO_EPOCH:
-            return Refusal(
+            return FailureReason(
                 MirrorError.UNEXPECTED_TRUNCATION,
                 f"the source lost records. Offset {behind} was written in leader epoch {behind_hole}, but now epoch {newer} "
                 "starts before it. So the source may have records at offsets that are gaps on the mirror.",
@@ -114,8 +114,8 @@ class SourceHistory:
         return True
 
 
-def _truncated(fetched: int, found: int, fetch_offset: int, exact_below: int, where: str = "") -> Refusal:
-    return Refusal(
+def _truncated(fetched: int, found: int, fetch_offset: int, exact_below: int, where: str = "") -> FailureReason:
+    return FailureReason(
         MirrorError.UNEXPECTED_TRUNCATION,
         "the source lost records that are on the mirror, because of an unclean leader election or lost disks. The records up "
         f"to offset {fetch_offset - 1} were written in leader epoch {fetched}, but the source's log has only epoch {found} "

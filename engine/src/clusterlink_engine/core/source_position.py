@@ -5,7 +5,7 @@ It turns fetched batches into plan steps, and checks that they continue the log 
 
 from collections.abc import Iterable, Sequence
 
-from clusterlink_engine.core.batch_header import BatchHeader, Refusal
+from clusterlink_engine.core.batch_header import BatchHeader, FailureReason
 from clusterlink_engine.core.copy_plan import Gap, PlanStep, Recode, read
 from clusterlink_engine.core.failures import marker_displaced
 from clusterlink_engine.core.memory import NO_EPOCH, Epochs, StoreRequest
@@ -25,7 +25,7 @@ class SourcePosition:
     def __init__(self, epochs: Epochs, store_request: StoreRequest) -> None:
         """Start with the leader epochs that an earlier owner stored."""
         self.offset = -1
-        self.refusal: Refusal | None = None
+        self.refusal: FailureReason | None = None
         self.newest_timestamp = -1
         self.compares_last = False
         self._history = SourceHistory(epochs)
@@ -72,7 +72,7 @@ class SourcePosition:
             self.compares_last = False
             self.offset = log_end
 
-    def diverged(self, epoch: int, end_offset: int) -> Refusal | None:
+    def diverged(self, epoch: int, end_offset: int) -> FailureReason | None:
         """Process a response that says that the source's log differs from the fetched records (KIP-595).
 
         Args:
@@ -86,7 +86,7 @@ class SourcePosition:
         if self.last_epoch == NO_EPOCH:
             return None
         found = self._history.contradict(epoch, end_offset, self.offset)
-        if isinstance(found, Refusal):
+        if isinstance(found, FailureReason):
             return found
         self.offset = found
         return None
@@ -98,7 +98,7 @@ class SourcePosition:
         *,
         log_start: int,
         log_end: int,
-        hold_at: int | None,
+        write_limit: int | None,
     ) -> list[PlanStep]:
         """Return the steps that write the batches of a fetch at `offset`, in order, and move behind them.
 
@@ -107,13 +107,13 @@ class SourcePosition:
             aborted: See `copy_plan.read`.
             log_start: Start of the mirror's log.
             log_end: End of the mirror's log.
-            hold_at: Everything after the first step that ends above this offset is fetched again later.
+            write_limit: Everything after the first step that ends above this offset is fetched again later.
                 None means no limit.
         """
         if self._history.dispute is not None:
             self._compare(batches, self._history.dispute)
             return []
-        reading = read(batches, aborted, self.offset, self.newest_timestamp).until(hold_at)
+        reading = read(batches, aborted, self.offset, self.newest_timestamp).until(write_limit)
         for batch in reversed(batches):
             if batch.last_offset < reading.end:  # The others are fetched again.
                 self.newest_timestamp = batch.max_timestamp
@@ -135,7 +135,7 @@ class SourcePosition:
     def _compare(self, batches: Iterable[BatchHeader], dispute: Dispute) -> None:
         """Check whether the source lost records. Use the batches that it has in the disputed epoch."""
         found = self._history.compare(batches, self.offset)
-        if isinstance(found, Refusal):
+        if isinstance(found, FailureReason):
             self.offset, self.refusal = dispute.fetch_offset, found
         else:
             self.offset = found
@@ -151,7 +151,7 @@ class SourcePosition:
         In that case, a hole on the mirror may not be a hole at the source.
         """
         found = self._history.add(batches, wanted=self.offset, end=end, log_start=log_start)
-        if isinstance(found, Refusal):
+        if isinstance(found, FailureReason):
             self.offset, self.refusal = max(self.offset, log_end), found
             return False
         if found:

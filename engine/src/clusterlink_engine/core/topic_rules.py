@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from clusterlink_engine.core.batch_header import Refusal
+from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.model.states import MirrorError
 
 # Maximum number of partitions of a mirror topic. Kafka has no limit. But each partition takes memory
@@ -43,7 +43,7 @@ class Grow:
     partition_count: int
 
 
-def claim_about_source(topic_id: str, partition_count: int, seen: TopicObservation) -> Refusal | Grow | None:
+def claim_about_source(topic_id: str, partition_count: int, seen: TopicObservation) -> FailureReason | Grow | None:
     """Compare a source topic with its stored description. A mirror topic gets at most MAX_PARTITIONS.
 
     Args:
@@ -58,16 +58,16 @@ def claim_about_source(topic_id: str, partition_count: int, seen: TopicObservati
     if seen.error:
         return None  # An error is not a statement about the topic.
     if not seen.topic_id:
-        return Refusal(
+        return FailureReason(
             MirrorError.SOURCE_TOPIC_MAY_BE_DELETED, f'The source topic "{seen.name}" is missing. It may be deleted.'
         )
     if seen.topic_id != topic_id:
-        return Refusal(
+        return FailureReason(
             MirrorError.SOURCE_TOPIC_ID_CHANGED,
             f'The source topic "{seen.name}" was re-created. Its id is now {seen.topic_id}, and was {topic_id} before.',
         )
     if seen.partition_count < partition_count:
-        return Refusal(
+        return FailureReason(
             MirrorError.SOURCE_PARTITIONS_DECREASED,
             f'The source topic "{seen.name}" has only {seen.partition_count} partitions, but the mirror topic has '
             f"{partition_count}.",
@@ -76,13 +76,15 @@ def claim_about_source(topic_id: str, partition_count: int, seen: TopicObservati
     return Grow(wanted) if wanted > partition_count else None
 
 
-def claim_about_mirror(topic_id: str, seen: TopicObservation) -> Refusal | None:
+def claim_about_mirror(topic_id: str, seen: TopicObservation) -> FailureReason | None:
     """Compare a mirror topic with its stored description. See `claim_about_source` for arguments and result."""
     if seen.error or seen.topic_id == topic_id:
         return None
     if not seen.topic_id:
-        return Refusal(MirrorError.MIRROR_TOPIC_CHANGED, f'Another client deleted the mirror topic "{seen.name}".')
-    return Refusal(
+        return FailureReason(
+            MirrorError.MIRROR_TOPIC_CHANGED, f'Another client deleted the mirror topic "{seen.name}".'
+        )
+    return FailureReason(
         MirrorError.MIRROR_TOPIC_CHANGED,
         f'Another client re-created the mirror topic "{seen.name}". Its id is now {seen.topic_id}, and was {topic_id} before.',
     )
@@ -99,11 +101,11 @@ class Suspicion:
     """
 
     def __init__(self) -> None:
-        self.claim: Refusal | None = None
+        self.claim: FailureReason | None = None
         self._since = self._heard_at = 0.0
         self._brokers: set[str] = set()
 
-    def hear(self, claim: Refusal | None, broker: str, now: float, *, longest_silence: float) -> None:
+    def hear(self, claim: FailureReason | None, broker: str, now: float, *, longest_silence: float) -> None:
         """Process the report of a broker.
 
         Args:
@@ -120,7 +122,7 @@ class Suspicion:
         if broker:
             self._brokers.add(broker)
 
-    def confirmed(self, now: float, *, patience: float, brokers: int) -> Refusal | None:
+    def confirmed(self, now: float, *, patience: float, brokers: int) -> FailureReason | None:
         """Return the claim if it is confirmed, otherwise None.
 
         Args:

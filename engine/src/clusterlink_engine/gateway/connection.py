@@ -134,7 +134,7 @@ class Connection(asyncio.Protocol):
         self._input = bytearray()
         self._exchange: Exchange | None = None
         self._request_bytes = 0
-        self._sent: Send | None = None  # Step whose response has not arrived completely.
+        self._sent: Send | None = None  # ExchangeStep whose response has not arrived completely.
         self._response = bytearray()
         self._missing = -1  # Bytes of the response. -1 until its size is known.
 

@@ -47,7 +47,7 @@ class Reply(Enum):
 
 
 class Send:
-    """Step that sends a request to the broker. It counts as in flight for `kind` until the broker has responded.
+    """ExchangeStep that sends a request to the broker. It counts as in flight for `kind` until the broker has responded.
 
     Attributes:
         rewrite: Function through which each chunk of the response passes. It raises `ValueError` for a malformed one.
@@ -69,7 +69,7 @@ class Send:
 
 
 WAIT: Final = None
-"""Step that waits until the orders or the holds have changed."""
+"""ExchangeStep that waits until the orders or the holds have changed."""
 
 Exchange = Generator[Send | None, Frame, Frame | None]
 

@@ -76,7 +76,7 @@ class Upstream(Section):
         return self
 
 
-class Limits(Section):
+class ClientLimits(Section):
     """Limits for clients. A connection beyond one of them is closed."""
 
     max_connections: int = Field(default=5000, ge=1)
@@ -110,7 +110,7 @@ class GatewaySettings(Section):
     local_cluster: Upstream = Upstream()
     """Local cluster of the engine."""
 
-    limits: Limits = Limits()
+    limits: ClientLimits = ClientLimits()
     """Limits for clients."""
 
     @field_validator("listen")

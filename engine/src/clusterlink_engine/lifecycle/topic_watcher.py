@@ -7,7 +7,7 @@ from functools import partial
 
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.core.batch_header import Refusal
+from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.core.topic_rules import (
     MAX_LINK_PARTITIONS,
     Grow,
@@ -152,7 +152,7 @@ class TopicWatcher:
         self,
         mirror: MirrorTopic,
         which: str,
-        claim: Refusal | None,
+        claim: FailureReason | None,
         seen: TopicObservation,
         *,
         broker: str,

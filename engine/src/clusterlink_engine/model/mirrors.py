@@ -323,7 +323,7 @@ class MirrorTopic(Named):
         """Whether the producers of the source are to be blocked, or to stay blocked."""
         return self.is_being_reversed or self.phase is Phase.REVERSING or self.stopping.terms.blocks_producers
 
-    def hold_at(self, index: int) -> int | None:
+    def write_limit(self, index: int) -> int | None:
         """Return the offset up to which a partition may be written at first, because it is being seeded.
 
         None means no limit.

@@ -304,7 +304,7 @@ async def _partitions(
         end.add_metric(labels, status.log_end)
         if (blocker := status.blocked_by) is not None:
             blocked.add_metric([*labels, blocker], 1)
-        held.add_metric(labels, int(status.is_held))
+        held.add_metric(labels, int(status.waits_for_transaction))
         failed.add_metric(labels, int(status.has_failed))
         filled.add_metric(labels, status.offsets_filled)
         lost.add_metric(labels, view.progress(topic, mirror.topic_id, index).lost_offsets)

@@ -59,7 +59,7 @@ class ReadyQueue:
     def _doubted_lease(self) -> Lease | None:
         """Return the write lease if it has to be confirmed before the next request. A cursor must be ready."""
         lease = next(iter(self._ready)).grant.lease  # All cursors have the lease of the process.
-        return lease if lease.is_in_doubt and lease.holds() else None
+        return lease if lease.is_in_doubt and lease.is_valid() else None
 
     @staticmethod
     def _lose(sent: Sent) -> None:

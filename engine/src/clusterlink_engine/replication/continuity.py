@@ -91,7 +91,7 @@ class Continuity:
 
         Args:
             responses: Partitions without an error.
-            waited: Seconds for which the broker has held the request, during which it would have reported an error.
+            waited: Seconds for which the broker has delayed its response, during which it would have reported an error.
         """
         if monotonic() - waited - self._heard_at > _GAP_SECONDS:
             self._unbroken.clear()

@@ -18,9 +18,9 @@ from collections.abc import Sequence
 from time import monotonic, time_ns
 
 from clusterlink_engine.aio import Turns, wait_for
-from clusterlink_engine.core.batch_header import Refusal
+from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep
-from clusterlink_engine.core.events import AppendError, Fetched, LogState, Probe, ProbeResult, Producer, Step
+from clusterlink_engine.core.events import AppendError, Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.gap_filling import MarkerFilling
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.core.partition import Partition
@@ -141,7 +141,7 @@ class Cursor:
         # Whether batches of the last fetch are still being queued. Nothing is fetched meanwhile, because large
         # batches are encoded in a thread, and later batches would be queued before them.
         self._planning = False
-        self._held = BufferUsage()
+        self._usage = BufferUsage()
         self._in_flight: deque[Waiting] = deque()
         self._filling: Gap | None = None
         self._troubles: dict[str, Trouble] = {}
@@ -162,12 +162,12 @@ class Cursor:
 
     def has_read_ahead(self, size: int) -> bool:
         """Return whether several responses wait to be written or acknowledged, and take at least `size` bytes."""
-        return self._held.frames > 1 and self._held.bytes >= size
+        return self._usage.frames > 1 and self._usage.bytes >= size
 
     def has_room(self, budget: Budget) -> bool:
         """Return whether there is enough memory to fetch more records for this partition."""
-        sink = self.sink.held if self.sink is not None else None
-        return len(self._queue) < _MAX_QUEUED_PIECES and budget.has_room_for(self._held, sink)
+        sink = self.sink.usage if self.sink is not None else None
+        return len(self._queue) < _MAX_QUEUED_PIECES and budget.has_room_for(self._usage, sink)
 
     def may_fetch(self, now: float) -> bool:
         """Return whether the partition can be fetched, apart from the memory limit."""
@@ -184,11 +184,11 @@ class Cursor:
     @property
     def may_send(self) -> bool:
         """Whether `next` can return a batch."""
-        return self._has_batch_to_send and self.grant.holds()
+        return self._has_batch_to_send and self.grant.is_valid()
 
     @property
     def _has_batch_to_send(self) -> bool:
-        """Whether a batch may be sent if the write lease holds. The sink checks the lease when it sends."""
+        """Whether a batch may be sent if the write lease is valid. The sink checks the lease when it sends."""
         end = self._queue.next_batch_end
         return end is not None and not self._stopping and self.core.may_send(end)
 
@@ -196,7 +196,7 @@ class Cursor:
     def may_fill(self) -> bool:
         """Whether `next_gap` can return a gap."""
         is_next = self._queue.next_gap_end is not None and not self._stopping
-        return is_next and self.core.may_fill(self.core.next_offset + 1) and self.grant.holds()
+        return is_next and self.core.may_fill(self.core.next_offset + 1) and self.grant.is_valid()
 
     @property
     def has_single_small_batch(self) -> bool:
@@ -210,7 +210,7 @@ class Cursor:
 
     @property
     def waits_at(self) -> int | None:
-        """End offset of the next portion if only `core.hold_at` prevents its writing. Otherwise None.
+        """End offset of the next portion if only `core.write_limit` prevents its writing. Otherwise None.
 
         A portion is a batch, or the first half of a gap. The whole tail of a compacted topic can be one gap, and
         seeding needs several portions. See `lifecycle.steps.tail_release`.
@@ -292,7 +292,7 @@ class Cursor:
         """Process batches from a fetch at the core's fetch offset. The next fetch starts after this returns."""
         self.retry.reset()
         core = self.core
-        part = frame.part(self._held, self.sink.held if self.sink is not None else None)
+        part = frame.part(self._usage, self.sink.usage if self.sink is not None else None)
         now = time_ns() // 1_000_000
         self.lag.seen(now, response.high_watermark)
         batches = cut.batches
@@ -429,7 +429,9 @@ class Cursor:
 
     def next_gap(self, most: int) -> tuple[Gap, int]:
         """Return at most `most` offsets of the next gap, and the epoch for its markers. Requires `may_fill`."""
-        end = self._queue.next_end if self.core.hold_at is None else min(self._queue.next_end, self.core.hold_at)
+        end = (
+            self._queue.next_end if self.core.write_limit is None else min(self._queue.next_end, self.core.write_limit)
+        )
         gap = self._queue.pop_gap(min(most, end - self.core.next_offset))
         self.written.attempts += 1
         self._filling = gap
@@ -514,9 +516,9 @@ class Cursor:
             self.core.retain(by_itself=by_itself)
             self.ask_again()
 
-    def hold_until(self, offset: int | None) -> None:
+    def limit_writes(self, offset: int | None) -> None:
         """Write no batch that ends above this offset, and fill gaps only up to it. None removes the limit."""
-        self.core.hold_at = offset
+        self.core.write_limit = offset
         postponed = self._queue.postponed_end
         if postponed is not None and not self.core.must_wait(postponed):
             self._merging.keep_separate(postponed)
@@ -552,7 +554,7 @@ class Cursor:
 
     # Steps of the core.
 
-    def _carry_out(self, step: Step | None) -> None:
+    def _carry_out(self, step: PartitionStep | None) -> None:
         """Carry out a step of the core."""
         if step is None:
             return
@@ -563,7 +565,7 @@ class Cursor:
         if step.plan:
             self.offer()
 
-    def _follow_up(self, step: Step) -> None:
+    def _follow_up(self, step: PartitionStep) -> None:
         """Carry out all parts of a step except its plan."""
         self._notify_source()
         if step.lost:
@@ -644,7 +646,7 @@ class Cursor:
         """Process the start and end of the source's log after a fetch was out of range."""
         self._carry_out(self.core.out_of_range(log_start, log_end))
 
-    def condemn(self, refusal: Refusal) -> None:
+    def condemn(self, refusal: FailureReason) -> None:
         """Fail the partition, because its topic cannot be mirrored any more."""
         self._carry_out(self.core.condemn(refusal))
 

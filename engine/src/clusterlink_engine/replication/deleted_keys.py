@@ -294,7 +294,7 @@ class DeletedKeys:
             await asyncio.sleep(loop.time() - began)
 
     async def _until(self, cursor: Cursor, condition: Callable[[], bool], patience: float = inf) -> None:
-        """Wait until a condition holds.
+        """Wait until a condition is met.
 
         Raises:
             _GoneError: This process does not copy the partition any more.

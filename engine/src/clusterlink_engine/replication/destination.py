@@ -44,7 +44,7 @@ class Destination:
             on_metadata: Called with the metadata each time they were read.
             is_own: Function that returns whether the engine itself writes to a topic.
         """
-        self.watch = MetadataWatch(cluster, _METADATA_SECONDS, self._refreshed, self._hold)
+        self.watch = MetadataWatch(cluster, _METADATA_SECONDS, self._refreshed, self._unassign_all)
         gaps.on_change = self._gaps_changed
         self._gaps = gaps
         self.cluster = cluster
@@ -123,7 +123,7 @@ class Destination:
         self._assign(cursor, metadata.leader_of(cursor.topic, cursor.topic_id, cursor.index))
         cursor.lookup.at_mirror |= cursor.topic in metadata.topics
 
-    def _hold(self) -> None:
+    def _unassign_all(self) -> None:
         for cursor in self._cursors.values():
             self._assign(cursor, -1)
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.copy_plan import Copy, Gap, PlanStep, Recode
-from clusterlink_engine.core.events import Step
+from clusterlink_engine.core.events import PartitionStep
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.memory_budget import Part
 from clusterlink_engine.replication.recoding import recode
@@ -21,7 +21,7 @@ async def enqueue(
     core: Partition,
     offer: Callable[[], None],
     turns: Turns,
-) -> Step | None:
+) -> PartitionStep | None:
     """Add the items of a plan to a queue, in order. Stop if the queue is discarded, because the plan is outdated then.
 
     Args:
@@ -34,7 +34,7 @@ async def enqueue(
         turns: Share of the event loop for re-encoding.
 
     Returns:
-        Step of the core if a re-encoded batch shows that the partition cannot continue. Otherwise None.
+        PartitionStep of the core if a re-encoded batch shows that the partition cannot continue. Otherwise None.
 
     Raises:
         TornBatchError: A batch is damaged. The items before it are in the queue.
@@ -45,7 +45,7 @@ async def enqueue(
             if core.must_wait(item.end):
                 queue.postpone(item.end)
             else:
-                part.hold(item.batch.size)
+                part.retain(item.batch.size)
                 queue.add(batches[item.batch.base_offset], part)
         elif isinstance(item, Recode):
             runs = await recode(batches[item.batch.base_offset], item.first, part)
@@ -59,10 +59,10 @@ async def enqueue(
             if core.must_wait(item.end):
                 queue.postpone(item.end)
             else:
-                _add_runs(queue, runs, part.hold_copies([run.header.size for run in runs]), item, core)
+                _add_runs(queue, runs, part.retain_copies([run.header.size for run in runs]), item, core)
                 offer()
         else:
-            queue.add_gap(item, core.hold_at)
+            queue.add_gap(item, core.write_limit)
     return None
 
 

@@ -80,7 +80,7 @@ class MarkerWriter(BrokerWriter):
 
     The response has only one result for all markers of a partition, which does not prove that the gap is
     filled. Only the log end proves it. So each request is followed by a request for the log ends. The
-    broker starts with the second request after it has responded to the first. This holds only within one
+    broker starts with the second request after it has responded to the first. This is true only within one
     connection, so a log end from another connection could be too old.
 
     The next markers are sent only after the response to the previous ones, which may wait for the
@@ -222,7 +222,7 @@ class _Transaction:
     def __init__(self, cluster: Cluster, fillings: Sequence[_Filling]) -> None:
         self.pending = {filling.cursor.key: filling for filling in fillings}
         self._cluster = cluster
-        self._holds_until = monotonic() + _COMPLETION_SECONDS
+        self._incomplete_until = monotonic() + _COMPLETION_SECONDS
 
     async def wait_until_complete(self, producer: TransactionalProducer) -> None:
         """Wait for a limited time until the coordinator repeats no marker of the ended transaction any more.
@@ -234,11 +234,11 @@ class _Transaction:
             KafkaError: The request failed, for example because the coordinator has moved.
         """
         pause = _MARKER_POLL_SECONDS
-        while monotonic() < self._holds_until:
+        while monotonic() < self._incomplete_until:
             await asyncio.sleep(pause)
             try:
                 await end_transaction(self._cluster, producer)
-                self._holds_until = 0.0
+                self._incomplete_until = 0.0
             except BrokerRefusedError as error:
                 if error.code != Code.CONCURRENT_TRANSACTIONS:
                     raise
@@ -264,7 +264,7 @@ class _Transaction:
     def replicated(self, key: TopicPartition, high_watermark: int) -> None:
         """Release a partition if its high watermark shows the marker, and it need not wait for the completion."""
         filling = self.pending.get(key)
-        if filling is not None and high_watermark == filling.gap.end and monotonic() >= self._holds_until:
+        if filling is not None and high_watermark == filling.gap.end and monotonic() >= self._incomplete_until:
             del self.pending[key]
 
     async def _wait_at(self, node: int, waiting: Sequence[_Filling]) -> None:

@@ -70,7 +70,7 @@ class Lease:
         self._until = Moment(0.0, 0.0)
         self._settled.set()
 
-    def holds(self) -> bool:
+    def is_valid(self) -> bool:
         """Return whether the lease is currently valid, as far as the clocks show."""
         until = self._until
         return clock() < until.running and time.time() < until.wall
@@ -96,9 +96,9 @@ class Lease:
 
     async def confirmed(self) -> bool:
         """Wait until there is no doubt, and return whether the lease is valid."""
-        while self.is_in_doubt and self.holds():
+        while self.is_in_doubt and self.is_valid():
             await wait_for(self._settled, _LOOK_SECONDS)
-        return self.holds()
+        return self.is_valid()
 
 
 class WriteGrant:
@@ -149,6 +149,6 @@ class WriteGrant:
         """Whether the next owner can start without a grace period after this process has stopped writing."""
         return self._drained
 
-    def holds(self) -> bool:
+    def is_valid(self) -> bool:
         """Return whether this process may currently write."""
-        return self.lease.holds()
+        return self.lease.is_valid()

@@ -137,7 +137,7 @@ class Frame:
             self.budget.release(-amount)
 
     def finish(self) -> None:
-        """End the hold of the fetch loop, which has split the whole frame into batches."""
+        """Release the part of the fetch loop, which has split the whole frame into batches."""
         self._cut.clear()
         self.release()
 
@@ -188,7 +188,7 @@ class Part:
         self._batches = 0
         self._beside = 0
 
-    def hold(self, size: int = _BATCH_BYTES) -> None:
+    def retain(self, size: int = _BATCH_BYTES) -> None:
         """Count one more batch that uses the part.
 
         Args:
@@ -201,7 +201,7 @@ class Part:
         if size < _BATCH_BYTES and self._batches > _MANY_BATCHES:
             self._count(_BATCH_BYTES - size)
 
-    def hold_copies(self, sizes: Sequence[int]) -> "Part":
+    def retain_copies(self, sizes: Sequence[int]) -> "Part":
         """Count batches that have their own buffers, because they were encoded again, and return their part.
 
         They count until the last one is released. So a mirror that cannot be written to does not fill the memory.
@@ -212,7 +212,7 @@ class Part:
         frame = Frame(self._frame.budget, memoryview(bytearray()))
         part = frame.part(self._partition, self._broker)
         for _ in sizes:
-            part.hold()
+            part.retain()
         part._count(sum(max(size, _BATCH_BYTES) for size in sizes))  # noqa: SLF001 - of this class
         frame.finish()
         return part

@@ -142,7 +142,7 @@ class Prober:
 
         If both log ends are equal, the values in between belong to the same state of the log.
         """
-        cursors = await self._hold_pending(cursors)
+        cursors = await self._postpone_pending(cursors)
         if not cursors:
             return
         first = await partitions.log_ends(self._cluster, self.node, [cursor.key for cursor in cursors])
@@ -192,18 +192,18 @@ class Prober:
                 steady.append((cursor, result))
         await self._read(steady)
 
-    async def _hold_pending(self, cursors: Collection[Cursor]) -> list[Cursor]:
+    async def _postpone_pending(self, cursors: Collection[Cursor]) -> list[Cursor]:
         """Postpone the cursors with a pending marker, and check whether it has arrived. Return the other cursors.
 
         The marker could arrive after the grace period, and its gap would then be filled twice.
         """
         pending = self._pending()
-        held = [cursor for cursor in cursors if cursor.key in pending]
+        postponed = [cursor for cursor in cursors if cursor.key in pending]
         free = [cursor for cursor in cursors if cursor.key not in pending]
-        if held:
-            ends = await partitions.high_watermarks(self._cluster, self.node, [cursor.key for cursor in held])
+        if postponed:
+            ends = await partitions.high_watermarks(self._cluster, self.node, [cursor.key for cursor in postponed])
             self.is_reachable = True
-            for cursor in held:
+            for cursor in postponed:
                 if self._readable(cursor, ends[cursor.key]):
                     self._on_replicated(cursor.key, ends[cursor.key].offset)
                     cursor.unreadable(f"A marker for {cursor.core.name} (WriteTxnMarkers or EndTxn) has not arrived.")

@@ -81,7 +81,7 @@ class Replicator:
         """
         self.cluster = cluster
         max_age = value_of(link.config, "metadata.max.age.ms") / 1000
-        self.watch = MetadataWatch(cluster, max_age, self._refreshed, self._hold)
+        self.watch = MetadataWatch(cluster, max_age, self._refreshed, self._unassign_all)
         self._link = link
         self._destination = destination
         self._producer_id = producer_id
@@ -182,7 +182,7 @@ class Replicator:
         )
         if mirror.phase is Phase.SEEDING:
             core.gaps.bulk_until = mirror.seed.seed_until.get(index, 0)
-            core.hold_at = mirror.hold_at(index)
+            core.write_limit = mirror.write_limit(index)
         return core
 
     def _find_deleted_keys(self, cursor: Cursor) -> None:
@@ -294,7 +294,7 @@ class Replicator:
         cursor.lookup.at_source |= cursor.source_topic in metadata.topics
         cursor.lookup.is_denied = metadata.denies(cursor.source_topic, cursor.source_topic_id, cursor.index)
 
-    def _hold(self) -> None:
+    def _unassign_all(self) -> None:
         for cursor in self._all():
             self._move(cursor, -1)
 

@@ -6,7 +6,7 @@ This module does not import the cursor, so there is no import cycle. The type va
 from collections.abc import Callable
 from typing import Generic, Protocol, TypeVar
 
-from clusterlink_engine.core.batch_header import Refusal
+from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication.clients_first import ClientsFirst
 from clusterlink_engine.replication.memory_budget import BufferUsage
@@ -44,7 +44,7 @@ class BatchWriter(Writer[Served], Protocol[Served]):
     """Writer of batches to one broker. See `Sink` for the attributes."""
 
     node: int
-    held: BufferUsage
+    usage: BufferUsage
     clients: ClientsFirst
     on_moved: Callable[[], None]
 
@@ -68,7 +68,7 @@ class Watcher(Generic[C]):
     def __init__(
         self,
         *,
-        failed: Callable[[C, Refusal], None],
+        failed: Callable[[C, FailureReason], None],
         memory_changed: Callable[[C], None],
         overtaken: Callable[[C, int], None],
         warned: Callable[[C, MirrorWarning, str], None] = lambda *_: None,

@@ -48,7 +48,7 @@ class Sink:
     Attributes:
         node: Node id of the broker.
         on_moved: Called when the broker may have lost the leadership of a partition.
-        held: Memory of the batches that wait for the broker or are in flight.
+        usage: Memory of the batches that wait for the broker or are in flight.
         clients: Limit with which backlogs give way to other clients of the broker.
     """
 
@@ -73,7 +73,7 @@ class Sink:
         """
         self.node = node
         self.on_moved = on_moved
-        self.held = BufferUsage()
+        self.usage = BufferUsage()
         self.clients = ClientsFirst(cluster, node, is_own)
         self._routes: dict[Cursor, _Route] = {}
         self._loops = [

@@ -355,7 +355,7 @@ class Source:
         )
 
     def _longest_wait_ms(self) -> int:
-        """Return how long the broker may hold the next request without delaying partitions that are not in it."""
+        """Return how long the broker may delay its next response without delaying partitions that are not in it."""
         if self._crowded or self._session.is_behind or self._needs_confirmation:
             return _SHORT_WAIT_MS
         if monotonic() < self._short_until:
@@ -398,7 +398,7 @@ class Source:
     async def _process_response(self, response: fetch.FetchResponse, frame: Frame, waited: float = 0.0) -> bool:
         """Pass the fetched records to the cursors. Return whether at least one cursor advanced.
 
-        `waited` is the time in seconds for which the broker has held the request.
+        `waited` is the time in seconds for which the broker has delayed its response.
         """
         unproven = await self._unproven(response, waited)
         out_of_range: list[Cursor] = []

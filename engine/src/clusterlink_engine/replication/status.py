@@ -41,7 +41,7 @@ class PartitionStatus(NamedTuple):
         fetch_offset: Offset at which the next fetch starts.
         source_high_watermark: High watermark in the last response of the source.
         source_last_stable: Last stable offset in the last response of the source.
-        is_held: Whether the mirror waits only for the end of an open transaction at the source.
+        waits_for_transaction: Whether the mirror waits only for the end of an open transaction at the source.
         is_seeding: Whether the mirror starts with fillers, or will get such fillers. It can still be sealed.
             The process then deletes the fillers first, without the source, and sets `is_sealed` afterwards.
         has_source: Whether the source has a leader, or this is still unknown.
@@ -52,8 +52,8 @@ class PartitionStatus(NamedTuple):
         is_settled: Whether both logs have been read, or the failure of the partition is stored.
         bulk_until: Offset below which the gaps of a compacted topic are filled with records.
         last_filler: Offset of the last of these records, or -1 if this process wrote none.
-        hold_at: No batch or gap that ends above this offset is written. -1 means no limit.
-        waits_at: End offset of the next portion if only `hold_at` prevents its writing. Otherwise -1.
+        write_limit: No batch or gap that ends above this offset is written. -1 means no limit.
+        waits_at: End offset of the next portion if only `write_limit` prevents its writing. Otherwise -1.
         is_sealed: Whether the mirroring has ended, after which the link never writes again.
         fillers_may_return: Whether a crash of the mirror's brokers could restore deleted fillers.
         behind_since: Time since which the mirror has been behind, in milliseconds since 1970. 0 if it is not
@@ -75,7 +75,7 @@ class PartitionStatus(NamedTuple):
     fetch_offset: int
     source_high_watermark: int
     source_last_stable: int
-    is_held: bool
+    waits_for_transaction: bool
     is_seeding: bool
     has_source: bool
     has_sink: bool
@@ -85,7 +85,7 @@ class PartitionStatus(NamedTuple):
     is_settled: bool
     bulk_until: int
     last_filler: int
-    hold_at: int
+    write_limit: int
     waits_at: int
     is_sealed: bool
     fillers_may_return: bool
@@ -127,7 +127,7 @@ class PartitionStatus(NamedTuple):
             (not self.has_sink, Blocker.NO_MIRROR_LEADER),
             (self.waits_for_state, Blocker.STATE_NOT_WRITABLE),
             (self.write_error, Blocker.WRITE_REFUSED),
-            (self.is_held, Blocker.OPEN_TRANSACTION),
+            (self.waits_for_transaction, Blocker.OPEN_TRANSACTION),
         )
         return next((blocker for applies, blocker in reasons if applies), None)
 
@@ -161,7 +161,7 @@ class CopyStatus(NamedTuple):
         records_written: Number of records that the process has written to the partitions that it has.
         heard: Last responses of the source, or None if it is asked for none of the partitions.
         position: Sum of the log ends of the mirror. It changes with each record and gap.
-        held: Number of partitions that wait only for an open transaction at the source.
+        behind_transactions: Number of partitions that wait only for an open transaction at the source.
         unwritable: Number of partitions whose mirror has no leader that responds.
         slowed: Number of partitions whose backlog is slowed down for clients of the destination.
     """
@@ -171,7 +171,7 @@ class CopyStatus(NamedTuple):
     records_written: int
     heard: Heard | None
     position: int = 0
-    held: int = 0
+    behind_transactions: int = 0
     unwritable: int = 0
     slowed: int = 0
 
@@ -181,7 +181,7 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
 
     `now` is in milliseconds since 1970.
     """
-    records = partitions = known = unknown = oldest = written = position = held = unwritable = slowed = 0
+    records = partitions = known = unknown = oldest = written = position = behind_transactions = unwritable = slowed = 0
     since = now
     first_heard, last_heard = now + 1, -1
     for cursor in cursors:
@@ -203,12 +203,12 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         if missing > 0:
             records += missing
             partitions += 1
-            held += core.is_held
+            behind_transactions += core.waits_for_transaction
             slowed += _is_slowed(cursor)
         since = min(since, lag.since(log_end) or silent_since)
     total_lag = TopicLag(records, partitions, unknown, oldest, now - since if known else -1)
     heard = Heard(first_heard, last_heard) if last_heard >= 0 else None
-    return CopyStatus(total_lag, known, written, heard, position, held, unwritable, slowed)
+    return CopyStatus(total_lag, known, written, heard, position, behind_transactions, unwritable, slowed)
 
 
 def copy_status_over(statuses: Collection[PartitionStatus], now: int, recently: int = 0) -> CopyStatus:
@@ -219,10 +219,13 @@ def copy_status_over(statuses: Collection[PartitionStatus], now: int, recently: 
     asked = (status.heard_at for status in statuses if status.asks_source)
     times = [now if heard_at == RECENTLY else now - silence_ms(heard_at, now) for heard_at in asked]
     heard = Heard(min(times), max(times)) if times else None
-    position, held = sum(status.log_end for status in statuses), sum(status.is_held for status in statuses)
+    position, behind_transactions = (
+        sum(status.log_end for status in statuses),
+        sum(status.waits_for_transaction for status in statuses),
+    )
     unwritable = sum(not status.has_sink for status in statuses)
     known, slowed = len(statuses) - lag.unknown_partitions, sum(status.is_slowed for status in statuses)
-    return CopyStatus(lag, known, written, heard, position, held, unwritable, slowed)
+    return CopyStatus(lag, known, written, heard, position, behind_transactions, unwritable, slowed)
 
 
 class Glance(NamedTuple):
@@ -275,7 +278,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         fetch_offset=core.fetch_offset,
         source_high_watermark=core.source_high_watermark,
         source_last_stable=core.source_last_stable,
-        is_held=core.is_held,
+        waits_for_transaction=core.waits_for_transaction,
         is_seeding=core.is_seeding,
         has_source=cursor.source is not None or not cursor.lookup.at_source,
         has_sink=_has_sink(cursor),
@@ -285,7 +288,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         is_settled=cursor.settled.is_set(),
         bulk_until=core.gaps.bulk_until,
         last_filler=core.gaps.last_filler,
-        hold_at=-1 if core.hold_at is None else core.hold_at,
+        write_limit=-1 if core.write_limit is None else core.write_limit,
         waits_at=-1 if waits_at is None else waits_at,
         is_sealed=cursor.sealing.is_done,
         fillers_may_return=cursor.fillers_may_return,

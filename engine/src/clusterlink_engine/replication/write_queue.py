@@ -114,16 +114,16 @@ class WriteQueue:
         """Add a batch. `part` holds its bytes, or is None if the batch has its own buffer."""
         self._waiting.append(Waiting(batch, part))
 
-    def add_gap(self, piece: Gap | Filler | Tombstones, hold_at: int | None = None) -> None:
+    def add_gap(self, piece: Gap | Filler | Tombstones, write_limit: int | None = None) -> None:
         """Add a gap. If the last item is a gap of the same type, extend it.
 
-        A gap that starts at the offset `hold_at` must wait, and what is before it must not. So it stays separate.
+        A gap that starts at the offset `write_limit` must wait, and what is before it must not. So it stays separate.
         """
         if isinstance(piece, Tombstones):
             self.add(record.deletions(piece.first, piece.keys, max(piece.timestamp, 0)))
             return
         last = self._waiting[-1] if self._waiting else None
-        if not isinstance(last, Waiting) and type(last) is type(piece) and piece.first != hold_at:
+        if not isinstance(last, Waiting) and type(last) is type(piece) and piece.first != write_limit:
             self._waiting[-1] = piece._replace(first=last.first)
         else:
             self._waiting.append(piece)

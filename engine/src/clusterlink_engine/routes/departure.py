@@ -193,7 +193,7 @@ async def _has_small_lag(step: Step) -> bool:
     ends = {name: dict(some) for name, some in (await _source_ends(step)).items()}
     for name, some in ends.items():
         statuses = step.parts.coordinator.statuses(name)
-        some.update({index: status.log_end for index, status in statuses.items() if status.is_held})
+        some.update({index: status.log_end for index, status in statuses.items() if status.waits_for_transaction})
     return await _await_records(step, ends, _LAG_SECONDS)
 
 

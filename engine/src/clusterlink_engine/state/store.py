@@ -276,14 +276,14 @@ class StateStore(View):
         """
 
         def decide() -> Mapping[str, Stored | None]:
-            holders: list[tuple[str, MirrorTopic | PartitionProgress]] = [
+            records: list[tuple[str, MirrorTopic | PartitionProgress]] = [
                 (key_of("partition", key), progress)
                 for key, progress in self.partitions.items()
                 if key.rpartition("/")[0] == name
             ]
             if name in self.mirrors:
-                holders.append((key_of("mirror", name), self.mirrors[name]))
-            return {key: holder.model_copy(update={"warnings": {}}) for key, holder in holders if holder.warnings}
+                records.append((key_of("mirror", name), self.mirrors[name]))
+            return {key: record.model_copy(update={"warnings": {}}) for key, record in records if record.warnings}
 
         await self.transact(decide)
 

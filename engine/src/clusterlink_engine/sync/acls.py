@@ -195,8 +195,8 @@ class AclSync(SyncTask):
         now = asyncio.get_running_loop().time()
         self._refused = {acl: self._refused[acl] for acl in todo.create if self._refused.get(acl, (0.0,))[0] > now}
         errors.extend(error for _, error in self._refused.values())
-        held = await self._closing(todo.create, present, errors)
-        for some in chunks([acl for acl in todo.create if acl not in self._refused and acl not in held]):
+        postponed = await self._closing(todo.create, present, errors)
+        for some in chunks([acl for acl in todo.create if acl not in self._refused and acl not in postponed]):
             await self._store(created | set(some))  # Stored first, so that no created ACL is forgotten.
             created |= set(some)
             if not await self._may_write():

@@ -408,18 +408,18 @@ class TopicConfigSync(MirrorSyncTask):
         for name in self._resting(memory, memory.ignored.intersection(drifted), now):
             del changes[name]
         drifted = [name for name in drifted if name not in memory.ignored]
-        held = {
+        still_refused = {
             name: refused
             for name, refused in memory.refused.items()
             if changes.get(name) == refused.value and now < refused.again_at
         }
-        changes = {name: value for name, value in changes.items() if name not in held}
+        changes = {name: value for name, value in changes.items() if name not in still_refused}
         memory.changed_at = now if changes else memory.changed_at
         reason = OwnerChose(mirror, source)
         refusals = await self._destination.alter_what_is_allowed(mirror.name, changes, reason) if changes else {}
         if refusals:
             wanted = {**wanted, **await self._substitute(mirror, memory, refusals, source, present)}
-        memory.refused = held
+        memory.refused = still_refused
         for name, error in refusals.items():
             is_demanded = name in mirror.overrides or name in memory.concession.settings
             harmless = error.code in _LIMITS and not is_demanded and is_harmless(name, wanted[name], present)

@@ -13,7 +13,7 @@ from starlette.types import Send
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.api.access import Caller, Slots, with_role
 from clusterlink_engine.api.audit import current_caller
-from clusterlink_engine.api.errors import Refusal
+from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_proto import v1
@@ -31,7 +31,7 @@ _MAX_LARGE, _MAX_LARGE_OF_ONE = 64, 32
 class Execute(Protocol):
     """Executes a method of the API by service, name and request. See `api.calls.Calls.execute`."""
 
-    def __call__(self, service: str, method: str, request: Any, /) -> Coroutine[Any, Any, Message | Refusal]:
+    def __call__(self, service: str, method: str, request: Any, /) -> Coroutine[Any, Any, Message | FailedCall]:
         """Execute a method."""
 
 
@@ -102,17 +102,17 @@ class Backend:
         """Return a context that occupies a slot of the caller. See `Slots.occupy`."""
         return self._gate.slot(caller)
 
-    async def execute(self, caller: Caller, service: str, method: str, request: Message) -> Message | Refusal:
+    async def execute(self, caller: Caller, service: str, method: str, request: Message) -> Message | FailedCall:
         """Authorize and execute a call on the event loop of the engine, which also gets the event of a refusal.
 
         Raises:
             PermissionDeniedError: The role of the caller is not sufficient.
         """
 
-        async def admitted() -> Message | Refusal:
+        async def admitted() -> Message | FailedCall:
             self._gate.authorize(caller, f"/{v1.DESCRIPTOR.package}.{service}/{method}", request)
             response = await self._execute(service, method, request)
-            return response if isinstance(response, Refusal) else with_role(response, caller)
+            return response if isinstance(response, FailedCall) else with_role(response, caller)
 
         return await self._on_loop(admitted())
 

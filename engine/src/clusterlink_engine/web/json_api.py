@@ -14,7 +14,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from clusterlink_engine.api.errors import Refusal, plain_error, refusal_of
+from clusterlink_engine.api.errors import FailedCall, plain_error, refusal_of
 from clusterlink_engine.api.plain import from_plain, to_json
 from clusterlink_engine.api.request_limits import admit_list, check_sizes
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, PermissionDeniedError
@@ -89,15 +89,15 @@ def check_sender(headers: Headers) -> None:
     require_json(headers)
 
 
-def error_response(refusal: Refusal) -> Response:
+def error_response(refusal: FailedCall) -> Response:
     """Return the response for a call that failed."""
     status = _STATUSES.get(refusal.code, HTTPStatus.INTERNAL_SERVER_ERROR)
     headers = {"www-authenticate": "Bearer"} if status is HTTPStatus.UNAUTHORIZED else {}
     return Response(json.dumps(plain_error(refusal)), status, headers, JSON)
 
 
-def _response(request: Message, response: Message | Refusal, headers: Headers) -> Response:
-    if isinstance(response, Refusal):
+def _response(request: Message, response: Message | FailedCall, headers: Headers) -> Response:
+    if isinstance(response, FailedCall):
         return error_response(response)
     if isinstance(response, v1.ReadDiscardedRecordsResponse) and headers.get("accept") == _JSON_LINES:
         return _part_of_file(cast("v1.ReadDiscardedRecordsRequest", request), response)

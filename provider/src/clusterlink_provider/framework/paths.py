@@ -12,8 +12,8 @@ class Key:
     value: str | int
 
 
-Step: TypeAlias = str | Key
-Path: TypeAlias = tuple[Step, ...]
+PathStep: TypeAlias = str | Key
+Path: TypeAlias = tuple[PathStep, ...]
 
 _STEP = re.compile(r"""\.?([A-Za-z_][A-Za-z0-9_]*)|\["((?:[^"\\]|\\.)*)"\]|\[(\d+)\]""")
 
@@ -23,7 +23,7 @@ def parse(text: str) -> Path:
 
     The result ends before the first part that cannot be parsed, so a message is never lost.
     """
-    steps: list[Step] = []
+    steps: list[PathStep] = []
     position = 0
     while position < len(text) and (match := _STEP.match(text, position)):
         name, key, index = match.groups()

@@ -163,7 +163,7 @@ class Schema:
         if not path or not isinstance(path[0], str) or path[0] not in self.attributes:
             return ()
         attribute = self.attributes[path[0]]
-        if _holds_secret(attribute, config.get(path[0]) if isinstance(config, dict) else UNKNOWN):
+        if _has_secret(attribute, config.get(path[0]) if isinstance(config, dict) else UNKNOWN):
             return ()
         if len(path) == 1 or attribute.cty_type().name not in {"object", "map", "list"}:
             return path[:1]
@@ -251,7 +251,7 @@ def _secrets(attributes: Mapping[str, Attribute], values: Value) -> Iterator[str
             yield value
 
 
-def _holds_secret(attribute: Attribute, value: Value) -> bool:
+def _has_secret(attribute: Attribute, value: Value) -> bool:
     """Return whether a value contains a secret, or may contain one because it is unknown."""
     if value is None:
         return False
@@ -259,7 +259,7 @@ def _holds_secret(attribute: Attribute, value: Value) -> bool:
         return attribute.sensitive or attribute.write_only
     objects = [value] if attribute.nesting is Nesting.SINGLE or isinstance(value, Unknown) else value
     return any(
-        _holds_secret(part, one.get(name) if isinstance(one, dict) else UNKNOWN)
+        _has_secret(part, one.get(name) if isinstance(one, dict) else UNKNOWN)
         for one in objects
         for name, part in attribute.nested.items()
     )

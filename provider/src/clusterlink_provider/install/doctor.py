@@ -21,7 +21,7 @@ _SECONDS: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class Diagnosis:
     """The result of one check.
 
     Attributes:
@@ -33,7 +33,7 @@ class Finding:
     text: str
 
 
-def examine(root: Path, *, is_usual_place: bool) -> Iterator[Finding]:
+def examine(root: Path, *, is_usual_place: bool) -> Iterator[Diagnosis]:
     """Check everything that Terraform needs to start the provider.
 
     Args:
@@ -45,7 +45,7 @@ def examine(root: Path, *, is_usual_place: bool) -> Iterator[Finding]:
     yield from launchers
     python = _python(root)
     wrong = environment.check_python(python)
-    yield Finding("problem", f"{wrong}: run install") if wrong else Finding("ok", f"interpreter {python}")
+    yield Diagnosis("problem", f"{wrong}: run install") if wrong else Diagnosis("ok", f"interpreter {python}")
     if wrong is None:
         yield _check_byte_code()
         yield from (
@@ -56,7 +56,7 @@ def examine(root: Path, *, is_usual_place: bool) -> Iterator[Finding]:
         yield from check_configuration(root)
 
 
-def check_configuration(root: Path) -> Iterator[Finding]:
+def check_configuration(root: Path) -> Iterator[Diagnosis]:
     """Check whether the user's CLI configuration changes where Terraform searches."""
     named = os.environ.get("TF_CLI_CONFIG_FILE")
     for path in [Path(named)] if named else [Path.home() / name for name in _CONFIGURATIONS]:
@@ -64,13 +64,15 @@ def check_configuration(root: Path) -> Iterator[Finding]:
             continue
         text = re.sub(r"(?m)(#|//).*$", "", path.read_text(encoding="utf-8", errors="replace"))
         if re.search(rf'dev_overrides\s*\{{[^}}]*"({"|".join(launcher.HOSTS)})?/?{"/".join(launcher.ADDRESS)}"', text):
-            yield Finding("note", f"{path} has dev_overrides for this provider, so Terraform ignores the installed one")
+            yield Diagnosis(
+                "note", f"{path} has dev_overrides for this provider, so Terraform ignores the installed one"
+            )
         if "provider_installation" not in text:
             continue
         if str(root) in text or (root.is_relative_to(Path.home()) and f"~/{root.relative_to(Path.home())}" in text):
-            yield Finding("ok", f"the provider_installation block in {path} includes {root}")
+            yield Diagnosis("ok", f"the provider_installation block in {path} includes {root}")
         else:
-            yield Finding(
+            yield Diagnosis(
                 "problem",
                 f"{path} has a provider_installation block, so Terraform does not search {root}. Remove the block, or add "
                 f"these lines to it (if it has a direct block already, add only the exclude to that):\n\n"
@@ -97,14 +99,14 @@ def _scripts(root: Path) -> list[Path]:
     return [launcher.package_directory(root, host, platform) / launcher.EXECUTABLE for host in launcher.HOSTS]
 
 
-def _check_launcher(script: Path) -> Finding:
+def _check_launcher(script: Path) -> Diagnosis:
     if not script.is_file():
-        return Finding("problem", f"{script} is missing: run install")
+        return Diagnosis("problem", f"{script} is missing: run install")
     if script.read_bytes() != launcher.LAUNCHER.encode():
-        return Finding("problem", f"{script} was changed: run install")
+        return Diagnosis("problem", f"{script} was changed: run install")
     if not os.access(script, os.X_OK):
-        return Finding("problem", f"{script} is not executable: run install")
-    return Finding("ok", f"launcher {script}")
+        return Diagnosis("problem", f"{script} is not executable: run install")
+    return Diagnosis("ok", f"launcher {script}")
 
 
 def _python(root: Path) -> Path:
@@ -112,14 +114,14 @@ def _python(root: Path) -> Path:
     return Path(chosen) if chosen else root / launcher.LINK / "bin/python3"
 
 
-def _check_byte_code() -> Finding:
+def _check_byte_code() -> Diagnosis:
     missing = environment.uncompiled_packages()
     if missing:
-        return Finding("note", f"{', '.join(missing)} not compiled, so each start takes longer: run install")
-    return Finding("ok", "the byte code is compiled")
+        return Diagnosis("note", f"{', '.join(missing)} not compiled, so each start takes longer: run install")
+    return Diagnosis("ok", "the byte code is compiled")
 
 
-def _check_start(script: Path) -> Finding:
+def _check_start(script: Path) -> Diagnosis:
     """Start the plugin as Terraform does, and check the first line of its output."""
     variables = {**os.environ, COOKIE[0]: COOKIE[1], "PLUGIN_PROTOCOL_VERSIONS": "6"}
     try:
@@ -130,13 +132,13 @@ def _check_start(script: Path) -> Finding:
             line = process.stdout.readline().strip()
             process.terminate()
     except OSError as error:
-        return Finding("problem", f"{script} cannot be started: {error.strerror}")
+        return Diagnosis("problem", f"{script} cannot be started: {error.strerror}")
     if re.match(r"1\|6\|unix\|", line):
-        return Finding("ok", "the plugin starts and speaks protocol 6")
-    return Finding("problem", f"the plugin does not start: {line or 'it printed nothing'}")
+        return Diagnosis("ok", "the plugin starts and speaks protocol 6")
+    return Diagnosis("problem", f"the plugin does not start: {line or 'it printed nothing'}")
 
 
-def _check_terraform() -> Finding:
+def _check_terraform() -> Diagnosis:
     for name in ("terraform", "tofu"):
         program = shutil.which(name)
         if program is None:
@@ -152,11 +154,11 @@ def _check_terraform() -> Finding:
             )
             version = str(json.loads(result.stdout)["terraform_version"])
         except (OSError, ValueError, KeyError, subprocess.TimeoutExpired):
-            return Finding("note", f"{program} does not print its version; 1.0 or newer is required")
+            return Diagnosis("note", f"{program} does not print its version; 1.0 or newer is required")
         numbers = tuple(int(part) for part in re.findall(r"\d+", version)[:2])
         if numbers < _OLDEST_TERRAFORM:
-            return Finding("problem", f"{program} has version {version}; 1.0 or newer is required")
+            return Diagnosis("problem", f"{program} has version {version}; 1.0 or newer is required")
         if numbers < (1, 11):
-            return Finding("note", f"{program} has version {version}; write-only passwords require 1.11")
-        return Finding("ok", f"{program} has version {version}")
-    return Finding("problem", "neither terraform nor tofu is on the PATH: install one of them")
+            return Diagnosis("note", f"{program} has version {version}; write-only passwords require 1.11")
+        return Diagnosis("ok", f"{program} has version {version}")
+    return Diagnosis("problem", "neither terraform nor tofu is on the PATH: install one of them")

@@ -50,7 +50,7 @@ class Evidence:
         is_reachable = not any(copy.unwritable for copy in copies)
         is_complete = state in _MAY_REST and not lag.records and not lag.unknown_partitions
         # An open transaction at the source is no fault of the mirror. It makes the mirror late in the end.
-        is_held = state in _MAY_REST and 0 < lag.partitions <= sum(copy.held for copy in copies)
+        is_held = state in _MAY_REST and 0 < lag.partitions <= sum(copy.behind_transactions for copy in copies)
         is_throttled |= any(copy.slowed for copy in copies)
         has_moved = proof is None or position != proof.position
         if (

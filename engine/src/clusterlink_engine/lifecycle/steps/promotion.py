@@ -329,7 +329,9 @@ class Promotion:
         """
         quiet = [one for one in mirrors if _now() - self._progress[one.name].quiet_since > _PAUSE_SECONDS]
         held = [
-            one for one in mirrors if any(status.is_held for status in self._coordinator.statuses(one.name).values())
+            one
+            for one in mirrors
+            if any(status.waits_for_transaction for status in self._coordinator.statuses(one.name).values())
         ]
         stuck = [one.name for one in (*held, *quiet) if one.name in ends and self._missing(one, ends)]
         if stuck and this.ready:
@@ -436,7 +438,7 @@ def missing_offsets(
     behind = [index for index, lag in lags.items() if lag > 0]
     if not behind:
         return "", 0
-    held = [index for index in behind if statuses[index].is_held]
+    held = [index for index in behind if statuses[index].waits_for_transaction]
     why = f", {len(held)} of which wait for an open transaction" if held else ""
     count = sum(lags[index] for index in behind)
     verb = "is" if count == 1 else "are"

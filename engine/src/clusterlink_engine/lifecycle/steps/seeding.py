@@ -279,7 +279,7 @@ class Seeding:
                 )
             )
         }
-        self._coordinator.hold(portions)
+        self._coordinator.limit_writes(portions)
         ended = [status for status in statuses.values() if status.log_end >= status.source_last_stable >= 0]
         self.waits_for = (
             "seeding: all records are copied, but the brokers have not removed all fillers yet. They do when their log "
@@ -418,8 +418,8 @@ def _has_head(status: PartitionStatus) -> bool:
 
 
 def _is_held(status: PartitionStatus) -> bool:
-    if status.hold_at < 0:
+    if status.write_limit < 0:
         return True
-    if status.hold_at < status.bulk_until:
+    if status.write_limit < status.bulk_until:
         return False  # Its process does not know yet that the head is deleted.
-    return status.log_end >= status.hold_at or status.waits_at >= 0
+    return status.log_end >= status.write_limit or status.waits_at >= 0

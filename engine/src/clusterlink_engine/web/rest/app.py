@@ -13,7 +13,7 @@ from starlette.routing import compile_path
 from starlette.types import Receive, Scope, Send
 
 from clusterlink_engine.api.access import Caller
-from clusterlink_engine.api.errors import Refusal, refusal_of
+from clusterlink_engine.api.errors import FailedCall, refusal_of
 from clusterlink_engine.errors import ClusterlinkError, PermissionDeniedError, UnauthenticatedError
 from clusterlink_engine.settings import Http
 from clusterlink_engine.web.backend import JSON, Backend, require_json
@@ -121,7 +121,7 @@ class RestApi:
                 return handler, found.groupdict()
         # Not 404, which clients take for an object that was deleted.
         text = "The engine does not serve this route of Kafka REST v3, but only those for links and mirror topics."
-        raise RefusedError(Refusal(StatusCode.UNIMPLEMENTED, text))
+        raise RefusedError(FailedCall(StatusCode.UNIMPLEMENTED, text))
 
 
 def _response(reply: Reply, request: Request) -> Response:

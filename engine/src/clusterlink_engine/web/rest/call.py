@@ -7,7 +7,7 @@ from google.protobuf.message import Message
 from starlette.requests import Request
 
 from clusterlink_engine.api.access import Caller
-from clusterlink_engine.api.errors import Refusal
+from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.api.request_limits import check_sizes
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
 from clusterlink_engine.web.backend import Backend
@@ -47,7 +47,7 @@ class Client:
         async with self.turns:
             check_sizes(request)
         response = await self._backend.execute(self._caller, *_METHODS[request.DESCRIPTOR.name], request)
-        if isinstance(response, Refusal):
+        if isinstance(response, FailedCall):
             raise RefusedError(response)
         return response
 

@@ -9,13 +9,13 @@ from typing import NamedTuple
 
 from grpc import StatusCode
 
-from clusterlink_engine.api.errors import Refusal, plain_error
+from clusterlink_engine.api.errors import FailedCall, plain_error
 
 
 class RefusedError(Exception):
     """A method of the API has refused a request, or the translation has none for it."""
 
-    def __init__(self, refusal: Refusal) -> None:
+    def __init__(self, refusal: FailedCall) -> None:
         super().__init__(refusal.message)
         self.refusal = refusal
 
@@ -62,7 +62,7 @@ _BY_REASON = {
 }
 
 
-def failure_of(refusal: Refusal) -> Failure:
+def failure_of(refusal: FailedCall) -> Failure:
     """Translate the error of a call."""
     return _failure(plain_error(refusal)["reason"], refusal.message, _BY_CODE.get(refusal.code, _INTERNAL))
 
