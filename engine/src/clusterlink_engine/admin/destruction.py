@@ -110,7 +110,7 @@ class OwnerChose(Reason):
         if name not in FORCED:  # Otherwise the value after seeding is that of mirroring, not of the owner.
             origins.append(mirror.seed.seeded_settings)
         chosen = [settings[name] for settings in origins if name in settings]
-        return not chosen if value is None else any(same_value(value, one) for one in chosen)
+        return not chosen if value is None else any(same_value(value, choice) for choice in chosen)
 
 
 @dataclass(frozen=True)
@@ -207,7 +207,7 @@ async def delete_topic(cluster: Cluster, topic_id: str, reason: Reason) -> None:
     topic = DeleteTopicsRequest.DeleteTopicState(name=None, topic_id=UUID(topic_id))
     request = DeleteTopicsRequest(topics=[topic], timeout_ms=TOPIC_TIMEOUT_MS)
     response = await cluster.call_controller(
-        request, DeleteTopicsResponse, _DELETE_TOPICS, lambda reply: (one.error_code for one in reply.responses)
+        request, DeleteTopicsResponse, _DELETE_TOPICS, lambda reply: (result.error_code for result in reply.responses)
     )
     result = as_many(cluster, "DeleteTopics", response.responses, 1)[0]
     if result.error_code:

@@ -76,7 +76,11 @@ async def describe_members(cluster: Cluster, groups: Collection[str]) -> Outcome
         if others and await cluster.offers(node, ConsumerGroupDescribeRequest.API_KEY):
             newer = ConsumerGroupDescribeRequest(group_ids=others, include_authorized_operations=False)
             response = await cluster.call(node, newer, ConsumerGroupDescribeResponse, CONSUMER_GROUP_DESCRIBE)
-            asked = [one for one in response.groups if one.group_id in others and one.error_code not in _NO_SUCH_GROUP]
+            asked = [
+                described
+                for described in response.groups
+                if described.group_id in others and described.error_code not in _NO_SUCH_GROUP
+            ]
             found |= {group.group_id: _consumer(group) for group in asked if group.members}
             codes |= {group.group_id: group.error_code for group in asked if group.error_code}
         return found, codes

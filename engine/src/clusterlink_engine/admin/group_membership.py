@@ -99,7 +99,9 @@ async def _find_each(cluster: Cluster, keys: Collection[str], kind: int) -> tupl
     errors: dict[str, int] = {}
     for some in chunks(keys):
         requests = (FindCoordinatorRequest(key=key, key_type=kind) for key in some)
-        found = await all_of(cluster.call(-1, one, FindCoordinatorResponse, _FIND_COORDINATOR) for one in requests)
+        found = await all_of(
+            cluster.call(-1, request, FindCoordinatorResponse, _FIND_COORDINATOR) for request in requests
+        )
         for key, response in zip(some, found, strict=True):
             if response.error_code:
                 errors[key] = int(response.error_code)

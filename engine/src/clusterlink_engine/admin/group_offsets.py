@@ -98,16 +98,16 @@ async def _fetch(
         request = OffsetFetchRequest(group_id=groups[0], topics=None, require_stable=stable)
 
     def use(response: Any) -> tuple[dict[str, Offsets], dict[str, int]]:
-        results = {one.group_id: one for one in response.groups if one.group_id in asked}
+        results = {group.group_id: group for group in response.groups if group.group_id in asked}
         if version < _MANY_GROUPS:
             results = {groups[0]: response}
         return (
             {
-                group: _offsets_of(one, topics, with_undecided=with_undecided)
-                for group, one in results.items()
-                if not one.error_code
+                group: _offsets_of(result, topics, with_undecided=with_undecided)
+                for group, result in results.items()
+                if not result.error_code
             },
-            {group: one.error_code for group, one in results.items() if one.error_code},
+            {group: result.error_code for group, result in results.items() if result.error_code},
         )
 
     found: tuple[dict[str, Offsets], dict[str, int]] = await rpc.call(

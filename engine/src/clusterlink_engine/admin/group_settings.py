@@ -47,7 +47,11 @@ def _own_of(response: Any) -> dict[str, tuple[int, dict[str, str]]]:
     return {
         result.resource_name: (
             result.error_code,
-            {one.name: one.value for one in result.configs if one.config_source == _OWN and one.value is not None},
+            {
+                config.name: config.value
+                for config in result.configs
+                if config.config_source == _OWN and config.value is not None
+            },
         )
         for result in response.results
     }
@@ -77,8 +81,8 @@ async def alter_settings(cluster: Cluster, changes: Mapping[str, Changes]) -> di
         ]
         request = IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
         response = await cluster.call(-1, request, IncrementalAlterConfigsResponse, INCREMENTAL_ALTER_CONFIGS)
-        for one in response.responses:
-            if one.error_code and one.resource_name in some:
-                what = f'Changing settings of the group "{one.resource_name}"'
-                errors[one.resource_name] = broker_error(one.error_code, what, cluster.side, one.error_message)
+        for result in response.responses:
+            if result.error_code and result.resource_name in some:
+                what = f'Changing settings of the group "{result.resource_name}"'
+                errors[result.resource_name] = broker_error(result.error_code, what, cluster.side, result.error_message)
     return errors

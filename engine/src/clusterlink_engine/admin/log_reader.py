@@ -71,11 +71,11 @@ async def committed_batches(
                 continue
             empty, moved_at = 0, loop.time()
             for batches, aborted in chain([first], portions):
-                reading = read([batch.without_owner(one) for one in batches], aborted, at.offset)
+                reading = read([batch.without_owner(fetched) for fetched in batches], aborted, at.offset)
                 if reading.refusal is not None or reading.end <= at.offset:
                     raise connection.violated(f"sent an impossible Fetch response for offset {at.offset}")
                 visible = {piece.batch.base_offset for piece in reading.pieces if isinstance(piece, Copy | Recode)}
-                yield [one for one in batches if one.header.base_offset in visible]
+                yield [fetched for fetched in batches if fetched.header.base_offset in visible]
                 at = at._replace(offset=reading.end)
     finally:
         connection.close()

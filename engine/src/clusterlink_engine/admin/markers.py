@@ -33,7 +33,7 @@ async def marker_ids(cluster: Cluster, node: int, at: LogOffset, end: int) -> fr
             if entry is None or response.error or entry.error:
                 return response.error or (entry.error if entry is not None else None)
             try:
-                headers = [one.header for one in batch.split(entry.records)][: end - at.offset]
+                headers = [fetched.header for fetched in batch.split(entry.records)][: end - at.offset]
             except batch.TornBatchError as error:
                 raise connection.violated(f"sent a damaged batch of {at.topic}-{at.partition} ({error})") from error
             if not headers:

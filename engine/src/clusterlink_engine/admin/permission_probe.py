@@ -198,7 +198,7 @@ async def _create(cluster: Cluster, topics: list[str]) -> dict[str, int]:
     ]
     request = CreateTopicsRequest(topics=wanted, timeout_ms=_TIMEOUT_MS, validate_only=True)
     response = await cluster.call_controller(
-        request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (one.error_code for one in reply.topics)
+        request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (topic.error_code for topic in reply.topics)
     )
     return {result.name: result.error_code for result in response.topics}
 
@@ -219,7 +219,10 @@ async def _alter(cluster: Cluster, topics: list[str]) -> dict[str, int]:
     wanted = [kind(name=topic, count=1, assignments=None) for topic in topics]
     request = CreatePartitionsRequest(topics=wanted, timeout_ms=_TIMEOUT_MS, validate_only=True)
     response = await cluster.call_controller(
-        request, CreatePartitionsResponse, _CREATE_PARTITIONS, lambda reply: (one.error_code for one in reply.results)
+        request,
+        CreatePartitionsResponse,
+        _CREATE_PARTITIONS,
+        lambda reply: (result.error_code for result in reply.results),
     )
     return {result.name: result.error_code for result in response.results}
 

@@ -72,12 +72,12 @@ def _producers(response: Any) -> dict[TopicPartition, list[PartitionProducer] | 
             PartitionProducer(
                 topic.name,
                 partition.partition_index,
-                one.producer_id,
-                one.producer_epoch,
-                one.last_sequence,
-                one.last_timestamp,
+                producer.producer_id,
+                producer.producer_epoch,
+                producer.last_sequence,
+                producer.last_timestamp,
             )
-            for one in partition.active_producers
+            for producer in partition.active_producers
         ]
         for topic in response.topics
         for partition in topic.partitions

@@ -96,7 +96,7 @@ async def _fetch(
         response = await cluster.call(
             node, _describe(some), DescribeShareGroupOffsetsResponse, _DESCRIBE_SHARE_GROUP_OFFSETS
         )
-        for name, group in {one.group_id: one for one in response.groups if one.group_id in some}.items():
+        for name, group in {group.group_id: group for group in response.groups if group.group_id in some}.items():
             if group.error_code:
                 errors[name] = group.error_code
             else:
@@ -107,9 +107,9 @@ async def _fetch(
 
 def _without_lag(group: Any) -> Iterator[TopicPartition]:
     for topic in group.topics:
-        for one in topic.partitions:
-            if not one.error_code and one.start_offset >= 0 and one.lag == 0:
-                yield topic.topic_name, one.partition_index
+        for partition in topic.partitions:
+            if not partition.error_code and partition.start_offset >= 0 and partition.lag == 0:
+                yield topic.topic_name, partition.partition_index
 
 
 async def _log_ends(cluster: Cluster, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
@@ -138,7 +138,9 @@ async def read_start_offsets(connection: Connection, group: str) -> Offsets | No
     request = _describe([group])
     version = choose_version(connection, request.API_KEY, *_DESCRIBE_SHARE_GROUP_OFFSETS)
     response = await rpc.call(connection, request, DescribeShareGroupOffsetsResponse, version)
-    return next((_offsets_of(one) for one in response.groups if one.group_id == group and not one.error_code), None)
+    return next(
+        (_offsets_of(result) for result in response.groups if result.group_id == group and not result.error_code), None
+    )
 
 
 def started(offsets: Offsets) -> Offsets:
@@ -153,12 +155,16 @@ def _describe(groups: Collection[str]) -> Any:
 
 def _offsets_of(group: Any, topics: Container[str] | None = None) -> Offsets:
     return {
-        (topic.topic_name, one.partition_index): (
-            UNDECIDED if one.error_code else NOT_STARTED if one.start_offset < 0 else Committed(one.start_offset, "")
+        (topic.topic_name, partition.partition_index): (
+            UNDECIDED
+            if partition.error_code
+            else NOT_STARTED
+            if partition.start_offset < 0
+            else Committed(partition.start_offset, "")
         )
         for topic in group.topics
         if topics is None or topic.topic_name in topics
-        for one in topic.partitions
+        for partition in topic.partitions
     }
 
 
@@ -185,9 +191,9 @@ async def alter_start_offsets(connection: Connection, group: str, offsets: Offse
     version = choose_version(connection, request.API_KEY, *_ALTER_SHARE_GROUP_OFFSETS)
     response = await rpc.call(connection, request, AlterShareGroupOffsetsResponse, version)
     codes = {
-        (topic.topic_name, one.partition_index): one.error_code
+        (topic.topic_name, partition.partition_index): partition.error_code
         for topic in response.responses
-        for one in topic.partitions
+        for partition in topic.partitions
     }
     # Kafka 4.1 ignores the topics of the request, and responds without any partition or error.
     return {key: response.error_code or codes.get(key, Code.UNSUPPORTED_VERSION) for key in offsets}

@@ -118,9 +118,9 @@ async def find_key(cluster: Cluster, node: int, at: LogOffset, end: int, key: by
         while at.offset < end:
             found = await _records_at(connection, at, _SCAN_BYTES)
             batches = batch.split(found.records)
-            for one in batches:
-                if one.header.base_offset < end and one.header.records and record.has_bytes(one, key):
-                    return one.header
+            for fetched in batches:
+                if fetched.header.base_offset < end and fetched.header.records and record.has_bytes(fetched, key):
+                    return fetched.header
             if not batches:
                 return None  # The log has no more batches.
             if batches[-1].header.last_offset < at.offset:

@@ -75,9 +75,14 @@ async def _ask(cluster: Cluster, node: int, wanted: Sequence[produce.ProducePart
         except Exception as error:
             raise connection.violated(f"sent an undecodable Produce response ({error})") from error
     # Newer versions name a topic by its id.
-    names = {key: one.topic for one in wanted for key in (one.topic, one.topic_id)}
+    names = {key: partition.topic for partition in wanted for key in (partition.topic, partition.topic_id)}
     found = {(names.get(entry.topic, ""), entry.partition): entry.error for entry in response.partitions}
-    as_many(cluster, "Produce", [one for one in wanted if (one.topic, one.partition) in found], len(wanted))
+    as_many(
+        cluster,
+        "Produce",
+        [partition for partition in wanted if (partition.topic, partition.partition) in found],
+        len(wanted),
+    )
     return found
 
 

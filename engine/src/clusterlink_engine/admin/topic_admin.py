@@ -208,7 +208,7 @@ class TopicAdmin:
             request,
             CreatePartitionsResponse,
             _CREATE_PARTITIONS,
-            lambda reply: (one.error_code for one in reply.results),
+            lambda reply: (result.error_code for result in reply.results),
         )
         result = as_many(self._cluster, "CreatePartitions", response.results, 1)[0]
         if result.error_code:

@@ -87,7 +87,7 @@ async def _create_topics(cluster: Cluster, topics: Mapping[str, NewTopic], *, va
     ]
     request = CreateTopicsRequest(topics=wanted, timeout_ms=TOPIC_TIMEOUT_MS, validate_only=validate_only)
     response = await cluster.call_controller(
-        request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (one.error_code for one in reply.topics)
+        request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (topic.error_code for topic in reply.topics)
     )
     results = {result.name: result for result in response.topics if result.name in topics}
     as_many(cluster, "CreateTopics", list(results), len(topics))
@@ -110,6 +110,6 @@ async def default_replication_factor(cluster: Cluster, name: str) -> int:
     )
     request = CreateTopicsRequest(topics=[topic], timeout_ms=TOPIC_TIMEOUT_MS, validate_only=True)
     response = await cluster.call_controller(
-        request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (one.error_code for one in reply.topics)
+        request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (topic.error_code for topic in reply.topics)
     )
     return max((int(result.replication_factor) for result in response.topics if not result.error_code), default=0)

@@ -102,7 +102,9 @@ class MirrorDemo:
             compare(source, mirror, number, 0, compacted=False, options=options, progress=lambda *_: None)
             for number in range(PARTITIONS)
         ]
-        rows = [(one.partition, one.source.start, one.source.end, one.records, one.count) for one in found]
+        rows = [
+            (report.partition, report.source.start, report.source.end, report.records, report.count) for report in found
+        ]
         cells = [[f"{number:,}" for number in row] for row in rows]
         records_compared, differences = sum(row[3] for row in rows), sum(row[4] for row in rows)
         total = ["all", "", "", f"{records_compared:,}", f"{differences:,}"]

@@ -82,15 +82,15 @@ def described(clients: Iterable[Client], gateway: str) -> tuple[list[v1.RouteCli
         merged = v1.RouteClient(
             client_id=client_id,
             host=host,
-            software=max(one.software for one in same),
+            software=max(client.software for client in same),
             gateway=gateway,
-            written_topics=_union(one.written_topics for one in same),
-            read_topics=_union(one.read_topics for one in same),
-            groups=_union(one.members for one in same),
-            member_ids=_union(one.members.values() for one in same),
-            transactional_ids=_union(one.transactional_ids for one in same),
-            uses_acks_zero=any(one.uses_acks_zero for one in same),
-            lacks_idempotence=any(one.lacks_idempotence for one in same),
+            written_topics=_union(client.written_topics for client in same),
+            read_topics=_union(client.read_topics for client in same),
+            groups=_union(client.members for client in same),
+            member_ids=_union(client.members.values() for client in same),
+            transactional_ids=_union(client.transactional_ids for client in same),
+            uses_acks_zero=any(client.uses_acks_zero for client in same),
+            lacks_idempotence=any(client.lacks_idempotence for client in same),
         )
         if size + merged.ByteSize() <= _MAX_REPORT_BYTES and len(found) < _MAX_REPORTED_CLIENTS:
             size += merged.ByteSize()

@@ -93,20 +93,23 @@ class RouteView:
             UUID(topic.active_id): UUID(topic.shown_id) for topic in orders.topics if topic.active_id and topic.shown_id
         }
         self.active_ids = {shown: active for active, shown in self.shown_ids.items()}
-        sequences = {(one.topic, one.partition, one.producer_id, one.epoch): one for one in orders.sequences}
-        self.last_sequences = {key: one.last_sequence for key, one in sequences.items()}
-        self.continued = {key for key, one in sequences.items() if one.has_continued or key in self.continued}
+        sequences = {
+            (sequence.topic, sequence.partition, sequence.producer_id, sequence.epoch): sequence
+            for sequence in orders.sequences
+        }
+        self.last_sequences = {key: sequence.last_sequence for key, sequence in sequences.items()}
+        self.continued = {key for key, sequence in sequences.items() if sequence.has_continued or key in self.continued}
         self.moved_ids = {moved.name: moved for moved in orders.transactional_ids}
         self.handovers = {
-            one.group: Handover(
-                frozenset(one.guests),
-                one.uses_consumer_protocol,
-                one.seat_member_id,
-                one.seat_generation,
-                one.is_complete,
-                dict(one.instances),
+            handover.group: Handover(
+                frozenset(handover.guests),
+                handover.uses_consumer_protocol,
+                handover.seat_member_id,
+                handover.seat_generation,
+                handover.is_complete,
+                dict(handover.instances),
             )
-            for one in orders.handovers
+            for handover in orders.handovers
         }
 
     @property

@@ -167,13 +167,15 @@ class Gateway:
         return has_room
 
     def _endpoints(self) -> tuple[Endpoint, Endpoint]:
-        mechanisms = (one.client.mechanism for one in self._connections if one.is_logged_in)
+        mechanisms = (connection.client.mechanism for connection in self._connections if connection.is_logged_in)
         return self.upstreams.active, self.upstreams.target(mechanisms)
 
     def _limit_names(self) -> None:
         """Close the connections that have used the most names, while all of them together have too many."""
         total = sum(connection.client.names for connection in self._connections)
-        for connection in sorted(self._connections, key=lambda one: -one.client.names) if total > _MAX_NAMES else ():
+        for connection in (
+            sorted(self._connections, key=lambda connection: -connection.client.names) if total > _MAX_NAMES else ()
+        ):
             if total > _MAX_NAMES:
                 total -= connection.client.names
                 connection.client = Client(connection.client.host)

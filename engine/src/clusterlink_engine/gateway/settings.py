@@ -64,7 +64,7 @@ class Upstream(Section):
     @classmethod
     def _are_addresses(cls, value: Any) -> Any:
         servers = [value] if isinstance(value, str) else value
-        is_texts = isinstance(servers, list | tuple) and servers and all(isinstance(one, str) for one in servers)
+        is_texts = isinstance(servers, list | tuple) and servers and all(isinstance(server, str) for server in servers)
         return bootstrap_addresses(servers, "") if is_texts else servers
 
     @model_validator(mode="after")

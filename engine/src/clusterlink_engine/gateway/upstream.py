@@ -23,9 +23,9 @@ class Upstreams:
         self._route = route
         self._settings = {v1.ROUTE_SIDE_REMOTE: settings.remote_cluster, v1.ROUTE_SIDE_LOCAL: settings.local_cluster}
         self._contexts: dict[int, ssl.SSLContext] = {
-            side: pem.client_context(one.tls.pems(), accept_any_server_name=one.tls.accept_any_server_name)
-            for side, one in self._settings.items()
-            if one.tls is not None
+            side: pem.client_context(upstream.tls.pems(), accept_any_server_name=upstream.tls.accept_any_server_name)
+            for side, upstream in self._settings.items()
+            if upstream.tls is not None
         }
 
     @property

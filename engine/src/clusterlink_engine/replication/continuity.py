@@ -148,7 +148,7 @@ class Continuity:
         if header.attributes & CONTROL_BIT:
             return header.base_offset if header.base_offset in copied else None
         records = await reader.records(found, min(copied), max(copied) + 1)
-        return next((one.offset for one in records if copied.get(one.offset, one) != one), None)
+        return next((record.offset for record in records if copied.get(record.offset, record) != record), None)
 
     async def _last_copied(self, reader: "_Reader", cursor: Cursor, source_start: int) -> dict[int, Record]:
         """Return the last records that the mirror has from the source, by offset. Long gaps are skipped in leaps."""
@@ -162,7 +162,9 @@ class Continuity:
             found = await reader.batch_at(self._destination, node, at)
             if found is None or found.header.attributes & _NOT_COPIED:
                 continue
-            if copied := {one.offset: one for one in await reader.records(found, first, end) if _is_copy(one)}:
+            if copied := {
+                record.offset: record for record in await reader.records(found, first, end) if _is_copy(record)
+            }:
                 return copied
         return {}
 
@@ -206,14 +208,14 @@ class _Reader:
             if batch.is_old(records):
                 async with self._decoding:
                     records = await asyncio.to_thread(old_formats.converted, records)
-            return next((one for one in batch.split(records) if one.header.last_offset >= at.offset), None)
+            return next((fetched for fetched in batch.split(records) if fetched.header.last_offset >= at.offset), None)
         raise broker_error(code, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", cluster.side)
 
     async def records(self, found: batch.Batch, first: int, end: int) -> Sequence[Record]:
         """Return the last records of a batch from the offset `first` to `end` (exclusive)."""
         async with self._decoding:
             return await asyncio.to_thread(
-                lambda: deque((one for one in records_of(found) if first <= one.offset < end), _COMPARED)
+                lambda: deque((record for record in records_of(found) if first <= record.offset < end), _COMPARED)
             )
 
     async def _connection(self, cluster: Cluster, node: int) -> Connection:

@@ -271,7 +271,11 @@ class _Transaction:
         while waiting:
             try:
                 marks = await logs.high_watermarks(self._cluster, node, [filling.cursor.key for filling in waiting])
-                moved = [one.cursor.key for one in waiting if marks[one.cursor.key] != logs.LogEnd(one.gap.first, 0)]
+                moved = [
+                    filling.cursor.key
+                    for filling in waiting
+                    if marks[filling.cursor.key] != logs.LogEnd(filling.gap.first, 0)
+                ]
                 ends = await logs.log_ends(self._cluster, node, moved) if moved else {}
             except KafkaError as error:
                 log.warning("cannot check whether broker %d has filled gaps: %s", node, error)

@@ -136,7 +136,7 @@ class LinkRuntime:
             listeners.may_write,
             listeners.leader.is_above_acls,
         )
-        inward, outward = (partial(listeners.leader.create_mirror, direction=one) for one in Direction)
+        inward, outward = (partial(listeners.leader.create_mirror, direction=direction) for direction in Direction)
         self.discoveries = [AutoCreateMirror(cluster, admin, self._now, self._known_sources, inward)]
         if self.outbound is not None:
             self.discoveries.append(
@@ -409,7 +409,9 @@ class LinkRuntime:
     def _is_moving(self, group: str) -> bool:
         """Return whether the switchover of a route of this link looks after the offsets of a group."""
         routes = self._view().routes.values()
-        return any(one.link == self.name and one.switchover and group in one.switchover.groups for one in routes)
+        return any(
+            route.link == self.name and route.switchover and group in route.switchover.groups for route in routes
+        )
 
     def _copying(self, direction: Direction, topic: str) -> Collection[int] | None:
         """Return the partitions of a mirror topic that are expected to catch up, or None if it was failed over."""

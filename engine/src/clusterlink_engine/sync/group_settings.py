@@ -68,7 +68,7 @@ class GroupSettingsSync:
                 known[name].error = (
                     self._unreadable(name, types[name], denied[name]) if name in denied else errors.get(name)
                 )
-        return [one.error for one in known.values() if one.error is not None]
+        return [result.error for result in known.values() if result.error is not None]
 
     async def _copy(
         self, changed: Mapping[str, Mapping[str, str]], known: Mapping[str, _Known], prefix: str

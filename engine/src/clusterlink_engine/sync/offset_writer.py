@@ -193,7 +193,9 @@ class OffsetWriter:
                 wanted = {name: offsets for name, offsets in wanted.items() if offsets}
             used = {topic for offsets in wanted.values() for topic, _ in offsets}
             logs = {(topic, index): log for topic in used for index, log in self._mirrors.logs(topic).items()}
-            groups = await self._plan(node, wanted, snapshot.shared, {one.name: one for one in mirrors}, logs, errors)
+            groups = await self._plan(
+                node, wanted, snapshot.shared, {mirror.name: mirror for mirror in mirrors}, logs, errors
+            )
             await self._store(groups)
             await self._carry_out(node, groups, logs, errors)
             for group in groups:

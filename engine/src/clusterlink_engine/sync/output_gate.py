@@ -57,7 +57,9 @@ class OutputGate:
 
     async def require_complete(self, failed_over: Sequence[MirrorTopic]) -> None:
         """Raise OutputLostError unless topics that were failed over have all that their former sources have now."""
-        ends = await self._reads.ask(",".join(one.name for one in failed_over), failed_over) if failed_over else {}
+        ends = (
+            await self._reads.ask(",".join(mirror.name for mirror in failed_over), failed_over) if failed_over else {}
+        )
         for mirror in failed_over:
             if any(
                 end > mirror.end_offsets.get(index, 0) for (name, index), end in ends.items() if name == mirror.name
@@ -77,7 +79,7 @@ class OutputGate:
         while True:
             if unknown:
                 # Calls that wait for the same request share it.
-                ends = {**await self._reads.ask(",".join(one.name for one in unknown), unknown), **ends}
+                ends = {**await self._reads.ask(",".join(mirror.name for mirror in unknown), unknown), **ends}
             lagging, unknown = [], []
             for mirror in behind:
                 await turns.share()

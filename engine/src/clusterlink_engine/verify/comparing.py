@@ -302,7 +302,11 @@ class _Verification:
         """Ignore differences at offsets that one side has deleted during the verification."""
         if self._found:
             self._gone = max(bounds.start for bounds in _bounds(self._source, self._mirror, self._report.partition))
-            self._found = [one for one in self._found if one.offset >= self._gone or one.kind.startswith("log ")]
+            self._found = [
+                difference
+                for difference in self._found
+                if difference.offset >= self._gone or difference.kind.startswith("log ")
+            ]
 
     def _differs(self, kind: str, offset: int, isolation: str, source: str, mirror: str) -> None:
         if len(self._found) >= _MAX_KEPT and not self._is_full:
@@ -392,18 +396,18 @@ def _aligned(
     left: Iterator[tuple[int, Content]], right: Iterator[tuple[int, Content]]
 ) -> Iterator[tuple[int, Content | None, Content | None]]:
     """Combine two sequences with ascending offsets. None stands for a missing record."""
-    one, other = next(left, None), next(right, None)
-    while one is not None or other is not None:
-        if other is None or (one is not None and one[0] < other[0]):
-            assert one is not None  # noqa: S101 - guaranteed by the condition of the loop
-            yield one[0], one[1], None
-            one = next(left, None)
-        elif one is None or other[0] < one[0]:
+    this, other = next(left, None), next(right, None)
+    while this is not None or other is not None:
+        if other is None or (this is not None and this[0] < other[0]):
+            assert this is not None  # noqa: S101 - guaranteed by the condition of the loop
+            yield this[0], this[1], None
+            this = next(left, None)
+        elif this is None or other[0] < this[0]:
             yield other[0], None, other[1]
             other = next(right, None)
         else:
-            yield one[0], one[1], other[1]
-            one, other = next(left, None), next(right, None)
+            yield this[0], this[1], other[1]
+            this, other = next(left, None), next(right, None)
 
 
 def _kind(theirs: Content | None, ours: Content | None) -> str:

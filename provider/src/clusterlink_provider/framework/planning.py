@@ -39,7 +39,9 @@ def plan(schema: Schema, prior: Object | None, proposed: Object, config: Object)
     state = _with_defaults(schema.attributes, schema.without_write_only(proposed), config)
     if prior is not None:
         # Terraform accepts the prior value instead of the configured one, if it is not null.
-        state |= {name: prior[name] for name, one in schema.attributes.items() if one.create_only and prior[name]}
+        state |= {
+            name: prior[name] for name, attribute in schema.attributes.items() if attribute.create_only and prior[name]
+        }
     if prior is None or state != prior:
         state = _with_unknowns(schema.attributes, state, config, prior)
     changes = [] if prior is None else _changes_that_replace(schema.attributes, prior, state, ())

@@ -81,8 +81,8 @@ class Attribute:
     def cty_type(self) -> Type:
         """Return the type of the attribute's values."""
         if self.nested is not None:
-            one = cty.object_of({name: part.cty_type() for name, part in self.nested.items()})
-            return one if self.nesting is Nesting.SINGLE else Type(self.nesting.value, element=one)
+            element = cty.object_of({name: part.cty_type() for name, part in self.nested.items()})
+            return element if self.nesting is Nesting.SINGLE else Type(self.nesting.value, element=element)
         if self.type is None:
             raise ValueError("an attribute has a type or nested attributes")
         return self.type
@@ -245,8 +245,8 @@ def _secrets(attributes: Mapping[str, Attribute], values: Value) -> Iterator[str
     for name, attribute in attributes.items() if isinstance(values, dict) else ():
         value = values.get(name)
         if attribute.nested is not None and value is not None and not isinstance(value, Unknown):
-            for one in [value] if attribute.nesting is Nesting.SINGLE else value:
-                yield from _secrets(attribute.nested, one)
+            for element in [value] if attribute.nesting is Nesting.SINGLE else value:
+                yield from _secrets(attribute.nested, element)
         elif (attribute.sensitive or attribute.write_only) and isinstance(value, str) and value:
             yield value
 
@@ -259,8 +259,8 @@ def _has_secret(attribute: Attribute, value: Value) -> bool:
         return attribute.sensitive or attribute.write_only
     objects = [value] if attribute.nesting is Nesting.SINGLE or isinstance(value, Unknown) else value
     return any(
-        _has_secret(part, one.get(name) if isinstance(one, dict) else UNKNOWN)
-        for one in objects
+        _has_secret(part, element.get(name) if isinstance(element, dict) else UNKNOWN)
+        for element in objects
         for name, part in attribute.nested.items()
     )
 
@@ -287,6 +287,6 @@ def _validate_object(
         for validator in attribute.validators:
             validator(value, here, diagnostics)
         if attribute.nested is not None:
-            for one in [value] if attribute.nesting is Nesting.SINGLE else value:
-                if isinstance(one, dict):
-                    _validate_object(attribute.nested, one, here, diagnostics)
+            for element in [value] if attribute.nesting is Nesting.SINGLE else value:
+                if isinstance(element, dict):
+                    _validate_object(attribute.nested, element, here, diagnostics)

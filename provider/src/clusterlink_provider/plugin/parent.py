@@ -23,7 +23,9 @@ def is_destroy(arguments: Sequence[str]) -> bool:
     """Return whether the arguments of Terraform or OpenTofu ask for a destroy."""
     command = next((argument for argument in arguments if not argument.startswith("-")), "")
     # If an option is repeated, the last one counts.
-    options = [one.lstrip("-") for one in arguments if one.partition("=")[0] in ("-destroy", "--destroy")]
+    options = [
+        argument.lstrip("-") for argument in arguments if argument.partition("=")[0] in ("-destroy", "--destroy")
+    ]
     return command == "destroy" or (command in ("plan", "apply") and options[-1:] in (["destroy"], ["destroy=true"]))
 
 

@@ -91,7 +91,7 @@ def _add_former_brokers(route: RouteView, response: Any) -> None:
     missing = set(route.orders.broker_ports) - {broker.node_id for broker in response.brokers}
     response.brokers = [
         *response.brokers,
-        *(MetadataResponse.MetadataResponseBroker(node_id=one, rack=None) for one in sorted(missing)),
+        *(MetadataResponse.MetadataResponseBroker(node_id=node, rack=None) for node in sorted(missing)),
     ]
 
 

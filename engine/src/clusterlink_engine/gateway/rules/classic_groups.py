@@ -84,14 +84,16 @@ def leave(request: Request, route: RouteView, client: Client) -> Exchange:
     """Let a guest leave, so that the others do not wait for it."""
     message = request.decode(LeaveGroupRequest)
     members = message.members if request.version >= _SEVERAL_LEAVE_SINCE else [message]
-    guests = [one.member_id for one in members if route.handover_of(message.group_id, one.member_id) is not None]
+    guests = [
+        member.member_id for member in members if route.handover_of(message.group_id, member.member_id) is not None
+    ]
     route.arrived_guests.update(guests)
-    route.leaves(one.member_id for one in members)
+    route.leaves(member.member_id for member in members)
     client.members.pop(message.group_id, None)
     if guests and len(guests) == len(members):
         left = [
-            LeaveGroupResponse.MemberResponse(member_id=one.member_id, group_instance_id=one.group_instance_id)
-            for one in message.members or ()
+            LeaveGroupResponse.MemberResponse(member_id=member.member_id, group_instance_id=member.group_instance_id)
+            for member in message.members or ()
         ]
         return request.response(LeaveGroupResponse(members=left))
     yield Send(request.frame, reply=Reply.RELAY)

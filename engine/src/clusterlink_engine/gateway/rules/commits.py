@@ -90,7 +90,10 @@ def _keep_higher_offsets(client: Client, message: Any) -> None:
 
 def _note_offsets(client: Client, message: Any, response: Any) -> None:
     stored = {
-        (topic.name, one.partition_index) for topic in response.topics for one in topic.partitions if not one.error_code
+        (topic.name, partition.partition_index)
+        for topic in response.topics
+        for partition in topic.partitions
+        if not partition.error_code
     }
     for topic in message.topics:
         for partition in topic.partitions:

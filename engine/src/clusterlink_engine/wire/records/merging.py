@@ -51,8 +51,8 @@ def merge(records: memoryview, batches: Iterable[Batch], aborting: Collection[in
     position = 0
     for run in _runs(batches, aborting):
         end = position + sum(batch.header.size for batch in run)
-        one = _merged(records[position:end], run) if len(run) > 1 else None
-        merged += [one] if one is not None else run
+        combined = _merged(records[position:end], run) if len(run) > 1 else None
+        merged += [combined] if combined is not None else run
         position = end
     return merged
 

@@ -120,8 +120,10 @@ def _unpacked(outer: _Message) -> list[_Message]:
     base = outer.offset - found[-1].offset if outer.offset else 0
     is_append_time = outer.attributes & TIMESTAMP_TYPE_BIT
     return [
-        one._replace(offset=base + one.offset, timestamp=outer.timestamp if is_append_time else one.timestamp)
-        for one in found
+        message._replace(
+            offset=base + message.offset, timestamp=outer.timestamp if is_append_time else message.timestamp
+        )
+        for message in found
     ]
 
 

@@ -36,12 +36,12 @@ def find(core: Core[Any], request: pb.ListResource.Request, _call: Any) -> Itera
     if len(context.diagnostics):
         # Terraform reads no message after the last object that it wants.
         yield failed(core.messages(request, context.diagnostics))
-    for one in found[: request.limit or None]:
+    for listed in found[: request.limit or None]:
         event = pb.ListResource.Event(
-            display_name=one.display_name, identity=identify(resource, core.session, one.state)
+            display_name=listed.display_name, identity=identify(resource, core.session, listed.state)
         )
         if request.include_resource_object:
-            event.resource_object.CopyFrom(convert.state_to_pb(resource.schema, one.state))
+            event.resource_object.CopyFrom(convert.state_to_pb(resource.schema, listed.state))
         yield event
 
 
