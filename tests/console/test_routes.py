@@ -118,7 +118,7 @@ async def test_a_silent_gateway_and_bypassing_clients_stand_out(browser):
 
 async def test_a_switchover_shows_its_progress_and_its_result(browser):
     def look(web):
-        browser.wait_for("Clients\nProducers wait\nPause so far\n2.4 s (limit 5 s)")
+        browser.wait_for("Clients\nProducers wait\nWrite stall so far\n2.4 s (limit 5 s)")
         browser.wait_for(f"Waiting: {waits}")
         assert "Copy the last records" in _texts(browser, "[aria-current=step]")[0]
         assert len(_texts(browser, ".phases li.good")) == 2
@@ -130,16 +130,16 @@ async def test_a_switchover_shows_its_progress_and_its_result(browser):
 
         web.responses |= _responses("COPYING_GROUPS", seconds=95, message="the groups are being copied")
         browser.wait_for("The switchover has passed its point of no return.")
-        assert not browser.offers("Roll back")
+        assert not browser.offers("Abort")
         browser.click("Close")
         browser.wait_for("A switchover of route apps is stuck")
         browser.wait_for("Point of no return: passed")
         assert not browser.offers("Cancel the switchover …")
-        assert "Can be rolled back" not in browser.text
+        assert "Can be aborted" not in browser.text
         _check_phone(browser)
 
         web.responses |= _responses("ROLLING_BACK", seconds=6)
-        browser.wait_for("Rolling back: the clients stay on the remote cluster")
+        browser.wait_for("Aborting: the clients stay on the remote cluster")
 
         web.responses |= _responses(result="COMPLETED", warnings=["A member of billing has not arrived."])
         browser.wait_for("Switched over to the local cluster, with 1 warning")
@@ -164,12 +164,12 @@ async def test_a_switchover_starts_only_after_its_checks(browser):
         browser.click("Switch over to the local cluster …")
         browser.wait_for("The checks refuse the switchover\nThe gateway does not report.")
         assert _texts(browser, "dialog button") == ["Close"]
-        browser.fill("Limit of the pause", "soon")
+        browser.fill("Limit of the write stall", "soon")
         browser.wait_for('"soon" is not a duration.')
         web.responses["Switchover"] = finding("A producer lacks idempotence.", refuses=False, is_started=True)
-        browser.fill("Limit of the pause", "8s")
+        browser.fill("Limit of the write stall", "8s")
         browser.driver.find_element(By.ID, "field-dead-0").click()
-        browser.wait_for("If the pause reaches 8 s")
+        browser.wait_for("If the write stall reaches 8 s")
         _check_phone(browser)
         assert all(request.validate_only for request in _sent(web, "Switchover"))
         browser.click("Accept the risks and switch over")
@@ -242,8 +242,8 @@ def test_an_operator_cancels_one_switchover_and_completes_the_next(
 
     def start():
         browser.click("Switch over to the local cluster …")
-        browser.fill("Limit of the pause", "25s")
-        browser.wait_for("If the pause reaches 25 s")
+        browser.fill("Limit of the write stall", "25s")
+        browser.wait_for("If the write stall reaches 25 s")
         browser.driver.find_element(By.CSS_SELECTOR, "dialog button.main").click()
 
     browser.open(engine.http_address)
@@ -251,12 +251,12 @@ def test_an_operator_cancels_one_switchover_and_completes_the_next(
     browser.click("apps")
     browser.wait_for(f"writes {drill.inputs[0]}")
     start()
-    browser.wait_for("Pause so far")
+    browser.wait_for("Write stall so far")
     wait_until(lambda: drill.name in "".join(_texts(browser, ".waits")), 20, "the open transaction to be named")
     assert [problem["code"] for problem in status(1)["problems"]] == ["WRITES_HELD"]
     browser.click("Cancel the switchover …")
-    browser.click("Roll back")
-    browser.wait_for("The switchover to the local cluster was rolled back")
+    browser.click("Abort")
+    browser.wait_for("The switchover to the local cluster was aborted")
     lingering.commit_transaction(60)
 
     with _problem_codes(engine) as seen, drill.measuring():

@@ -27,7 +27,7 @@ from tests.support.schemas import Codec
 _PRIVATE = b"confidential"
 _API_VERSIONS = 18
 
-# Names and numbers are few, so that messages often concern a guest or a moved producer.
+# Names and numbers are few, so that messages often concern a migrating member or a moved producer.
 _VALUES: dict[str, list[Any]] = {
     "string": [b"t", b"t", b"t", _PRIVATE],
     "bytes": [_PRIVATE],

@@ -162,7 +162,7 @@ def test_topics_that_are_reversed_together_never_have_different_phases(
     engine.wait(60)
     stored = dict(reading.keys_and_values(destination_cluster.bootstrap_servers, engine.state_topic))
     mirrors = [records.decode(f"mirror/{name}", stored[f"mirror/{name}".encode()]) for name in names]
-    assert len({(mirror.phase, mirror.direction, mirror.cohort) for mirror in mirrors}) == 1
+    assert len({(mirror.phase, mirror.direction, mirror.joint_stop) for mirror in mirrors}) == 1
     engine.start()
     assert not any(result.reason for result in engine.mirror_topics.ChangeMirrorTopics(request, timeout=60).results)
     wait_for_state(engine, names, "ACTIVE")

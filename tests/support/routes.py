@@ -28,6 +28,4 @@ def route_now(phase="READY", *, now=NOW_MS, seconds=1.0, gateways=("gateway-0", 
         else None,
     )
     heard_at = {name: now - 70_000 * (name in silent) for name in gateways}
-    return RouteNow(
-        route, now, list(silent), heard_at, dict.fromkeys(gateways, 12), switchovers.can_roll_back(route, {})
-    )
+    return RouteNow(route, now, list(silent), heard_at, dict.fromkeys(gateways, 12), switchovers.can_abort(route, {}))

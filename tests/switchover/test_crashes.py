@@ -1,4 +1,4 @@
-"""The engine, a gateway or a broker is killed in each phase. The switchover completes or rolls back, and no record is lost.
+"""The engine, a gateway or a broker is killed in each phase. The switchover completes or is aborted, and no record is lost.
 
 The same applications live through all crashes of a test, so each switchover also shows that the crash before it has left
 nothing in the way. `-s` shows the results and the pauses. CLUSTERLINK_TEST_PHASES selects phases, separated by spaces.
@@ -132,7 +132,7 @@ def _switch_until(drill, phase, old):
     if phase is not RoutePhase.ROLLING_BACK:
         drill.engine.wait_until_stopped()
         return
-    # The hardest rollback has to end the block of the producers.
+    # The hardest abort has to end the block of the producers.
     settings = partial(topics.settings, drill.clusters[old].bootstrap_servers, drill.inputs[0])
     wait_until(lambda: BLOCK.items() <= settings().items(), 60, "the block of the producers", 0.2)
     with open_channel(drill.engine.endpoint) as channel:

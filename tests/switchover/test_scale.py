@@ -102,7 +102,7 @@ def test_no_record_is_lost_doubled_or_reordered_at_full_size(clusters, new_drill
 
 
 def _switch(drill, side, troubles):
-    """Move the route, and return the switchover. A busy machine may cause a refusal or a rollback."""
+    """Move the route, and return the switchover. A busy machine may cause a refusal or an abort."""
     for _ in range(_ATTEMPTS):
         response = drill.attempt(side)
         route = response["route"]
@@ -112,10 +112,8 @@ def _switch(drill, side, troubles):
                 print(f"  warning: {warning}", flush=True)
             return route["switchover"]
         refusals = [finding["message"] for finding in response["findings"] if finding["refuses"]]
-        troubles["refusals" if refusals else "rollbacks"] += 1
-        print(
-            "  refused:" if refusals else "  rolled back:", *(refusals or [route["switchover"]["message"]]), flush=True
-        )
+        troubles["refusals" if refusals else "aborts"] += 1
+        print("  refused:" if refusals else "  aborted:", *(refusals or [route["switchover"]["message"]]), flush=True)
         drill.wait_for_progress()
     pytest.fail(f"the route has not moved to {side} in {_ATTEMPTS} attempts")
 
@@ -149,7 +147,7 @@ def _print_summary(drill, applications, words, troubles):
     seconds = (max(seen.times[-1] for seen in writers) - min(seen.times[0] for seen in writers)) / 1000
     print(
         f"{len(drill.periods)} switchovers;",
-        *(f"{troubles[what]} {what};" for what in ("refusals", "rollbacks", "warnings")),
+        *(f"{troubles[what]} {what};" for what in ("refusals", "aborts", "warnings")),
     )
     print(
         f"{records} records in {seconds:.0f} s, {records / seconds:.0f} a second; {len(words.lines)} lines", flush=True

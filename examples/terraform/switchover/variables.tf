@@ -26,7 +26,7 @@ variable "active" {
 }
 
 variable "max_pause" {
-  description = "Time after which a switchover is rolled back, unless it has passed its point of no return."
+  description = "Time after which a switchover is aborted, unless it has passed its point of no return."
   type        = string
   default     = "5s"
 }

@@ -12,7 +12,7 @@ from clusterlink_engine.lifecycle.commands import bulk_changes
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, BulkChanges, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.links import Link, RemoteCluster
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Terms, TopicDisposal
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, StopOptions, TopicDisposal
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.state.view import View
 from tests.unit.engine.test_convert import MIRROR
@@ -94,7 +94,7 @@ async def test_all_of_a_link_are_those_to_which_the_action_applies() -> None:
         (Change(Action.PAUSE, "eu", ["a"], is_for_all=True), "all"),
         (Change(Action.DELETE, names=["a"]), "topic_disposal"),
         (Change(Action.FAILOVER, names=["a"], is_together=True), "together"),
-        (Change(Action.PAUSE, names=["a"], terms=Terms(quiet_ms=1)), "options"),
+        (Change(Action.PAUSE, names=["a"], options=StopOptions(quiet_ms=1)), "options"),
         (Change(Action.PROMOTE, names=["a"], ignores_transactions=True), "ignore_transactions"),
         (Change(Action.PAUSE, names=["a"], disposal=TopicDisposal.KEEP_TOPIC), "topic_disposal"),
     ],

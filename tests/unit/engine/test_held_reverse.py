@@ -9,7 +9,7 @@ import pytest
 from clusterlink_engine.admin.group_offsets import Committed
 from clusterlink_engine.lifecycle.steps import promotion
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
-from clusterlink_engine.model.mirrors import Phase, Terms
+from clusterlink_engine.model.mirrors import Phase, StopOptions
 from clusterlink_engine.sync import offset_writer
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.source_offsets import Snapshot
@@ -20,8 +20,8 @@ from tests.support.stored import LINK, mirror_topic, parts_of, state_of
 
 @pytest.mark.parametrize("is_held", [True, False])
 async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypatch, is_held) -> None:
-    terms = Terms(is_held=is_held, ignores_groups=True)
-    state, _ = state_of(mirror_topic(phase=Phase.PROMOTING, stop="REVERSE_AND_START", terms=terms))
+    options = StopOptions(is_held=is_held, ignores_groups=True)
+    state, _ = state_of(mirror_topic(phase=Phase.PROMOTING, stop="REVERSE_AND_START", terms=options))
     flow = AsyncMock()
     flow.source.topics.described.return_value = SimpleNamespace(error=0, topic_id="s")
     flow.source.topics.log_ends.return_value = {0: 9}
@@ -77,7 +77,7 @@ async def test_the_sync_leaves_a_moving_group_alone_and_replaces_its_offsets_aft
     assert commit.await_args.args[2] == {("t", 0): Committed(8, "")}
 
 
-async def test_a_partition_without_a_leader_does_not_delay_a_rollback():
+async def test_a_partition_without_a_leader_does_not_delay_an_abort():
     end = AsyncMock()
     end.topics.find.return_value = TopicInfo("t", "s", {0: PartitionInfo(1, 0, (1,)), 1: PartitionInfo(-1, 0, (2,))}, 0)
     end.topics.refuses_size.return_value = {0: False}

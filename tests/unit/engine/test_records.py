@@ -231,7 +231,7 @@ _REGEX = (Filter(name="a.*", pattern_type="REGEX"),)
     [
         ("mirror/t", mirror_topic(phase="PROMOTING", stop="PROMOTE"), 9),
         ("mirror/t", mirror_topic(phase="PROMOTING", stop="PROMOTE", terms={"quiet_ms": 5}), 10),
-        ("mirror/t", mirror_topic(phase="SEALING", cohort={"id": "c", "size": 2}), 10),
+        ("mirror/t", mirror_topic(phase="SEALING", joint_stop={"id": "c", "size": 2}), 10),
         ("mirror/t", mirror_topic(warnings={"GROUPS_STILL_ACTIVE": "x"}), 10),
         ("mirror/t", MIRROR.model_copy(update={"before": mirror_topic(terms={"ignores_groups": True})}), 10),
         ("mirror/t", mirror_topic(source_topic="s", renamed=True), 10),

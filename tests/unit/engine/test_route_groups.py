@@ -12,7 +12,7 @@ from clusterlink_engine.admin.coordinators import Outcome
 from clusterlink_engine.admin.group_members import Group, Member
 from clusterlink_engine.admin.group_offsets import Committed, Offsets
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError, Side
-from clusterlink_engine.model.routes import GroupHandover, Seat
+from clusterlink_engine.model.routes import GroupHandover, Placeholder
 from clusterlink_engine.routes import groups
 from clusterlink_engine.wire.connection import CLIENT_ID
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -92,38 +92,38 @@ async def test_only_the_last_copy_lowers_offsets(clusters: tuple[Any, Any]) -> N
     assert target.offsets == old.offsets
 
 
-async def test_a_refused_group_does_not_hold_up_the_guests_of_others(clusters: tuple[Any, Any]) -> None:
+async def test_a_refused_group_does_not_hold_up_the_migrating_members_of_others(clusters: tuple[Any, Any]) -> None:
     old, _ = clusters
     old.members = dict.fromkeys("ab", Group((_MEMBER,)))
     old.faults = {("describe", "a"): Code.GROUP_AUTHORIZATION_FAILED}
-    guests = await groups.read_guests(old, ["a", "b"], {})
-    assert guests.handovers == (GroupHandover(group="b", guests=("m",)),)
-    assert ['"a"' in warning and "not handed over" in warning for warning in guests.warnings] == [True]
+    members = await groups.read_members(old, ["a", "b"], {})
+    assert members.handovers == (GroupHandover(group="b", members=("m",)),)
+    assert ['"a"' in warning and "not handed over" in warning for warning in members.warnings] == [True]
     old.faults = {("describe", "a"): Code.COORDINATOR_NOT_AVAILABLE}
     with pytest.raises(BrokerRefusedError):
-        await groups.read_guests(old, ["a", "b"], {})
+        await groups.read_members(old, ["a", "b"], {})
 
 
-async def test_a_classic_group_that_is_too_new_for_a_seat_is_a_warning(clusters: tuple[Any, Any]) -> None:
+async def test_a_classic_group_that_is_too_new_for_a_placeholder_is_a_warning(clusters: tuple[Any, Any]) -> None:
     old, _ = clusters
     two = Group((_MEMBER, _MEMBER._replace(member_id="n")))
-    old.members = {"alone": Group((_MEMBER,)), "new": two, "seated": two}
-    guests = await groups.read_guests(old, old.members, {"seated": Seat("seat", 1)})
-    assert ['"new" has started during the pause' in warning for warning in guests.warnings] == [True]
+    old.members = {"alone": Group((_MEMBER,)), "new": two, "occupied": two}
+    members = await groups.read_members(old, old.members, {"occupied": Placeholder("placeholder", 1)})
+    assert ['"new" has started during the write stall' in warning for warning in members.warnings] == [True]
 
 
 @pytest.mark.parametrize("request_name", ["describe", "remove"])
-@pytest.mark.parametrize("is_seat", [False, True])
+@pytest.mark.parametrize("is_placeholder", [False, True])
 async def test_a_refused_group_does_not_hold_up_the_removal_from_others(
-    clusters: tuple[Any, Any], request_name: str, is_seat: bool
+    clusters: tuple[Any, Any], request_name: str, is_placeholder: bool
 ) -> None:
     cluster, _ = clusters
-    cluster.members = dict.fromkeys("ab", Group((Member("seat", CLIENT_ID) if is_seat else _MEMBER,)))
+    cluster.members = dict.fromkeys("ab", Group((Member("placeholder", CLIENT_ID) if is_placeholder else _MEMBER,)))
 
     async def remove() -> list[str]:
-        if is_seat:
-            return await groups.leave_seats(cluster, ["a", "b"])
-        return await groups.remove_guests(cluster, [GroupHandover(group=name) for name in "ab"])
+        if is_placeholder:
+            return await groups.remove_placeholders(cluster, ["a", "b"])
+        return await groups.empty_groups(cluster, [GroupHandover(group=name) for name in "ab"])
 
     cluster.faults = {(request_name, "a"): Code.GROUP_AUTHORIZATION_FAILED}
     assert ['"a"' in warning for warning in await remove()] == [True]

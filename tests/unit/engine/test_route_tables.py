@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from clusterlink_engine.model.producer_ids import shown_id, written_id
+from clusterlink_engine.model.producer_ids import virtual_id, written_id
 from clusterlink_engine.model.route_tables import (
     PartitionProducer,
     TransactionState,
@@ -24,7 +24,7 @@ from clusterlink_engine.model.routes import (
 )
 
 _MINUTE, _HOUR, _DAY = 60_000, 3_600_000, 86_400_000
-_CLIENT = shown_id(7, 1)
+_CLIENT = virtual_id(7, 1)
 _NONE = ProducerTables()
 
 # The client has the pair (_CLIENT, 3), which is (20, 0) on the active cluster.
@@ -109,8 +109,8 @@ def test_a_silent_transactional_producer_keeps_its_entries_and_its_last_result()
 
 def test_a_restarted_transactional_producer_begins_without_a_shift() -> None:
     found = _next(_MOVED, [PartitionProducer("orders", 0, 20, 1, 4)], {"tx": TransactionState(20, 1)})
-    assert found.transactional_ids == (MovedTransactionalId("tx", shown_id(20, 2), 1, 30, 5, False),)
-    assert found.sequences == (ProducerSequence("orders", 0, shown_id(20, 2), 1, 4),)
+    assert found.transactional_ids == (MovedTransactionalId("tx", virtual_id(20, 2), 1, 30, 5, False),)
+    assert found.sequences == (ProducerSequence("orders", 0, virtual_id(20, 2), 1, 4),)
 
 
 def test_an_expired_transactional_id_takes_its_entries_with_it() -> None:

@@ -31,11 +31,11 @@ from clusterlink_engine.model.links import LinkMode
 from clusterlink_engine.model.mirrors import Stop
 from clusterlink_engine.model.routes import (
     GroupHandover,
+    Placeholder,
     ProducerSequence,
     ProducerTables,
     RoutePhase,
     RouteSpec,
-    Seat,
     Switchover,
     SwitchoverResult,
 )
@@ -244,8 +244,8 @@ async def test_a_gateway_is_stored_before_it_gets_orders_and_waits_for_newer_one
 async def test_only_the_latest_report_about_the_current_phase_confirms_it(engine):
     before = (await engine.sync()).revision
     await engine.begin()
-    await engine.sync(number=1, known_revision=before, confirms=True, arrived_guests=frozenset("x"))
-    assert (engine.gateways.unconfirmed(engine.route), engine.gateways.arrived_guests(engine.route)) == (["g"], set())
+    await engine.sync(number=1, known_revision=before, confirms=True, arrived_members=frozenset("x"))
+    assert (engine.gateways.unconfirmed(engine.route), engine.gateways.arrived_members(engine.route)) == (["g"], set())
     await engine.sync(number=3, known_revision=engine.route.revision, confirms=True)
     await engine.sync(number=2, known_revision=engine.route.revision)
     assert engine.gateways.unconfirmed(engine.route) == []
@@ -258,7 +258,7 @@ async def test_a_restarted_gateway_replaces_the_old_process_and_ends_a_switchove
     await engine.sync(known_revision=engine.route.revision, confirms=True)
     await engine.sync("second")
     assert engine.gateways.unconfirmed(engine.route) == ["g"]
-    assert engine.route.switchover.rollback_reason == 'The gateway "g" was restarted.'
+    assert engine.route.switchover.abort_reason == 'The gateway "g" was restarted.'
     assert (await refusal(engine.sync(known_revision=1))).reason == "GATEWAY_REPLACED"
     await engine.sync(known_revision=1, is_leaving=True)
     assert engine.route.gateways == {"g": "second"}
@@ -270,7 +270,7 @@ async def test_a_gateway_that_has_left_is_not_added_by_a_late_report(engine):
     await engine.sync(number=2, is_leaving=True, abandoned_attempt=1)
     assert await engine.sync(number=1, known_revision=1) is None
     assert engine.route.gateways == {}
-    assert "released the writes" in engine.route.switchover.rollback_reason
+    assert "released the writes" in engine.route.switchover.abort_reason
 
 
 async def test_only_a_silent_gateway_can_be_declared_dead(engine):
@@ -338,13 +338,13 @@ async def test_the_record_of_a_route_is_read_as_it_was_written(engine):
     await engine.begin()
     route = engine.route.changed(
         tables=ProducerTables(sequences=(ProducerSequence("a", 0, 1 << 60, 0, 7),)),
-        handovers=(GroupHandover(group="g", guests=("m",), seat=Seat("seat", 1)),),
+        handovers=(GroupHandover(group="g", members=("m",), placeholder=Placeholder("placeholder", 1)),),
     )
     data = records.encode("route/apps", route)
     assert json.loads(data)["version"] == 10
     assert records.decode("route/apps", data) == route
     orders = convert_routes.orders(route, 0)
-    assert (orders.sequences[0].producer_id, orders.handovers[0].seat_member_id) == (1 << 60, "seat")
+    assert (orders.sequences[0].producer_id, orders.handovers[0].seat_member_id) == (1 << 60, "placeholder")
 
 
 async def test_the_history_has_gateways_and_the_end_of_a_switchover(engine):
@@ -356,7 +356,7 @@ async def test_the_history_has_gateways_and_the_end_of_a_switchover(engine):
     await engine.state.write(engine.route.entering(RoutePhase.READY, switchover=ended))
     await engine.sync(is_leaving=True)
     assert [event.state for event in events] == ["GATEWAY_JOINED", "SWITCHOVER_ROLLED_BACK", "GATEWAY_LEFT"]
-    assert (events[1].link, events[1].message) == ("l", 'Route "apps": The switchover was rolled back. Too slow.')
+    assert (events[1].link, events[1].message) == ("l", 'Route "apps": The switchover was aborted. Too slow.')
 
 
 async def test_a_silent_gateway_is_one_event_and_its_return_another(engine):
@@ -411,9 +411,9 @@ async def test_a_topic_of_gateways_is_promoted_only_by_force(engine, is_forced, 
 async def test_a_gateway_that_was_taken_for_dead_ends_a_switchover(engine):
     await engine.begin()
     await engine.sync(name="new")
-    assert not engine.route.switchover.rollback_reason
+    assert not engine.route.switchover.abort_reason
     await engine.sync("other", name="cut-off", known_revision=1)
-    assert engine.route.switchover.rollback_reason == 'The gateway "cut-off" has returned.'
+    assert engine.route.switchover.abort_reason == 'The gateway "cut-off" has returned.'
 
 
 async def test_a_write_after_the_tables_were_read_stops_the_reverse(engine):

@@ -141,11 +141,12 @@ async def test_a_refused_restore_is_stopped_again_and_forgets_what_it_had_saved(
     assert (state.mirrors["t"], state.offsets) == (before, {})
 
 
-async def test_a_cohort_passes_its_point_of_no_return_as_a_whole_or_not_at_all():
+async def test_a_joint_stop_passes_its_point_of_no_return_as_a_whole_or_not_at_all():
     """One of its topics is cancelled while the round judges them."""
-    cohort = {"id": "c", "size": 2}
+    joint_stop = {"id": "c", "size": 2}
     began = [
-        mirror_topic(name, phase="PROMOTING", stop="PROMOTE", cohort=cohort if name < "c" else None) for name in "abc"
+        mirror_topic(name, phase="PROMOTING", stop="PROMOTE", joint_stop=joint_stop if name < "c" else None)
+        for name in "abc"
     ]
     state, _ = state_of(transitions.cancel(began[0]), *began[1:])
     caught_up = partial(transitions.caught_up, ends={}, warnings={})

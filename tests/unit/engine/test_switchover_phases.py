@@ -1,4 +1,4 @@
-"""The order of a switchover's phases, its rollback, and a new leader after each write. Brokers are stand-ins."""
+"""The order of a switchover's phases, its abort, and a new leader after each write. Brokers are stand-ins."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -13,15 +13,15 @@ from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditio
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Terms
+from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, StopOptions
 from clusterlink_engine.model.routes import (
     GroupHandover,
+    Placeholder,
     PreparedId,
     ProducerSequence,
     ProducerTables,
     Route,
     RoutePhase,
-    Seat,
     SwitchoverResult,
 )
 from clusterlink_engine.routes import arrival, departure, groups, producers, step, switchover
@@ -29,7 +29,7 @@ from clusterlink_engine.routes.gateways import Gateways
 from tests.support.stored import mirror_topic, state_of
 from tests.support.waiting import until
 
-_SEAT = Seat("seat", 1)
+_PLACEHOLDER = Placeholder("placeholder", 1)
 _TABLES = ProducerTables(sequences=(ProducerSequence("a", 0, 5, 0, 17),))
 _AWAY = ClusterUnavailableError("The remote cluster is away.", side=Side.REMOTE)
 _ROUTE = Route(name="r", link="l", advertise="h:1", active=Side.REMOTE, cluster_id="c", gateways={"g": "one"})
@@ -45,15 +45,15 @@ class _Scene:
         self.unconfirmed, self.stuck = set(), set()
         self.held_ms, self.written = 0, ("a",)
         self.abandoned, self.arrived, self.log_end = 0, {"member"}, 9
-        handover = GroupHandover(group="app", guests=("member",), seat=_SEAT)
+        handover = GroupHandover(group="app", members=("member",), placeholder=_PLACEHOLDER)
         self.kafka = Mock()
         for module, name, result in (
             (groups, "find_groups", ["app"]),
-            (groups, "take_seats", {"app": _SEAT}),
+            (groups, "add_placeholders", {"app": _PLACEHOLDER}),
             (groups, "copy_offsets", []),
-            (groups, "read_guests", groups.Guests((handover,), frozenset())),
-            (groups, "leave_seats", []),
-            (groups, "remove_guests", []),
+            (groups, "read_members", groups.Migration((handover,), frozenset())),
+            (groups, "remove_placeholders", []),
+            (groups, "empty_groups", []),
             (producers, "find_transactional_ids", {"tx"}),
             (producers, "prepare_ids", {"tx": PreparedId(1, 0)}),
             (producers, "open_transactions", []),
@@ -122,7 +122,7 @@ class _Scene:
                     confirms=self.route.phase not in self.unconfirmed,
                     abandoned_attempt=self.abandoned,
                     clients=clients,
-                    arrived_guests=frozenset(self.arrived),
+                    arrived_members=frozenset(self.arrived),
                     pause_ms=self.held_ms,
                 )
             )
@@ -177,13 +177,13 @@ def _assert_switched(scene):
     assert {ids.active_id for ids in route.topic_ids.values()} == {"m"}
 
 
-def _assert_rolled_back(scene):
+def _assert_aborted(scene):
     route = scene.route
     assert (route.active, route.generation, route.tables) == (Side.REMOTE, 1, ProducerTables())
     assert route.switchover.result is SwitchoverResult.ROLLED_BACK
     for mirror in scene.state.mirrors.values():
         assert (mirror.phase, mirror.direction, mirror.producer_block) == (Phase.ACTIVE, Direction.REMOTE_TO_LOCAL, {})
-    scene.kafka.leave_seats.assert_awaited()
+    scene.kafka.remove_placeholders.assert_awaited()
     scene.flows[Direction.REMOTE_TO_LOCAL].offset_sync.adopt.assert_awaited()
 
 
@@ -205,9 +205,9 @@ async def test_the_pause_is_that_of_a_gateway_that_has_heard_of_the_switch_late(
     assert (await scene.end()).pause_ms == 90_000
 
 
-@pytest.mark.parametrize("max_pause_ms", [60_000, 300], ids=["completed", "rolled back"])
-async def test_a_seat_that_cannot_be_left_is_a_warning(scene, max_pause_ms) -> None:
-    scene.kafka.leave_seats.return_value = ["refused"]
+@pytest.mark.parametrize("max_pause_ms", [60_000, 300], ids=["completed", "aborted"])
+async def test_a_placeholder_that_cannot_be_left_is_a_warning(scene, max_pause_ms) -> None:
+    scene.kafka.remove_placeholders.return_value = ["refused"]
     scene.unconfirmed = {RoutePhase.HOLDING} if max_pause_ms == 300 else set()
     await scene.start(max_pause_ms)
     assert (await scene.end()).warnings == ("refused",)
@@ -221,10 +221,10 @@ async def test_a_new_leader_completes_it_after_any_write(monkeypatch) -> None:
         async with _leading(monkeypatch, first.topic.transactions[:count]) as second:
             await second.end()
             _assert_switched(second)
-            second.kafka.leave_seats.assert_awaited()
+            second.kafka.remove_placeholders.assert_awaited()
 
 
-async def test_a_new_leader_completes_a_rollback_after_any_write(monkeypatch) -> None:
+async def test_a_new_leader_completes_an_abort_after_any_write(monkeypatch) -> None:
     async with _leading(monkeypatch) as first:
         first.stuck = {Phase.PROMOTING}
         await first.start()
@@ -235,7 +235,7 @@ async def test_a_new_leader_completes_a_rollback_after_any_write(monkeypatch) ->
     for count in range(began + 1, len(first.topic.transactions)):
         async with _leading(monkeypatch, first.topic.transactions[:count]) as second:
             assert (await second.end()).message == "The switchover was cancelled."
-            _assert_rolled_back(second)
+            _assert_aborted(second)
 
 
 @pytest.mark.parametrize("phase", [RoutePhase.DRAINING, RoutePhase.HOLDING, RoutePhase.COMMITTING])
@@ -246,14 +246,14 @@ async def test_a_gateway_that_does_not_confirm_is_named_and_no_topic_is_touched(
     assert f"limit of 0.3 s: these gateways have not confirmed the phase {phase}: g." in ended.message
     assert ended.pause_ms >= 300 if phase is RoutePhase.COMMITTING else ended.pause_ms == 300
     assert not any("mirror/a" in changes for changes in scene.topic.transactions)
-    _assert_rolled_back(scene)
+    _assert_aborted(scene)
 
 
 async def test_a_client_that_has_begun_to_write_another_topic_is_named(scene) -> None:
     scene.written = ("a", "other")
     await scene.start()
     assert 'topics that do not move with the route: "other"' in (await scene.end()).message
-    _assert_rolled_back(scene)
+    _assert_aborted(scene)
 
 
 async def test_groups_that_were_held_for_longer_than_a_session_are_a_warning(scene, monkeypatch) -> None:
@@ -296,7 +296,7 @@ async def test_writes_stay_held_until_all_brokers_have_ended_the_block(scene) ->
     assert scene.route.phase is RoutePhase.ROLLING_BACK
     has_ended = True
     assert 'mirror topic "a": a broker is slow' in (await scene.end()).message
-    _assert_rolled_back(scene)
+    _assert_aborted(scene)
 
 
 async def test_no_reverse_begins_after_a_gateway_has_released_the_writes(scene) -> None:
@@ -314,14 +314,14 @@ async def test_a_cancelled_reverse_is_not_begun_again(scene) -> None:
     await until(lambda: scene.state.mirrors["a"].producer_block, "the block")
     await scene.change_mirrors(lambda mirror: transitions.cancel(mirror) if mirror.name == "a" else None)
     assert "was cancelled: a." in (await scene.end()).message
-    _assert_rolled_back(scene)
+    _assert_aborted(scene)
 
 
-async def test_a_passing_error_is_retried_and_a_lasting_one_rolls_back(scene) -> None:
-    scene.kafka.take_seats.side_effect = [_AWAY, FailedPreconditionError("Stop these consumers.")]
+async def test_a_passing_error_is_retried_and_a_lasting_one_aborts(scene) -> None:
+    scene.kafka.add_placeholders.side_effect = [_AWAY, FailedPreconditionError("Stop these consumers.")]
     await scene.start()
     assert (await scene.end()).message == "Stop these consumers."
-    _assert_rolled_back(scene)
+    _assert_aborted(scene)
 
 
 async def test_neither_the_deadline_nor_a_user_ends_it_after_the_point_of_no_return(scene, monkeypatch) -> None:
@@ -349,8 +349,8 @@ async def test_after_a_failover_it_goes_on_without_the_old_cluster(scene, monkey
     scene.stuck = {Phase.RELEASING}
     await scene.start()
     await scene.reach(RoutePhase.REVERSING)
-    scene.kafka.copy_offsets.side_effect = scene.kafka.remove_guests.side_effect = _AWAY
-    scene.kafka.read_guests.side_effect = hang
+    scene.kafka.copy_offsets.side_effect = scene.kafka.empty_groups.side_effect = _AWAY
+    scene.kafka.read_members.side_effect = hang
     await scene.change_mirrors(lambda mirror: transitions.fail_over(mirror, SourceAtFailover()))
     scene.stuck = set()
     warnings = " ".join((await scene.end()).warnings)
@@ -359,21 +359,21 @@ async def test_after_a_failover_it_goes_on_without_the_old_cluster(scene, monkey
 
 
 async def test_the_old_cluster_does_not_delay_a_handover(scene) -> None:
-    scene.kafka.remove_guests.side_effect = _AWAY
+    scene.kafka.empty_groups.side_effect = _AWAY
     await scene.start()
-    await until(lambda: scene.kafka.leave_seats.await_count, "the end of the handover")
+    await until(lambda: scene.kafka.remove_placeholders.await_count, "the end of the handover")
     assert scene.route.phase is RoutePhase.SETTLING
 
 
-async def test_guests_stay_in_the_old_groups_until_their_connections_are_closed(scene) -> None:
+async def test_migrating_members_stay_in_the_old_groups_until_their_connections_are_closed(scene) -> None:
     scene.unconfirmed = {RoutePhase.SETTLING}
     await scene.start()
-    await until(lambda: scene.kafka.leave_seats.await_count, "the end of the handover")
-    scene.kafka.remove_guests.assert_not_awaited()
+    await until(lambda: scene.kafka.remove_placeholders.await_count, "the end of the handover")
+    scene.kafka.empty_groups.assert_not_awaited()
 
 
-async def test_a_guest_that_does_not_arrive_is_given_up_with_a_warning(scene, monkeypatch) -> None:
-    monkeypatch.setattr(arrival, "_GUEST_SECONDS", 0.1)
+async def test_a_migrating_member_that_does_not_arrive_is_given_up_with_a_warning(scene, monkeypatch) -> None:
+    monkeypatch.setattr(arrival, "_ARRIVAL_SECONDS", 0.1)
     scene.arrived = set()
     await scene.start()
     (warning,) = (await scene.end()).warnings
@@ -386,6 +386,6 @@ async def test_a_paused_topic_is_refused_by_name(scene) -> None:
         await scene.start()
 
 
-def test_terms_without_a_hold_are_stored_as_before() -> None:
-    assert Terms(quiet_ms=1).model_dump() == {"quiet_ms": 1, "blocks_producers": False, "ignores_groups": False}
-    assert Terms.model_validate(Terms(is_held=True).model_dump()).is_held
+def test_options_without_a_hold_are_stored_as_before() -> None:
+    assert StopOptions(quiet_ms=1).model_dump() == {"quiet_ms": 1, "blocks_producers": False, "ignores_groups": False}
+    assert StopOptions.model_validate(StopOptions(is_held=True).model_dump()).is_held

@@ -8,14 +8,14 @@ from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
-    Cohort,
+    JointStop,
     MirrorTopic,
     PartitionProgress,
     Phase,
     Seed,
     SourceAtFailover,
     Stop,
-    Terms,
+    StopOptions,
     TopicDisposal,
 )
 from clusterlink_engine.model.transitions import TABLE, VALID_IN, Command, Result, Unchanged
@@ -24,11 +24,11 @@ from tests.support.stored import mirror_topic
 
 _SOURCE = SourceAtFailover(ends={0: 12})
 _BLOCK = {"max.message.bytes": "1000"}
-_COHORT = Cohort(id="c", size=2)
+_JOINT_STOP = JointStop(id="c", size=2)
 
 
-def _stop(stop, terms=None, **options):
-    return partial(transitions.stop_when_equal, stop=stop, terms=terms or Terms(), **options)
+def _stop(stop, options=None, **more):
+    return partial(transitions.stop_when_equal, stop=stop, options=options or StopOptions(), **more)
 
 
 _COMMANDS = {
@@ -36,8 +36,8 @@ _COMMANDS = {
     Command.PAUSE: transitions.pause,
     Command.RESUME: transitions.resume,
     Command.REBUILD: lambda mirror: transitions.rebuild(mirror, mirror.source_topic_id),
-    Command.PROMOTE: _stop(Stop.PROMOTE, Terms(blocks_producers=True)),
-    Command.REVERSE_AND_START: _stop(Stop.REVERSE_AND_START, cohort=_COHORT),
+    Command.PROMOTE: _stop(Stop.PROMOTE, StopOptions(blocks_producers=True)),
+    Command.REVERSE_AND_START: _stop(Stop.REVERSE_AND_START, joint_stop=_JOINT_STOP),
     Command.REVERSE_AND_PAUSE: _stop(Stop.REVERSE_AND_PAUSE),
     Command.CANCEL: transitions.cancel,
     Command.FAILOVER: partial(transitions.fail_over, source=_SOURCE),
@@ -112,7 +112,7 @@ def _essence(mirror):
         mirror.needs_block,
         mirror.producer_block,
         mirror.origin.start,
-        mirror.cohort,
+        mirror.joint_stop,
     )
     return mirror.phase, mirror.stop, mirror.direction, before, *map(bool, facts)
 
@@ -210,15 +210,15 @@ def test_no_transition_loses_the_settings_that_release_producers():
 @pytest.mark.parametrize("end", [transitions.cancel, transitions.abandoned])
 def test_a_cancelled_promote_leaves_the_mirror_topic_as_it_was(end, paused):
     before = mirror_topic(phase="ACTIVE", paused=paused)
-    promoting = _stop(Stop.PROMOTE, Terms(quiet_ms=5), cohort=_COHORT)(before)
+    promoting = _stop(Stop.PROMOTE, StopOptions(quiet_ms=5), joint_stop=_JOINT_STOP)(before)
     assert not promoting.paused
-    assert end(_stop(Stop.PROMOTE, Terms(ignores_groups=True))(promoting)) == before
+    assert end(_stop(Stop.PROMOTE, StopOptions(ignores_groups=True))(promoting)) == before
 
 
-def test_a_repeated_promote_adds_its_terms():
-    first = _stop(Stop.PROMOTE, Terms(quiet_ms=5))(mirror_topic(phase="ACTIVE"))
+def test_a_repeated_promote_adds_its_options():
+    first = _stop(Stop.PROMOTE, StopOptions(quiet_ms=5))(mirror_topic(phase="ACTIVE"))
     assert isinstance(_stop(Stop.PROMOTE)(first), Unchanged)
-    assert _stop(Stop.PROMOTE, Terms(ignores_groups=True))(first).stopping.terms == Terms(
+    assert _stop(Stop.PROMOTE, StopOptions(ignores_groups=True))(first).stopping.options == StopOptions(
         quiet_ms=5, ignores_groups=True
     )
 

@@ -17,13 +17,13 @@ from clusterlink_engine.gateway.exchange import Held, RefusalError, Request
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest as Beat
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatResponse as Beaten
 from clusterlink_engine.gateway.rules.requests import APIS, exchange_of
-from clusterlink_engine.model.producer_ids import shown_id, writer_of
+from clusterlink_engine.model.producer_ids import virtual_id, writer_of
 from clusterlink_engine.model.routes import HOLDING_WRITES, SELF_RELEASING, RoutePhase
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
 from tests.support.gateway import ACTIVE, SHOWN, Talk, batch, orders, produce, produced, producer_of, route_with
 
-OLD = shown_id(5, 1)
+OLD = virtual_id(5, 1)
 LAST = [v1.ProducerSequence(topic="t", partition=0, producer_id=OLD, epoch=3, last_sequence=9)]
 MOVED = [
     v1.MovedTransactionalId(name="x", shown_id=OLD, shown_epoch=3, active_id=8, active_epoch=1, has_committed=True)
@@ -61,7 +61,7 @@ def _add_partitions(name="x", producer_id=OLD, epoch=3):
     )
 
 
-def _commit(member="guest", offset=5):
+def _commit(member="moving", offset=5):
     topic = group.OffsetCommitRequest.OffsetCommitRequestTopic
     partitions = [topic.OffsetCommitRequestPartition(committed_offset=offset, committed_leader_epoch=4)]
     return group.OffsetCommitRequest(
@@ -87,7 +87,7 @@ def _offsets(error=0):
 
 
 def _handover(**fields):
-    return [v1.GroupHandover(group="g", guests=["guest"], **fields)]
+    return [v1.GroupHandover(group="g", guests=["moving"], **fields)]
 
 
 # Addresses, versions, fixed ids and epochs.
@@ -394,7 +394,7 @@ def test_each_request_of_a_moved_transactional_producer_has_the_new_pair(kind):
 def test_a_zombie_is_not_translated_and_a_new_producer_has_its_own_pair():
     route = route_with(transactional_ids=MOVED)
     assert _written(Talk(route, produce(batch(OLD, 2), name="x"), 9)) == [(OLD, 2, 0)]
-    assert _written(Talk(route, produce(batch(shown_id(5, 2), 3), name="x"), 9)) == [(5, 3, 0)]
+    assert _written(Talk(route, produce(batch(virtual_id(5, 2), 3), name="x"), 9)) == [(5, 3, 0)]
 
 
 @pytest.mark.parametrize(("committed", "error"), [(True, Code.NONE), (False, Code.INVALID_TXN_STATE)])
@@ -421,51 +421,51 @@ def test_only_what_a_broker_has_accepted_is_reported():
 # Groups.
 
 
-def test_a_classic_guest_commits_as_the_seat_and_joins_with_a_new_id():
-    route = route_with("SETTLING", handovers=_handover(seat_member_id="seat", seat_generation=1))
-    beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="guest"), 4)
+def test_a_classic_migrating_member_commits_as_the_placeholder_and_joins_with_a_new_id():
+    route = route_with("SETTLING", handovers=_handover(seat_member_id="placeholder", seat_generation=1))
+    beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="moving"), 4)
     assert beat.respond(_offsets()).got(group.HeartbeatResponse).error_code == Code.REBALANCE_IN_PROGRESS
-    sync = Talk(route, group.SyncGroupRequest(group_id="g", member_id="guest"), 5)
+    sync = Talk(route, group.SyncGroupRequest(group_id="g", member_id="moving"), 5)
     assert sync.got(group.SyncGroupResponse).error_code == Code.REBALANCE_IN_PROGRESS
     committed = Talk(route, _commit(), 8).sent
-    assert (committed.member_id, committed.generation_id_or_member_epoch) == ("seat", 1)
+    assert (committed.member_id, committed.generation_id_or_member_epoch) == ("placeholder", 1)
     assert Talk(route, _commit("other"), 8).sent.member_id == "other"
-    join = Talk(route, group.JoinGroupRequest(group_id="g", member_id="guest"), 7)
-    assert (join.sent.member_id, route.arrived_guests) == ("", set())
+    join = Talk(route, group.JoinGroupRequest(group_id="g", member_id="moving"), 7)
+    assert (join.sent.member_id, route.arrived_members) == ("", set())
     join.respond(group.JoinGroupResponse(error_code=Code.MEMBER_ID_REQUIRED, member_id="new"))
-    assert (join.sent.member_id, route.arrived_guests) == ("new", {"guest"})
+    assert (join.sent.member_id, route.arrived_members) == ("new", {"moving"})
     assert not join.respond(group.JoinGroupResponse(member_id="new")).got(group.JoinGroupResponse).error_code
 
 
 @pytest.mark.parametrize("error", [Code.UNKNOWN_MEMBER_ID, Code.ILLEGAL_GENERATION])
-@pytest.mark.parametrize("member", ["guest", "other"])
-def test_a_classic_guest_keeps_its_partitions_if_it_commits_after_the_seat_has_left(member, error):
+@pytest.mark.parametrize("member", ["moving", "other"])
+def test_a_classic_migrating_member_keeps_its_partitions_if_it_commits_after_the_placeholder_has_left(member, error):
     route = route_with(handovers=_handover(is_complete=True))
     got = Talk(route, _commit(member), 8).respond(_committed(error)).got(group.OffsetCommitResponse)
-    assert got.topics[0].partitions[0].error_code == (Code.REBALANCE_IN_PROGRESS if member == "guest" else error)
+    assert got.topics[0].partitions[0].error_code == (Code.REBALANCE_IN_PROGRESS if member == "moving" else error)
 
 
 @pytest.mark.parametrize(
-    ("member", "error", "sent"), [("guest", 0, 517), ("guest", Code.NOT_COORDINATOR, 515), ("other", 0, 515)]
+    ("member", "error", "sent"), [("moving", 0, 517), ("moving", Code.NOT_COORDINATOR, 515), ("other", 0, 515)]
 )
-def test_a_repeated_commit_of_a_guest_does_not_undo_a_newer_one(member, error, sent):
+def test_a_repeated_commit_of_a_migrating_member_does_not_undo_a_newer_one(member, error, sent):
     route, client = route_with("SETTLING", handovers=_handover()), Client("10.0.0.1")
     Talk(route, _commit(member, 517), 9, client).respond(_committed(error))
     assert Talk(route, _commit(member, 515), 9, client).sent.topics[0].partitions[0].committed_offset == sent
     assert Talk(route, _commit(member, 518), 9, client).sent.topics[0].partitions[0].committed_offset == 518
 
 
-@pytest.mark.parametrize(("member", "sent"), [("guest", (None, -1)), ("other", ("other", 4))])
-def test_a_guest_reads_its_offsets_without_its_member_id(member, sent):
+@pytest.mark.parametrize(("member", "sent"), [("moving", (None, -1)), ("other", ("other", 4))])
+def test_a_migrating_member_reads_its_offsets_without_its_member_id(member, sent):
     asked = group.OffsetFetchRequest.OffsetFetchRequestGroup(group_id="g", member_id=member, member_epoch=4)
     (got,) = Talk(route_with(handovers=_handover()), group.OffsetFetchRequest(groups=[asked]), 9).sent.groups
     assert (got.member_id, got.member_epoch) == sent
 
 
 @pytest.mark.parametrize("has_gone", [False, True])
-def test_a_new_member_leaves_if_its_guest_has_not_learned_the_id(has_gone):
+def test_a_new_member_leaves_if_its_migrating_member_has_not_learned_the_id(has_gone):
     route = route_with("SETTLING", handovers=_handover())
-    talk = Talk(route, group.JoinGroupRequest(group_id="g", member_id="guest"), 7)
+    talk = Talk(route, group.JoinGroupRequest(group_id="g", member_id="moving"), 7)
     talk.respond(group.JoinGroupResponse(error_code=Code.MEMBER_ID_REQUIRED, member_id="new"))
     talk.client.has_gone = has_gone
     talk.respond(group.JoinGroupResponse(member_id="new"))
@@ -481,32 +481,32 @@ def test_a_new_member_leaves_if_its_guest_has_not_learned_the_id(has_gone):
         (Code.COORDINATOR_LOAD_IN_PROGRESS, Code.NONE),
     ],
 )
-def test_a_guest_keeps_its_partitions_while_no_coordinator_can_store_its_offsets(error, classic):
+def test_a_migrating_member_keeps_its_partitions_while_no_coordinator_can_store_its_offsets(error, classic):
     route = route_with("SETTLING", handovers=_handover())
-    beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="guest"), 4).respond(_offsets(error))
+    beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="moving"), 4).respond(_offsets(error))
     assert beat.got(group.HeartbeatResponse).error_code == classic
     route = route_with("SETTLING", handovers=_handover(uses_consumer_protocol=True))
-    got = Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4), 1).respond(_offsets(error)).got(Beaten)
+    got = Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4), 1).respond(_offsets(error)).got(Beaten)
     assert (got.error_code, got.assignment) == (error, None)
 
 
-def test_a_static_guest_arrives_only_at_its_coordinator():
+def test_a_static_migrating_member_arrives_only_at_its_coordinator():
     route = route_with("SETTLING", handovers=_handover())
-    joining = group.JoinGroupRequest(group_id="g", member_id="guest", group_instance_id="i")
+    joining = group.JoinGroupRequest(group_id="g", member_id="moving", group_instance_id="i")
     wrong = Talk(route, joining, 7).respond(_offsets(Code.NOT_COORDINATOR))
-    assert (wrong.got(group.JoinGroupResponse).error_code, route.arrived_guests) == (Code.NOT_COORDINATOR, set())
+    assert (wrong.got(group.JoinGroupResponse).error_code, route.arrived_members) == (Code.NOT_COORDINATOR, set())
     join = Talk(route, joining, 7).respond(_offsets())
-    assert (join.sent.member_id, route.arrived_guests) == ("", {"guest"})
+    assert (join.sent.member_id, route.arrived_members) == ("", {"moving"})
 
 
-def test_a_static_guest_that_was_restarted_arrives_with_its_instance_id():
-    route = route_with("SETTLING", handovers=_handover(instances={"i": "guest"}))
+def test_a_static_migrating_member_that_was_restarted_arrives_with_its_instance_id():
+    route = route_with("SETTLING", handovers=_handover(instances={"i": "moving"}))
     joining = group.JoinGroupRequest(group_id="g", member_id="", group_instance_id="i")
     join = Talk(route, joining, 7).respond(_offsets())
-    assert (join.sent.member_id, route.arrived_guests) == ("", {"guest"})
-    route = route_with("SETTLING", handovers=_handover(instances={"i": "guest"}, uses_consumer_protocol=True))
+    assert (join.sent.member_id, route.arrived_members) == ("", {"moving"})
+    route = route_with("SETTLING", handovers=_handover(instances={"i": "moving"}, uses_consumer_protocol=True))
     assert Talk(route, Beat(group_id="g", member_id="new", member_epoch=0, instance_id="i"), 1).is_held
-    assert route.arrived_guests == {"guest"}
+    assert route.arrived_members == {"moving"}
 
 
 def test_members_that_leave_just_before_the_switch_are_not_waited_for():
@@ -514,37 +514,37 @@ def test_members_that_leave_just_before_the_switch_are_not_waited_for():
     Talk(route, group.LeaveGroupRequest(group_id="g", member_id="classic"), 1)
     Talk(route, Beat(group_id="h", member_id="newer", member_epoch=-1), 1)
     route.follow(orders("SETTLING", generation=3))
-    assert route.arrived_guests == {"classic", "newer"}
+    assert route.arrived_members == {"classic", "newer"}
 
 
 @pytest.mark.parametrize("version", [1, 5])
-def test_a_guest_that_leaves_is_not_waited_for(version):
+def test_a_migrating_member_that_leaves_is_not_waited_for(version):
     route, kind = route_with("SETTLING", handovers=_handover()), group.LeaveGroupRequest
     leave = Talk(
-        route, kind(group_id="g", member_id="guest", members=[kind.MemberIdentity(member_id="guest")]), version
+        route, kind(group_id="g", member_id="moving", members=[kind.MemberIdentity(member_id="moving")]), version
     )
-    assert (leave.got(group.LeaveGroupResponse).error_code, route.arrived_guests) == (0, {"guest"})
+    assert (leave.got(group.LeaveGroupResponse).error_code, route.arrived_members) == (0, {"moving"})
 
 
-@pytest.mark.parametrize(("is_complete", "member"), [(False, ""), (True, "guest")])
-def test_a_guest_commits_in_a_transaction_only_during_the_handover(is_complete, member):
-    asked = txn.TxnOffsetCommitRequest(transactional_id="x", group_id="g", member_id="guest", generation_id=9)
+@pytest.mark.parametrize(("is_complete", "member"), [(False, ""), (True, "moving")])
+def test_a_migrating_member_commits_in_a_transaction_only_during_the_handover(is_complete, member):
+    asked = txn.TxnOffsetCommitRequest(transactional_id="x", group_id="g", member_id="moving", generation_id=9)
     assert Talk(route_with(handovers=_handover(is_complete=is_complete)), asked, 3).sent.member_id == member
 
 
-def test_a_guest_of_the_consumer_protocol_gives_up_its_partitions_before_any_member_joins():
+def test_a_migrating_member_of_the_consumer_protocol_gives_up_its_partitions_before_any_member_joins():
     route = route_with("SETTLING", handovers=_handover(uses_consumer_protocol=True))
-    got = Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4), 1).respond(_offsets()).got(Beaten)
-    assert (got.member_epoch, got.assignment.topic_partitions, route.arrived_guests) == (4, [], set())
+    got = Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4), 1).respond(_offsets()).got(Beaten)
+    assert (got.member_epoch, got.assignment.topic_partitions, route.arrived_members) == (4, [], set())
     committed = Talk(route, _commit(), 9).sent
     assert (committed.member_id, committed.generation_id_or_member_epoch) == ("", -1)
     newcomer = Talk(route, Beat(group_id="g", member_id="new", topic_partitions=[]), 1)
-    Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4, topic_partitions=[]), 1)
-    assert route.arrived_guests == {"guest"}
+    Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4, topic_partitions=[]), 1)
+    assert route.arrived_members == {"moving"}
     assert newcomer.wake().is_held
     route.follow(orders("SETTLING", handovers=_handover(uses_consumer_protocol=True, is_complete=True)))
     assert newcomer.wake().sent.member_id == "new"
-    fenced = Talk(route, Beat(group_id="g", member_id="guest", member_epoch=4), 1)
+    fenced = Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4), 1)
     assert fenced.respond(Beaten(error_code=Code.GROUP_ID_NOT_FOUND)).got(Beaten).error_code == Code.FENCED_MEMBER_EPOCH
 
 
@@ -573,10 +573,10 @@ def test_librdkafka_gets_a_short_interval_only_while_it_has_no_partitions():
 
 
 @pytest.mark.parametrize(("software", "first"), [("librdkafka 2.16.0", 5000), ("kgo v1.22.4", 300)])
-def test_a_guest_has_time_for_its_last_commit(software, first):
+def test_a_migrating_member_has_time_for_its_last_commit(software, first):
     route, client = route_with("SETTLING", handovers=_handover(uses_consumer_protocol=True)), _client(software)
     beats = [
-        Beat(group_id="g", member_id="guest", member_epoch=4, topic_partitions=owned) for owned in (None, [], None)
+        Beat(group_id="g", member_id="moving", member_epoch=4, topic_partitions=owned) for owned in (None, [], None)
     ]
     talks = [Talk(route, beats[0], 1, client).respond(_offsets()), *(Talk(route, one, 1, client) for one in beats[1:])]
     assert [talk.got(Beaten).heartbeat_interval_ms for talk in talks] == [first, 300, 300]

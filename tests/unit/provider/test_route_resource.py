@@ -83,9 +83,9 @@ def test_only_a_switchover_makes_the_side_or_the_generation_unknown(work: _Works
         assert (planned["active"], planned["generation"]) == expected
 
 
-def test_after_a_rollback_the_state_has_the_old_side_and_the_other_changes(work: _Workspace) -> None:
+def test_after_an_abort_the_state_has_the_old_side_and_the_other_changes(work: _Workspace) -> None:
     work.routes.outcome = v1.Switchover(result=v1.SWITCHOVER_RESULT_ROLLED_BACK, message="A transaction is open.")
-    assert work.apply(active="LOCAL", max_pause="0.5m") == ["Switchover was rolled back"]
+    assert work.apply(active="LOCAL", max_pause="0.5m") == ["Switchover was aborted"]
     assert work.values("active", "generation", "max_pause") == ("REMOTE", 1, "0.5m")
     assert work.plan(active="LOCAL", max_pause="0.5m") == ("update", [_MOVES])
 

@@ -13,7 +13,7 @@ from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, missing, silence_ms, total
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase, Stop, Terms, TopicDisposal
+from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
 from clusterlink_engine.model.transitions import is_incomplete
@@ -86,7 +86,7 @@ def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
         disposal=disposal(request.topic_disposal) if request.topic_disposal else None,
         validate_only=request.validate_only,
         direction=direction(request.direction),
-        terms=terms(request.options),
+        options=stop_options(request.options),
         is_together=request.together,
         ignores_transactions=request.ignore_transactions,
         start=request.start_offset,
@@ -94,7 +94,7 @@ def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
     )
 
 
-def terms(options: v1.StopOptions) -> Terms:
+def stop_options(options: v1.StopOptions) -> StopOptions:
     """Convert the options of a promote or reverse.
 
     Raises:
@@ -105,7 +105,7 @@ def terms(options: v1.StopOptions) -> Terms:
             f"The source cannot be required to be quiet for {options.quiet_for_ms:,} ms; use a time from 0 to one day.",
             field="options.quiet_for_ms",
         )
-    return Terms(
+    return StopOptions(
         quiet_ms=options.quiet_for_ms, blocks_producers=options.block_producers, ignores_groups=options.ignore_groups
     )
 
@@ -214,7 +214,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         incomplete=is_incomplete(stored),
         sealed_partitions=stored.seals,
     )
-    if (chosen := stored.stopping.terms) != Terms():
+    if (chosen := stored.stopping.options) != StopOptions():
         message.stop_options.quiet_for_ms = chosen.quiet_ms
         message.stop_options.block_producers = chosen.blocks_producers
         message.stop_options.ignore_groups = chosen.ignores_groups

@@ -15,6 +15,7 @@ from clusterlink_engine.model.routes import (
     HOLDING_WRITES,
     SELF_RELEASING,
     GroupHandover,
+    MovedTransactionalId,
     Route,
     RouteSpec,
     other_side,
@@ -76,7 +77,7 @@ def route(now: RouteNow) -> v1.Route:
 
 
 def _switchover(now: RouteNow) -> v1.Switchover:
-    stored = switchovers.of(now.route)
+    stored = switchovers.switchover_of(now.route)
     return v1.Switchover(
         attempt=stored.attempt,
         to=_SIDES[stored.to],
@@ -115,7 +116,7 @@ def report(message: v1.GatewayReport) -> GatewayReport:
         connections=message.connections,
         clients=tuple(_reported_client(one, message.name) for one in message.clients),
         has_more_clients=message.has_more_clients,
-        arrived_guests=frozenset(message.arrived_guests),
+        arrived_members=frozenset(message.arrived_guests),
         pause_ms=message.pause_ms,
         target_problem=printable(message.target_problem),
         active_problem=printable(message.active_problem),
@@ -159,7 +160,10 @@ def orders(stored: Route, now_ms: int) -> v1.GatewayOrders:
             v1.ApiRange(api_key=key, min_version=lowest, max_version=highest)
             for key, (lowest, highest) in sorted(stored.apis.items())
         ],
-        topics=[v1.RouteTopic(name=name, **ids._asdict()) for name, ids in sorted(stored.topic_ids.items())],
+        topics=[
+            v1.RouteTopic(name=name, shown_id=ids.virtual_id, active_id=ids.active_id)
+            for name, ids in sorted(stored.topic_ids.items())
+        ],
         sequences=[
             v1.ProducerSequence(
                 topic=one.topic,
@@ -171,8 +175,19 @@ def orders(stored: Route, now_ms: int) -> v1.GatewayOrders:
             )
             for one in stored.tables.sequences
         ],
-        transactional_ids=[v1.MovedTransactionalId(**one._asdict()) for one in stored.tables.transactional_ids],
+        transactional_ids=map(_moved_id, stored.tables.transactional_ids),
         handovers=map(_handover, stored.handovers),
+    )
+
+
+def _moved_id(moved: MovedTransactionalId) -> v1.MovedTransactionalId:
+    return v1.MovedTransactionalId(
+        name=moved.name,
+        shown_id=moved.virtual_id,
+        shown_epoch=moved.virtual_epoch,
+        active_id=moved.active_id,
+        active_epoch=moved.active_epoch,
+        has_committed=moved.has_committed,
     )
 
 
@@ -180,9 +195,9 @@ def _handover(stored: GroupHandover) -> v1.GroupHandover:
     return v1.GroupHandover(
         group=stored.group,
         uses_consumer_protocol=stored.uses_consumer_protocol,
-        guests=stored.guests,
-        seat_member_id=stored.seat.member_id if stored.seat else "",
-        seat_generation=stored.seat.generation if stored.seat else 0,
+        guests=stored.members,
+        seat_member_id=stored.placeholder.member_id if stored.placeholder else "",
+        seat_generation=stored.placeholder.generation if stored.placeholder else 0,
         is_complete=stored.is_complete,
         instances=stored.instances,
     )

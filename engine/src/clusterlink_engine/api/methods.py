@@ -227,7 +227,7 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
     stops, done = leader.commands.stops, partial(_done, leader)
 
     async def promote(request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.terms(request.options), is_forced=request.force)
+        wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.stop_options(request.options), is_forced=request.force)
         (outcome,) = await stops.stop_when_equal(
             [request.name], request.link, wanted, validate_only=request.validate_only
         )
@@ -236,7 +236,7 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
     async def reverse(request: v1.ReverseMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = OrderlyStop(
             Stop.REVERSE_AND_PAUSE if request.paused else Stop.REVERSE_AND_START,
-            convert_mirrors.terms(request.options),
+            convert_mirrors.stop_options(request.options),
             to=convert_mirrors.direction(request.direction),
             ignores_transactions=request.ignore_transactions,
         )

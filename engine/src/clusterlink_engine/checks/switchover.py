@@ -79,7 +79,7 @@ class RouteChecks:
 
         Args:
             route: Route that is READY.
-            max_pause_ms: Time limit of the pause, or 0 for that of the route.
+            max_pause_ms: Time limit of the write stall, or 0 for that of the route.
             dead_gateways: Gateways that do not count, because the user knows that they are dead.
 
         Raises:

@@ -20,7 +20,7 @@ _CONSUMERS = {"consumer-1": Work.CONSUME, "consumer-2": Work.CONSUME}
 # Records that each application handles on a cluster before the demo continues.
 _RECORDS = 200
 
-# Generous, so that a busy machine shows a long pause and not a rollback.
+# Generous, so that a busy machine shows a long write stall and not an abort.
 _MAX_PAUSE = "20s"
 
 _PATIENCE_SECONDS = 60.0

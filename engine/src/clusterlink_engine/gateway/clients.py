@@ -24,7 +24,7 @@ class Client:
         broker_id: Id of the broker that the client believes to have reached. None at the bootstrap port.
         mechanism: SASL mechanism that it has asked for. Empty without a login.
         members: Latest member id by group. It is empty for a client that only commits.
-        guest_offsets: Offset and metadata that it has last committed as a guest, by group, topic and partition.
+        migrating_offsets: Offset and metadata that it has last committed as a migrating member, by group, topic and partition.
         has_gone: Whether it has closed the connection.
         has_partitions: Whether it may have partitions as a member of a KIP-848 group.
         may_be_stuck: Whether the connection is closed unless a transaction ends soon. See `transactions.add_offsets`.
@@ -37,7 +37,7 @@ class Client:
         self.written_topics: set[str] = set()
         self.read_topics: set[str] = set()
         self.members: dict[str, str] = {}
-        self.guest_offsets: dict[tuple[str, str, int], tuple[int, str | None]] = {}
+        self.migrating_offsets: dict[tuple[str, str, int], tuple[int, str | None]] = {}
         self.transactional_ids: set[str] = set()
         self.uses_acks_zero = self.lacks_idempotence = self.has_added_offsets = self.may_be_stuck = False
         self.has_gone, self.has_partitions = False, True

@@ -26,10 +26,10 @@ _MAX_LEFT = 200
 class Handover:
     """Group whose members have joined on the other cluster. See `v1.GroupHandover`."""
 
-    guests: frozenset[str]
+    members: frozenset[str]
     uses_consumer_protocol: bool
-    seat_member_id: str
-    seat_generation: int
+    placeholder_member_id: str
+    placeholder_generation: int
     is_complete: bool
     instances: Mapping[str, str]
 
@@ -43,7 +43,7 @@ class RouteView:
         last_sequences: Last sequence numbers from before the switchover.
         continued: Those of them whose next batch the active cluster has.
         open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
-        arrived_guests: See `v1.GatewayReport`.
+        arrived_members: See `v1.GatewayReport`.
         slow_heartbeats_until: Time by which all members of KIP-848 groups with a long interval have sent a heartbeat.
         active_problem: See `v1.GatewayReport`.
         target_problem: See `v1.GatewayReport`.
@@ -59,14 +59,14 @@ class RouteView:
         self.advertised_host = ""
         self.brokers: defaultdict[str, dict[int, Address]] = defaultdict(dict)
         self.apis: dict[int, tuple[int, int]] = {}
-        self.shown_ids: dict[UUID, UUID] = {}
+        self.virtual_ids: dict[UUID, UUID] = {}
         self.active_ids: dict[UUID, UUID] = {}
         self.last_sequences: dict[SequenceKey, int] = {}
         self.continued: set[SequenceKey] = set()
         self.moved_ids: dict[str, v1.MovedTransactionalId] = {}
         self.open_transactions: set[str] = set()
         self.handovers: dict[str, Handover] = {}
-        self.arrived_guests: set[str] = set()
+        self.arrived_members: set[str] = set()
         self.slow_heartbeats_until = 0.0
         self.active_problem = self.target_problem = ""
         self.tried_attempt = 0
@@ -82,17 +82,17 @@ class RouteView:
         if self.is_switched_by(orders):
             self.active_problem = self.target_problem = ""
             self.continued, self.open_transactions = set(), set()
-            self.arrived_guests, self._left = self._left, set()
+            self.arrived_members, self._left = self._left, set()
         if self.orders.phase == v1.ROUTE_PHASE_SETTLING or orders.generation != self.generation > 0:
             self._hurries_until = self.clock() + _HURRY_SECONDS
         self.orders, self.generation = orders, orders.generation
         self.holds.follow(orders, self.clock())
         self.advertised_host = parse_address(orders.advertise)[0]
         self.apis = {api.api_key: (api.min_version, api.max_version) for api in orders.apis}
-        self.shown_ids = {
+        self.virtual_ids = {
             UUID(topic.active_id): UUID(topic.shown_id) for topic in orders.topics if topic.active_id and topic.shown_id
         }
-        self.active_ids = {shown: active for active, shown in self.shown_ids.items()}
+        self.active_ids = {virtual: active for active, virtual in self.virtual_ids.items()}
         sequences = {
             (sequence.topic, sequence.partition, sequence.producer_id, sequence.epoch): sequence
             for sequence in orders.sequences
@@ -131,16 +131,16 @@ class RouteView:
         return self.holds.is_complete
 
     def handover_of(self, group: str, member_id: str) -> Handover | None:
-        """Return the handover of a group if the member is one of its guests."""
+        """Return the handover of a group if the member is one of its migrating members."""
         handover = self.handovers.get(group)
-        return handover if handover is not None and member_id in handover.guests else None
+        return handover if handover is not None and member_id in handover.members else None
 
-    def restarted_guest(self, group: str, instance_id: str | None) -> str:
-        """Return the member id of the static guest that a new member replaces. Empty if there is none."""
+    def restarted_member(self, group: str, instance_id: str | None) -> str:
+        """Return the member id of the static migrating member that a new member replaces. Empty if there is none."""
         handover = self.handovers.get(group)
         return "" if handover is None or handover.is_complete else handover.instances.get(instance_id or "", "")
 
     def leaves(self, member_ids: Iterable[str]) -> None:
-        """Note members that leave just before the switch. The engine may have listed them as guests already."""
+        """Note members that leave just before the switch. The engine may have listed them as migrating members already."""
         if self.orders.phase == v1.ROUTE_PHASE_COPYING_GROUPS and len(self._left) < _MAX_LEFT:
             self._left.update(member_id[:MAX_NAME_LENGTH] for member_id in islice(member_ids, _MAX_LEFT))

@@ -96,7 +96,7 @@ class Gateway:
         everyone = [*(connection.client for connection in self._connections), *(client for _, client in self._gone)]
         clients, has_more = described(everyone, name)
         self.news.clear()
-        self._reported = self.route.confirms, len(self.route.arrived_guests)
+        self._reported = self.route.confirms, len(self.route.arrived_members)
         return v1.GatewayReport(
             known_revision=self.route.orders.revision,
             confirms=self._reported[0],
@@ -104,7 +104,7 @@ class Gateway:
             connections=len(self._connections),
             clients=clients,
             has_more_clients=has_more,
-            arrived_guests=sorted(self.route.arrived_guests),
+            arrived_guests=sorted(self.route.arrived_members),
             pause_ms=round(self.route.holds.pause_seconds * 1000),
             active_problem=self.route.active_problem,
             target_problem=self.route.target_problem,
@@ -139,7 +139,10 @@ class Gateway:
     def progressed(self) -> None:
         """See `connection.Owner`."""
         route = self.route
-        if route.orders.phase != v1.ROUTE_PHASE_READY and self._reported != (route.confirms, len(route.arrived_guests)):
+        if route.orders.phase != v1.ROUTE_PHASE_READY and self._reported != (
+            route.confirms,
+            len(route.arrived_members),
+        ):
             self.news.set()
 
     async def _listen(self, broker_id: int | None, offset: int, *, is_serving: bool = True) -> asyncio.Server:

@@ -36,7 +36,7 @@ class GatewayReport:
     connections: int = 0
     clients: tuple[RouteClient, ...] = ()
     has_more_clients: bool = False
-    arrived_guests: frozenset[str] = frozenset()
+    arrived_members: frozenset[str] = frozenset()
     pause_ms: int = 0
     target_problem: str = ""
     active_problem: str = ""

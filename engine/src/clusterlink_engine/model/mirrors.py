@@ -130,7 +130,7 @@ class Seed(Stored):
     apply them without the source."""
 
 
-class Terms(Stored):
+class StopOptions(Stored):
     """Conditions of a promote or reverse that its user has chosen."""
 
     quiet_ms: int = 0
@@ -148,8 +148,8 @@ class Terms(Stored):
         """Leave out the hold unless there is one, because earlier engines reject the field."""
         return {name: value for name, value in dump(self).items() if value or name != "is_held"}
 
-    def plus(self, more: "Terms") -> "Terms":
-        """Return these terms with all that are chosen in `more`."""
+    def plus(self, more: "StopOptions") -> "StopOptions":
+        """Return these options with all that are chosen in `more`."""
         return self.model_copy(update=more.model_dump(exclude_defaults=True))
 
 
@@ -157,7 +157,7 @@ class Stopping(Stored):
     """Operation that stops or has stopped the mirroring."""
 
     stop: Stop | None = None
-    terms: Terms = Terms()
+    options: StopOptions = Field(default=StopOptions(), alias="terms")  # words: stored name
     was_paused: bool = False
     """Whether the mirror topic was paused before a promote or reverse. It is paused again if that is cancelled."""
     source_at_failover: SourceAtFailover | None = None
@@ -169,7 +169,7 @@ class Stopping(Stored):
     """Log ends of the former source up to which a user knows that it has records that are not here."""
 
 
-class Cohort(Stored):
+class JointStop(Stored):
     """Mirror topics of one link and direction that are promoted or reversed together: all of them, or none."""
 
     id: str
@@ -276,7 +276,7 @@ class MirrorTopic(Named):
     stopping: Stopping = Stopping()
     seals: tuple[int, ...] = ()
     """Partitions that got a seal in the last stop or reverse, or will get one because they are `unsealed`."""
-    cohort: Cohort | None = None
+    joint_stop: JointStop | None = Field(default=None, alias="cohort")  # words: stored name
     before: "MirrorTopic | None" = None
     """Record to restore if the cluster refuses to delete the topic."""
 
@@ -321,7 +321,7 @@ class MirrorTopic(Named):
     @property
     def needs_block(self) -> bool:
         """Whether the producers of the source are to be blocked, or to stay blocked."""
-        return self.is_being_reversed or self.phase is Phase.REVERSING or self.stopping.terms.blocks_producers
+        return self.is_being_reversed or self.phase is Phase.REVERSING or self.stopping.options.blocks_producers
 
     def write_limit(self, index: int) -> int | None:
         """Return the offset up to which a partition may be written at first, because it is being seeded.

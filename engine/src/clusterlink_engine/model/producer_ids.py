@@ -15,7 +15,7 @@ def _tag(generation: int, tags: int) -> int:
     return (generation - 1) % tags + 1
 
 
-def shown_id(issued: int, generation: int) -> int:
+def virtual_id(issued: int, generation: int) -> int:
     """Return the id that a client gets for the one that the active cluster has issued."""
     return issued + (_tag(generation, _SHOWN_TAGS) << _SHOWN_AT)
 

@@ -38,10 +38,10 @@ def check_route(spec: RouteSpec) -> None:
 
 
 def check_max_pause(milliseconds: int, field: str) -> None:
-    """Raise InvalidArgumentError if the time limit of a pause is out of range."""
+    """Raise InvalidArgumentError if the time limit of a write stall is out of range."""
     if not _SHORTEST_PAUSE_MS <= milliseconds <= _LONGEST_PAUSE_MS:
         raise InvalidArgumentError(
-            f"The longest pause of {milliseconds} ms is invalid; use {_SHORTEST_PAUSE_MS} to {_LONGEST_PAUSE_MS:,} ms.",
+            f"The longest write stall of {milliseconds} ms is invalid; use {_SHORTEST_PAUSE_MS} to {_LONGEST_PAUSE_MS:,} ms.",
             field=field,
         )
 
@@ -157,16 +157,16 @@ def common_apis(one: Versions, other: Versions) -> dict[int, tuple[int, int]]:
 def topic_ids(route: Route, mirrors: Iterable[MirrorTopic], *, is_switched: bool = False) -> dict[str, TopicIds]:
     """Return the ids of a route's topics. A topic that has left the route stays while clients know it by another id.
 
-    In a switchover (`is_switched`), a topic gets a new active id and keeps its shown id. At other times a new active id
+    In a switchover (`is_switched`), a topic gets a new active id and keeps its virtual id. At other times a new active id
     means that the topic was re-created, so clients see the new id.
     """
-    found = {name: ids for name, ids in route.topic_ids.items() if ids.shown_id != ids.active_id}
+    found = {name: ids for name, ids in route.topic_ids.items() if ids.virtual_id != ids.active_id}
     for mirror in route.mirrors_among(mirrors):
         active = mirror.source_topic_id if source_side(mirror.direction) is route.active else mirror.topic_id
         known = route.topic_ids.get(mirror.name)
         if active and (known or len(found) < MAX_TOPICS):
-            shown = known.shown_id if known and (is_switched or known.active_id == active) else active
-            found[mirror.name] = TopicIds(shown, active)
+            virtual = known.virtual_id if known and (is_switched or known.active_id == active) else active
+            found[mirror.name] = TopicIds(virtual, active)
     return found
 
 

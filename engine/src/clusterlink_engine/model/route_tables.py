@@ -7,7 +7,7 @@ import zlib
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from clusterlink_engine.model.producer_ids import shown_id, writer_of, written_id
+from clusterlink_engine.model.producer_ids import virtual_id, writer_of, written_id
 from clusterlink_engine.model.routes import (
     MAX_TABLE_ENTRIES,
     MovedTransactionalId,
@@ -90,8 +90,8 @@ def next_tables(
         (state.producer_id, state.epoch): _moved(name, state, before.get(name), prepared[name], generation)
         for name, state in sorted(transactions.items())
     }
-    was_moved = {(one.shown_id, one.shown_epoch) for one in before.values()}
-    is_moved = {(one.shown_id, one.shown_epoch) for one in moved.values()}
+    was_moved = {(one.virtual_id, one.virtual_epoch) for one in before.values()}
+    is_moved = {(one.virtual_id, one.virtual_epoch) for one in moved.values()}
     earlier = {(entry.topic, entry.partition, entry.producer_id): entry for entry in expired(last, now).sequences}
 
     # An entry is still true if the producer has written nothing since. If it has, and the cluster has forgotten that,
@@ -106,8 +106,8 @@ def next_tables(
             continue
         shift = 0
         if (one := moved.get((producer.producer_id, producer.epoch))) is not None:
-            key, epoch = (producer.topic, producer.partition, one.shown_id), one.shown_epoch
-            if key in earlier and _pair(earlier[key]) == (one.shown_id, epoch):
+            key, epoch = (producer.topic, producer.partition, one.virtual_id), one.virtual_epoch
+            if key in earlier and _pair(earlier[key]) == (one.virtual_id, epoch):
                 shift = earlier[key].last_sequence + 1
         elif (writer := writer_of(producer.producer_id, generation)) is not None:
             key, epoch = (producer.topic, producer.partition, writer), producer.epoch
@@ -122,10 +122,10 @@ def _moved(
     name: str, state: TransactionState, before: MovedTransactionalId | None, prepared: PreparedId, generation: int
 ) -> MovedTransactionalId:
     if before is None or (before.active_id, before.active_epoch) != (state.producer_id, state.epoch):
-        shown = shown_id(state.producer_id, generation)
-        return MovedTransactionalId(name, shown, state.epoch, *prepared, bool(state.has_committed))
+        virtual = virtual_id(state.producer_id, generation)
+        return MovedTransactionalId(name, virtual, state.epoch, *prepared, bool(state.has_committed))
     has_committed = before.has_committed if state.has_committed is None else state.has_committed
-    return MovedTransactionalId(name, before.shown_id, before.shown_epoch, *prepared, has_committed)
+    return MovedTransactionalId(name, before.virtual_id, before.virtual_epoch, *prepared, has_committed)
 
 
 def _pair(entry: ProducerSequence) -> _Pair:
@@ -136,7 +136,9 @@ def continued(
     tables: ProducerTables, producers: Iterable[PartitionProducer], *, generation: int, now: int
 ) -> ProducerTables:
     """Return the tables with `has_continued` for the producers that have written to the active cluster."""
-    active = {(one.shown_id, one.shown_epoch): (one.active_id, one.active_epoch) for one in tables.transactional_ids}
+    active = {
+        (one.virtual_id, one.virtual_epoch): (one.active_id, one.active_epoch) for one in tables.transactional_ids
+    }
     written = {(one.topic, one.partition, one.producer_id): (one.epoch, one.last_sequence) for one in producers}
 
     def marked(entry: ProducerSequence) -> ProducerSequence:
@@ -157,7 +159,7 @@ def expired(tables: ProducerTables, now: int) -> ProducerTables:
 
 
 def _without_older(tables: ProducerTables, now: int, silent_ms: int) -> ProducerTables:
-    transactional = {(one.shown_id, one.shown_epoch) for one in tables.transactional_ids}
+    transactional = {(one.virtual_id, one.virtual_epoch) for one in tables.transactional_ids}
     kept = tuple(
         entry
         for entry in tables.sequences

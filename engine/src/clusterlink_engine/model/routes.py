@@ -5,7 +5,7 @@ A route shows one cluster to the clients of its gateways, and says which cluster
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import NamedTuple, TypedDict, Unpack
+from typing import Annotated, NamedTuple, TypedDict, Unpack
 
 from pydantic import Field
 
@@ -16,7 +16,7 @@ from clusterlink_engine.model.stored import Named, Stored
 
 DEFAULT_MAX_PAUSE_MS = 5000
 
-# The record of a route is stored several times while writes are held, so each entry lengthens the pause.
+# The record of a route is stored several times while writes are held, so each entry lengthens the write stall.
 MAX_TABLE_ENTRIES = 10_000
 MAX_SERVED_IDS = 2000
 
@@ -68,7 +68,7 @@ class SwitchoverResult(StrEnum):
 class TopicIds(NamedTuple):
     """Ids of a topic in hexadecimal digits: the one that clients see for ever, and the one on the active cluster."""
 
-    shown_id: str
+    virtual_id: str
     active_id: str
 
 
@@ -93,8 +93,8 @@ class MovedTransactionalId(NamedTuple):
     """Producer id and epoch that a client got before a switchover, and those that replace them on the active cluster."""
 
     name: str
-    shown_id: int
-    shown_epoch: int
+    virtual_id: int
+    virtual_epoch: int
     active_id: int
     active_epoch: int
     has_committed: bool = False
@@ -114,7 +114,7 @@ class PreparedId(NamedTuple):
     epoch: int
 
 
-class Seat(NamedTuple):
+class Placeholder(NamedTuple):
     """Member with which the engine has joined a classic group on the target."""
 
     member_id: str
@@ -122,19 +122,19 @@ class Seat(NamedTuple):
 
 
 class GroupHandover(Stored):
-    """Group whose members have joined on the other cluster. They are guests on the active one."""
+    """Group whose members have joined on the other cluster. They are migrating members on the active one."""
 
     group: str
     uses_consumer_protocol: bool = False
-    guests: tuple[str, ...] = ()
+    members: Annotated[tuple[str, ...], Field(alias="guests")] = ()  # words: stored name
     """Member ids."""
-    idle_guests: tuple[str, ...] = ()
+    idle_members: Annotated[tuple[str, ...], Field(alias="idle_guests")] = ()  # words: stored name
     """Those that have no partitions to give up, so that they count as arrived."""
     instances: dict[str, str] = Field(default_factory=dict)
-    """Member ids of the static guests, by instance id."""
-    seat: Seat | None = None
+    """Member ids of the static migrating members, by instance id."""
+    placeholder: Annotated[Placeholder | None, Field(alias="seat")] = None  # words: stored name
     is_complete: bool = False
-    """Whether all guests have arrived, or were given up."""
+    """Whether all migrating members have arrived, or were given up."""
 
 
 class Switchover(Stored):
@@ -150,7 +150,7 @@ class Switchover(Stored):
     """Consumer groups that move. The offset sync leaves them alone until this is emptied, after the switchover."""
     result: SwitchoverResult = SwitchoverResult.RUNNING
     message: str = ""
-    """What it waits for, or why it is rolled back."""
+    """What it waits for, or why it is aborted."""
     warnings: tuple[str, ...] = ()
     started_at: int = 0
     ended_at: int = 0
@@ -160,12 +160,12 @@ class Switchover(Stored):
     """Start of the phase COPYING_GROUPS."""
     pause_ms: int = 0
     """Time for which writes were held."""
-    cohort_id: str = ""
-    """Id of the cohort that reverses the topics."""
-    rollback_reason: str = ""
-    """Why it has to be rolled back, for example because a gateway was replaced. No effect after the point of no return."""
-    seats: dict[str, Seat] = Field(default_factory=dict)
-    """Seats by group."""
+    joint_stop_id: Annotated[str, Field(alias="cohort_id")] = ""  # words: stored name
+    """Id of the joint stop that reverses the topics."""
+    abort_reason: Annotated[str, Field(alias="rollback_reason")] = ""  # words: stored name
+    """Why it has to be aborted, for example because a gateway was replaced. No effect after the point of no return."""
+    placeholders: dict[str, Placeholder] = Field(default_factory=dict, alias="seats")  # words: stored name
+    """Placeholders by group."""
     prepared_ids: dict[str, PreparedId] = Field(default_factory=dict)
     """Producer ids on the target, by transactional id."""
     pending: ProducerTables = ProducerTables()
@@ -175,7 +175,7 @@ class Switchover(Stored):
 
     @property
     def held_at(self) -> int:
-        """Time at which the pause began."""
+        """Time at which the write stall began."""
         return self.deadline - self.max_pause_ms if self.deadline else 0
 
 
@@ -276,14 +276,12 @@ class Route(RouteSpec):
             raise ValueError(f"the phase {phase} cannot follow {self.phase}")
         return self.changed(**changes).model_copy(update={"phase": phase, "phase_revision": self.revision + 1})
 
-    def with_gateways(self, gateways: dict[str, str], rollback_reason: str = "") -> "Route":
-        """Return the next revision with other gateways, and give a running switchover a reason to roll back."""
+    def with_gateways(self, gateways: dict[str, str], abort_reason: str = "") -> "Route":
+        """Return the next revision with other gateways, and give a running switchover a reason to abort."""
         running = self.switchover if self.is_switching and self.phase not in IRREVERSIBLE else None
-        if running is None or running.rollback_reason:
+        if running is None or running.abort_reason:
             return self.changed(gateways=gateways)
-        return self.changed(
-            gateways=gateways, switchover=running.model_copy(update={"rollback_reason": rollback_reason})
-        )
+        return self.changed(gateways=gateways, switchover=running.model_copy(update={"abort_reason": abort_reason}))
 
 
 def other_side(side: Side) -> Side:

@@ -14,7 +14,9 @@ class Stored(BaseModel):
     Unknown fields are rejected, so a new field requires a new version of the record format.
     """
 
-    model_config = ConfigDict(extra="forbid", frozen=True, hide_input_in_errors=True, validate_by_name=True)
+    model_config = ConfigDict(
+        extra="forbid", frozen=True, hide_input_in_errors=True, validate_by_name=True, serialize_by_alias=True
+    )
 
 
 class Named(Stored):

@@ -1,4 +1,4 @@
-"""Rules of a switchover: its start, its point of no return, and its rollback. No I/O.
+"""Rules of a switchover: its start, its point of no return, and its abort. No I/O.
 
 The functions return the next records. Callers apply them to the stored ones inside a transaction of the state. Times
 are milliseconds since 1970.
@@ -9,17 +9,17 @@ from typing import TypedDict, Unpack
 
 from clusterlink_engine.errors import FailedPreconditionError, Side
 from clusterlink_engine.model import route_rules, transitions
-from clusterlink_engine.model.mirrors import Cohort, MirrorTopic, Phase, Stop, Terms
+from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, Stop, StopOptions
 from clusterlink_engine.model.routes import (
     HOLDING_WRITES,
     IRREVERSIBLE,
     SELF_RELEASING,
     GroupHandover,
+    Placeholder,
     PreparedId,
     ProducerTables,
     Route,
     RoutePhase,
-    Seat,
     Switchover,
     SwitchoverResult,
     source_side,
@@ -34,7 +34,7 @@ _MAX_WARNINGS = 50
 # Shortest default of `session.timeout.ms` among the clients. A held commit delays the heartbeats behind it.
 _SESSION_MS = 10_000
 
-_HELD = Terms(is_held=True, ignores_groups=True)
+_HELD = StopOptions(is_held=True, ignores_groups=True)
 
 Mirrors = Mapping[str, MirrorTopic]
 """All mirror topics by name."""
@@ -50,15 +50,15 @@ class SwitchoverChanges(TypedDict, total=False):
     deadline: int
     groups_held_at: int
     pause_ms: int
-    cohort_id: str
-    rollback_reason: str
-    seats: dict[str, Seat]
+    joint_stop_id: str
+    abort_reason: str
+    placeholders: dict[str, Placeholder]
     prepared_ids: dict[str, PreparedId]
     end_sums: dict[str, int]
     pending: ProducerTables
 
 
-def of(route: Route) -> Switchover:
+def switchover_of(route: Route) -> Switchover:
     """Return the switchover of a route that has had one."""
     assert route.switchover is not None, route.name  # noqa: S101 - only a switchover leaves the phase READY
     return route.switchover
@@ -66,10 +66,10 @@ def of(route: Route) -> Switchover:
 
 def moving(route: Route, mirrors: Mirrors) -> list[MirrorTopic]:
     """Return the mirror topics of a switchover that still exist."""
-    return [mirrors[name] for name in of(route).topics if name in mirrors]
+    return [mirrors[name] for name in switchover_of(route).topics if name in mirrors]
 
 
-def noted(route: Route, warnings: Sequence[str] = (), **changes: Unpack[SwitchoverChanges]) -> Route:
+def updated(route: Route, warnings: Sequence[str] = (), **changes: Unpack[SwitchoverChanges]) -> Route:
     """Return the route with other values of its switchover, and more warnings."""
     return route.changed(switchover=_changed(route, warnings, changes))
 
@@ -82,8 +82,8 @@ def advanced(
 
 
 def _changed(route: Route, warnings: Sequence[str], changes: SwitchoverChanges) -> Switchover:
-    kept = tuple(dict.fromkeys((*of(route).warnings, *warnings)))[:_MAX_WARNINGS]
-    return of(route).model_copy(update={**changes, "warnings": kept})
+    kept = tuple(dict.fromkeys((*switchover_of(route).warnings, *warnings)))[:_MAX_WARNINGS]
+    return switchover_of(route).model_copy(update={**changes, "warnings": kept})
 
 
 # Before the point of no return.
@@ -97,17 +97,17 @@ def is_needed(route: Route, to: Side) -> bool:
     """
     if not route.is_switching:
         return route.active is not to
-    if of(route).to is to and route.phase is not RoutePhase.ROLLING_BACK:
+    if switchover_of(route).to is to and route.phase is not RoutePhase.ROLLING_BACK:
         return False
     raise FailedPreconditionError(
-        f'A switchover of the route "{route.name}" to the {of(route).to} cluster is in the phase {route.phase}; wait '
-        "for its end.",
+        f'A switchover of the route "{route.name}" to the {switchover_of(route).to} cluster is in the phase '
+        f"{route.phase}; wait for its end.",
         field="name",
         reason="SWITCHOVER_RUNNING",
     )
 
 
-def begun(route: Route, to: Side, max_pause_ms: int, mirrors: Mirrors, now: int) -> Route:
+def started(route: Route, to: Side, max_pause_ms: int, mirrors: Mirrors, now: int) -> Route:
     """Return a READY route with a new switchover.
 
     Raises:
@@ -118,33 +118,33 @@ def begun(route: Route, to: Side, max_pause_ms: int, mirrors: Mirrors, now: int)
         to=to,
         max_pause_ms=max_pause_ms or route.max_pause_ms,
         topics=tuple(mirror.name for mirror in route.mirrors_among(mirrors.values())),
-        # After a rollback, the offset sync may not have them back yet.
+        # After an abort, the offset sync may not have them back yet.
         groups=route.switchover.groups if route.switchover else (),
         started_at=now,
     )
-    started = route.entering(RoutePhase.PREPARING, switchover=switchover)
-    if problem := _unfit(started, mirrors):
+    preparing = route.entering(RoutePhase.PREPARING, switchover=switchover)
+    if problem := _unfit(preparing, mirrors):
         raise FailedPreconditionError(problem, field="name", reason="MIRROR_TOPIC_NOT_READY")
-    for mirror in moving(started, mirrors):
+    for mirror in moving(preparing, mirrors):
         transitions.outcome(mirror, transitions.Command.REVERSE_AND_START)
-    return started
+    return preparing
 
 
 def _unfit(route: Route, mirrors: Mirrors) -> str:
     """Return why the mirror topics of a switchover cannot be reversed. Empty if they can."""
-    switchover = of(route)
+    switchover = switchover_of(route)
     covered = {mirror.name for mirror in route.mirrors_among(mirrors.values())}
     if not switchover.topics:
         return f'The route "{route.name}" has no mirror topics; create them first.'
     if different := sorted(covered.symmetric_difference(switchover.topics)):
         return f"These mirror topics were created or deleted during the switchover: {some_of(different)}. Try again."
-    phase = Phase.PROMOTING if switchover.cohort_id else Phase.ACTIVE
+    phase = Phase.PROMOTING if switchover.joint_stop_id else Phase.ACTIVE
     unfit = [
         mirror.name
         for mirror in moving(route, mirrors)
         if mirror.phase is not phase or mirror.paused or _is_turned(mirror, route)
     ]
-    if unfit and switchover.cohort_id:
+    if unfit and switchover.joint_stop_id:
         return f"The reverse of these mirror topics was cancelled: {some_of(unfit)}. Check their state."
     if unfit:
         return (
@@ -155,10 +155,10 @@ def _unfit(route: Route, mirrors: Mirrors) -> str:
 
 
 def _is_turned(mirror: MirrorTopic, route: Route) -> bool:
-    return source_side(mirror.direction) is of(route).to
+    return source_side(mirror.direction) is switchover_of(route).to
 
 
-def reversing(route: Route, mirrors: Mirrors, cohort_id: str) -> tuple[Route, list[MirrorTopic]]:
+def reversing(route: Route, mirrors: Mirrors, joint_stop_id: str) -> tuple[Route, list[MirrorTopic]]:
     """Begin the reverse of all topics, after the gateways have promised to hold the writes.
 
     Raises:
@@ -166,19 +166,19 @@ def reversing(route: Route, mirrors: Mirrors, cohort_id: str) -> tuple[Route, li
     """
     if problem := _unfit(route, mirrors):
         raise FailedPreconditionError(problem)
-    cohort = Cohort(id=cohort_id, size=len(of(route).topics))
+    joint_stop = JointStop(id=joint_stop_id, size=len(switchover_of(route).topics))
     found = [
-        transitions.stop_when_equal(mirror, Stop.REVERSE_AND_START, _HELD, cohort=cohort)
+        transitions.stop_when_equal(mirror, Stop.REVERSE_AND_START, _HELD, joint_stop=joint_stop)
         for mirror in moving(route, mirrors)
     ]
-    return noted(route, cohort_id=cohort_id), [mirror for mirror in found if isinstance(mirror, MirrorTopic)]
+    return updated(route, joint_stop_id=joint_stop_id), [mirror for mirror in found if isinstance(mirror, MirrorTopic)]
 
 
 def late_write(routes: Iterable[Route], mirror: MirrorTopic, ends: Mapping[int, int]) -> str:
     """Return why a reverse under a hold must not go on, if its source has records that the tables do not know."""
     for route in routes:
-        if route.phase is RoutePhase.COMMITTING and mirror.name in of(route).end_sums:
-            is_late = sum(ends.values()) != of(route).end_sums[mirror.name]
+        if route.phase is RoutePhase.COMMITTING and mirror.name in switchover_of(route).end_sums:
+            is_late = sum(ends.values()) != switchover_of(route).end_sums[mirror.name]
             return "its source has received records during the hold, from a client past the gateways" if is_late else ""
     return ""
 
@@ -188,7 +188,7 @@ def has_passed(route: Route, mirrors: Mirrors) -> bool:
 
     A failover of all its topics during their reverse counts too: they had all records, and writes are still held.
     """
-    if route.phase is not RoutePhase.COMMITTING or not of(route).cohort_id:
+    if route.phase is not RoutePhase.COMMITTING or not switchover_of(route).joint_stop_id:
         return route.phase in IRREVERSIBLE
     phases = {Phase.STOPPED if _is_turned(mirror, route) else mirror.phase for mirror in moving(route, mirrors)}
     return bool(phases & {Phase.SEALING, Phase.RELEASING, Phase.STOPPED}) and not phases & {
@@ -197,13 +197,13 @@ def has_passed(route: Route, mirrors: Mirrors) -> bool:
     }
 
 
-def can_roll_back(route: Route, mirrors: Mirrors) -> bool:
-    """Return whether a switchover runs that neither has passed its point of no return nor rolls back already."""
+def can_abort(route: Route, mirrors: Mirrors) -> bool:
+    """Return whether a switchover runs that neither has passed its point of no return nor is being aborted."""
     return route.phase not in (RoutePhase.READY, RoutePhase.ROLLING_BACK) and not has_passed(route, mirrors)
 
 
-def reason_to_roll_back(route: Route, mirrors: Mirrors, abandoning: Collection[str], waits: str, now: int) -> str:
-    """Return why a switchover has to be rolled back now. Empty if it goes on.
+def reason_to_abort(route: Route, mirrors: Mirrors, abandoning: Collection[str], waits: str, now: int) -> str:
+    """Return why a switchover has to be aborted now. Empty if it goes on.
 
     Args:
         route: The route.
@@ -212,38 +212,38 @@ def reason_to_roll_back(route: Route, mirrors: Mirrors, abandoning: Collection[s
         waits: What the current step waits for.
         now: Current time.
     """
-    if not can_roll_back(route, mirrors):
+    if not can_abort(route, mirrors):
         return ""
-    switchover = of(route)
-    if reason := switchover.rollback_reason or _unfit(route, mirrors):
+    switchover = switchover_of(route)
+    if reason := switchover.abort_reason or _unfit(route, mirrors):
         return reason
     if route.phase is RoutePhase.PREPARING:
         is_late = now > switchover.started_at + PREPARATION_MS
         return f"The preparation has not ended after {PREPARATION_MS // 1000} s: {waits}." if is_late else ""
     if now > switchover.deadline:
         limit = f"{switchover.max_pause_ms / 1000:g} s"
-        return f"The pause has reached its limit of {limit}: {waits}. Remove the cause, or allow a longer pause."
+        return f"The write stall has reached its limit of {limit}: {waits}. Remove the cause, or allow a longer write stall."
     if abandoning:
         return f"These gateways have released the writes at their time limit: {some_of(sorted(abandoning))}; {waits}."
     return ""
 
 
-def rolling_back(route: Route, mirrors: Mirrors, reason: str, now: int) -> tuple[Route, list[MirrorTopic]]:
+def aborting(route: Route, mirrors: Mirrors, reason: str, now: int) -> tuple[Route, list[MirrorTopic]]:
     """Give a switchover up, and cancel its reverse. Writes are released at once unless producers may be blocked."""
     if route.phase is not RoutePhase.COMMITTING:
-        return rolled_back(noted(route, rollback_reason=reason), now), []
-    held = [one for one in moving(route, mirrors) if one.phase is Phase.PROMOTING and one.stopping.terms.is_held]
+        return aborted(updated(route, abort_reason=reason), now), []
+    held = [one for one in moving(route, mirrors) if one.phase is Phase.PROMOTING and one.stopping.options.is_held]
     cancelled = [mirror for mirror in map(transitions.cancel, held) if isinstance(mirror, MirrorTopic)]
-    return advanced(route, RoutePhase.ROLLING_BACK, rollback_reason=reason), cancelled
+    return advanced(route, RoutePhase.ROLLING_BACK, abort_reason=reason), cancelled
 
 
-def rolled_back(route: Route, now: int) -> Route:
-    """Release the writes to the old cluster. The groups remain until their seats are left."""
+def aborted(route: Route, now: int) -> Route:
+    """Release the writes to the old cluster. The groups remain until their placeholders are removed."""
     return advanced(
         route,
         RoutePhase.READY,
         result=SwitchoverResult.ROLLED_BACK,
-        message=of(route).rollback_reason,
+        message=switchover_of(route).abort_reason,
         ended_at=now,
         pause_ms=pause_ms(route, now),
         prepared_ids={},
@@ -253,7 +253,7 @@ def rolled_back(route: Route, now: int) -> Route:
 
 def pause_ms(route: Route, now: int) -> int:
     """Return for how long the latest switchover has held the writes so far."""
-    switchover = of(route)
+    switchover = switchover_of(route)
     if route.phase not in HOLDING_WRITES or not switchover.held_at:
         return switchover.pause_ms
     end = min(now, switchover.deadline) if route.phase in SELF_RELEASING else now
@@ -278,7 +278,7 @@ def switched(
     route: Route, mirrors: Mirrors, handovers: Sequence[GroupHandover], warnings: Sequence[str], now: int
 ) -> Route:
     """Send the clients to the target, with all that the gateways need there."""
-    switchover = of(route)
+    switchover = switchover_of(route)
     there = route.changed(active=switchover.to, generation=route.generation + 1)
     there = there.changed(
         topic_ids=route_rules.topic_ids(there, mirrors.values(), is_switched=True),
@@ -292,22 +292,22 @@ def switched(
             "over, and read again what they had not committed."
         )
         warnings = [*warnings, late]
-    pause = pause_ms(route, now)
-    return advanced(there, RoutePhase.SETTLING, warnings, pause_ms=pause, prepared_ids={}, pending=ProducerTables())
+    stall = pause_ms(route, now)
+    return advanced(there, RoutePhase.SETTLING, warnings, pause_ms=stall, prepared_ids={}, pending=ProducerTables())
 
 
 def handed_over(route: Route, groups: Collection[str], warnings: Sequence[str]) -> Route:
-    """Note that groups do not wait for their guests any more."""
+    """Note that groups do not wait for their migrating members any more."""
     handovers = tuple(
         one.model_copy(update={"is_complete": True}) if one.group in groups else one for one in route.handovers
     )
-    return noted(route, warnings).changed(handovers=handovers)
+    return updated(route, warnings).changed(handovers=handovers)
 
 
 def completed(route: Route, warnings: Sequence[str], held_ms: int, now: int) -> Route:
     """End a switchover, and give its groups back to the offset sync.
 
-    `held_ms` is the pause that the gateways have measured. It is longer if they heard of the switch late.
+    `held_ms` is the write stall that the gateways have measured. It is longer if they heard of the switch late.
     """
     return advanced(
         route,
@@ -315,7 +315,7 @@ def completed(route: Route, warnings: Sequence[str], held_ms: int, now: int) -> 
         warnings,
         result=SwitchoverResult.COMPLETED,
         ended_at=now,
-        pause_ms=max(of(route).pause_ms, held_ms),
+        pause_ms=max(switchover_of(route).pause_ms, held_ms),
         groups=(),
-        seats={},
+        placeholders={},
     )

@@ -13,7 +13,7 @@ from typing import NamedTuple, Unpack
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
-    Cohort,
+    JointStop,
     MirrorTopic,
     MirrorTopicChanges,
     Origin,
@@ -23,8 +23,8 @@ from clusterlink_engine.model.mirrors import (
     Seed,
     SourceAtFailover,
     Stop,
+    StopOptions,
     Stopping,
-    Terms,
     TopicDisposal,
 )
 from clusterlink_engine.model.states import MirrorWarning
@@ -110,7 +110,7 @@ REVERSING, DETACHING, DELETING = Phase.REVERSING, Phase.DETACHING, Phase.DELETIN
 VALID_IN: Mapping[str, frozenset[Phase]] = {
     "seed": frozenset({SEEDING, SEALING, DETACHING, DELETING}),
     "stopping": frozenset({PROMOTING, SEALING, RELEASING, STOPPED, DETACHING, DELETING}),
-    "cohort": frozenset({PROMOTING, SEALING, RELEASING, REVERSING}),
+    "joint_stop": frozenset({PROMOTING, SEALING, RELEASING, REVERSING}),
     "seals": frozenset({RELEASING, STOPPED, REVERSING, ACTIVE, DETACHING, DELETING}),
     "before": frozenset({CLEARING, DETACHING, DELETING}),
 }
@@ -371,7 +371,7 @@ class _Changes(MirrorTopicChanges, total=False):
     origin: Origin
     knows_groups: bool
     seals: tuple[int, ...]
-    cohort: Cohort | None
+    joint_stop: JointStop | None
     before: MirrorTopic | None
 
 
@@ -435,15 +435,20 @@ def rebuild(mirror: MirrorTopic, source_topic_id: str) -> MirrorTopic | Unchange
 
 
 def stop_when_equal(
-    mirror: MirrorTopic, stop: Stop, terms: Terms, *, cohort: Cohort | None = None, to: Direction | None = None
+    mirror: MirrorTopic,
+    stop: Stop,
+    options: StopOptions,
+    *,
+    joint_stop: JointStop | None = None,
+    to: Direction | None = None,
 ) -> MirrorTopic | Unchanged:
-    """Begin a promote or reverse. If it is waiting already, add the terms to it.
+    """Begin a promote or reverse. If it is waiting already, add the options to it.
 
     Args:
         mirror: Stored record.
         stop: The operation.
-        terms: What the user has chosen.
-        cohort: Mirror topics with which this one stops, unless it belongs to a cohort already.
+        options: What the user has chosen.
+        joint_stop: Mirror topics with which this one stops, unless it belongs to a joint stop already.
         to: Direction after a reverse. It makes the command repeatable after its end. None to reverse in any case.
     """
     if to is mirror.direction and mirror.stop is None:
@@ -452,9 +457,11 @@ def stop_when_equal(
         raise _error(mirror, _OTHER_STOP)
     if to is not None and mirror.phase is REVERSING:
         raise _error(mirror, _TURNING)
-    begun = mirror.stopping if mirror.phase is PROMOTING else Stopping(stop=stop, was_paused=mirror.paused)
-    stopping = begun.model_copy(update={"terms": begun.terms.plus(terms)})
-    found = _next(mirror, Command[stop.name], stopping=stopping, paused=False, cohort=mirror.cohort or cohort)
+    earlier = mirror.stopping if mirror.phase is PROMOTING else Stopping(stop=stop, was_paused=mirror.paused)
+    stopping = earlier.model_copy(update={"options": earlier.options.plus(options)})
+    found = _next(
+        mirror, Command[stop.name], stopping=stopping, paused=False, joint_stop=mirror.joint_stop or joint_stop
+    )
     return _IN_PROGRESS if found == mirror else found
 
 
@@ -477,7 +484,7 @@ def fail_over(mirror: MirrorTopic, source: SourceAtFailover) -> MirrorTopic | Un
         mirror,
         Command.FAILOVER,
         stopping=mirror.stopping.model_copy(update={"stop": Stop.FAILOVER, "source_at_failover": source}),
-        cohort=None,
+        joint_stop=None,
         end_offsets=mirror.end_offsets if mirror.phase in (SEALING, RELEASING) else {},
         # After the turn, the topic that blocks producers is the mirror itself, and gets its own settings anyway.
         producer_block={} if mirror.phase is REVERSING else mirror.producer_block,
@@ -486,8 +493,8 @@ def fail_over(mirror: MirrorTopic, source: SourceAtFailover) -> MirrorTopic | Un
 
 def unblock(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     """Let producers write to the former source again."""
-    terms = mirror.stopping.terms.model_copy(update={"blocks_producers": False})
-    found = _next(mirror, Command.UNBLOCK, stopping=mirror.stopping.model_copy(update={"terms": terms}))
+    options = mirror.stopping.options.model_copy(update={"blocks_producers": False})
+    found = _next(mirror, Command.UNBLOCK, stopping=mirror.stopping.model_copy(update={"options": options}))
     return _IN_PROGRESS if found == mirror else found
 
 

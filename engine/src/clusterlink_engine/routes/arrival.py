@@ -21,10 +21,10 @@ from clusterlink_engine.routes.step import LOOK_SECONDS, Step, now_ms
 # Longest wait for a gateway that reports, but does not confirm. The clients of all others are waiting.
 _CONFIRM_SECONDS = 15.0
 
-# Time after which a guest is given up: the default session timeout of consumers.
-_GUEST_SECONDS = 45.0
+# Time after which a migrating member is given up: the default session timeout of consumers.
+_ARRIVAL_SECONDS = 45.0
 
-# A gateway reports a static member when it forwards its join, which the coordinator must have before the seat leaves.
+# A gateway reports a static member when it forwards its join, which the coordinator must have before the placeholder leaves.
 _STATIC_SECONDS = 0.3
 
 
@@ -48,32 +48,34 @@ async def copy_groups(step: Step) -> None:
         f"the groups are being copied; if the {old} cluster is lost, go on with `clusterlink mirror failover` for the "
         "topics of the route"
     )
-    refusals, guests = await both(
-        step.unless_lost(groups.copy_offsets(step.old, step.target, names, switchover.topics, switchover.seats)),
-        step.unless_lost(groups.read_guests(step.old, names, switchover.seats)),
+    refusals, migration = await both(
+        step.unless_lost(groups.copy_offsets(step.old, step.target, names, switchover.topics, switchover.placeholders)),
+        step.unless_lost(groups.read_members(step.old, names, switchover.placeholders)),
     )
     if refusals is None:
         refusals = [
             f"The last offsets of groups could not be read from the {old} cluster. Consumers continue at older ones, "
             "and read records again."
         ]
-    if guests is None:
+    if migration is None:
         warnings.append(
             f"The members of groups could not be read from the {old} cluster, so they were not handed over. Restart "
             "the consumers that fail."
         )
-        handovers = [GroupHandover(group=name, seat=seat) for name, seat in switchover.seats.items()]
-    else:
-        warnings += guests.warnings
         handovers = [
-            one.model_copy(update={"idle_guests": tuple(sorted(guests.idle.intersection(one.guests)))})
-            for one in guests.handovers
+            GroupHandover(group=name, placeholder=placeholder) for name, placeholder in switchover.placeholders.items()
+        ]
+    else:
+        warnings += migration.warnings
+        handovers = [
+            one.model_copy(update={"idle_members": tuple(sorted(migration.idle.intersection(one.members)))})
+            for one in migration.handovers
         ]
 
     def switched(route: Route) -> Route:
         mirrors = step.parts.state.mirrors
         return switchovers.switched(
-            switchovers.noted(route, groups=names), mirrors, handovers, [*warnings, *refusals], now_ms()
+            switchovers.updated(route, groups=names), mirrors, handovers, [*warnings, *refusals], now_ms()
         )
 
     await step.store(switched)
@@ -113,11 +115,11 @@ async def _await_most_gateways(step: Step) -> list[str]:
 
 async def _leave_old(step: Step) -> list[str]:
     """Empty the groups on the old cluster, and wait until it has mirror topics. Return warnings."""
-    # A guest whose connection is still open would learn that it was removed, and drop its partitions without a commit.
+    # A member whose connection is still open would learn that it was removed, and drop its partitions without a commit.
     warnings = await _await_most_gateways(step)
 
     async def leave() -> bool:
-        warnings.extend(await groups.remove_guests(step.old, step.route.handovers))
+        warnings.extend(await groups.empty_groups(step.old, step.route.handovers))
         await step.await_mirrors(
             lambda: [one.name for one in step.mirrors if one.phase is Phase.REVERSING], "it is becoming a mirror"
         )
@@ -134,29 +136,29 @@ async def _leave_old(step: Step) -> list[str]:
 
 
 class _Handovers:
-    """Barriers of the groups: no member gets partitions on the target before all guests have arrived."""
+    """Barriers of the groups: no member gets partitions on the target before all migrating members have arrived."""
 
     def __init__(self, step: Step) -> None:
         self._step = step
         self._clock = asyncio.get_running_loop().time
-        self._give_up_at = self._clock() + _GUEST_SECONDS
-        # A gateway that starts again has forgotten its guests.
-        self._arrived = {guest for one in step.route.handovers for guest in one.idle_guests}
+        self._give_up_at = self._clock() + _ARRIVAL_SECONDS
+        # A gateway that starts again has forgotten its migrating members.
+        self._arrived = {member for one in step.route.handovers for member in one.idle_members}
         self._full_at: dict[str, float] = {}
         self._left: set[str] = set()
 
     async def complete(self) -> None:
-        """End the barrier of each group when its guests have arrived, or are given up.
+        """End the barrier of each group when its migrating members have arrived, or are given up.
 
         Raises:
             ClusterlinkError: The state or a coordinator is unavailable.
         """
         step = self._step
         while True:
-            await self._leave_seats()
+            await self._remove_placeholders()
             if not (waiting := [one for one in step.route.handovers if not one.is_complete]):
                 return
-            self._arrived |= step.parts.gateways.arrived_guests(step.route)
+            self._arrived |= step.parts.gateways.arrived_members(step.route)
             if due := list(filter(self._is_due, waiting)):
                 names = {one.group for one in due}
                 await step.store(partial(switchovers.handed_over, groups=names, warnings=self._warnings(due)))
@@ -166,24 +168,24 @@ class _Handovers:
                 )
                 await step.parts.gateways.news(LOOK_SECONDS)
 
-    async def _leave_seats(self) -> None:
-        names = {one.group for one in self._step.route.handovers if one.is_complete and one.seat} - self._left
+    async def _remove_placeholders(self) -> None:
+        names = {one.group for one in self._step.route.handovers if one.is_complete and one.placeholder} - self._left
         if names:
-            if warnings := await groups.leave_seats(self._step.target, names):
-                await self._step.store(partial(switchovers.noted, warnings=warnings))
+            if warnings := await groups.remove_placeholders(self._step.target, names):
+                await self._step.store(partial(switchovers.updated, warnings=warnings))
             self._left |= names
 
     def _is_due(self, handover: GroupHandover) -> bool:
         now = self._clock()
-        if not self._arrived.issuperset(handover.guests):
+        if not self._arrived.issuperset(handover.members):
             return now > self._give_up_at
         is_delayed = handover.instances and not handover.uses_consumer_protocol
         return now >= self._full_at.setdefault(handover.group, now) + (_STATIC_SECONDS if is_delayed else 0.0)
 
     def _warnings(self, handovers: Sequence[GroupHandover]) -> list[str]:
         return [
-            f"These members of the group {quoted_name(one.group)} have not arrived within {_GUEST_SECONDS:g} s: "
+            f"These members of the group {quoted_name(one.group)} have not arrived within {_ARRIVAL_SECONDS:g} s: "
             f"{some_of(list(map(quoted_name, absent)), 3)}. What they had not committed is read again."
             for one in handovers
-            if (absent := sorted(set(one.guests) - self._arrived))
+            if (absent := sorted(set(one.members) - self._arrived))
         ]

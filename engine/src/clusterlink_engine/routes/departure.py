@@ -1,4 +1,4 @@
-"""Steps of a switchover up to its point of no return, and those of its rollback.
+"""Steps of a switchover up to its point of no return, and those of its abort.
 
 None of them watches the time. `Switchovers` cancels a step at the deadline, and reports what it was waiting for.
 """
@@ -14,11 +14,11 @@ from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.promotion import missing_offsets
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.model.routes import PreparedId, Route, RoutePhase, Seat, source_side
+from clusterlink_engine.model.routes import Placeholder, PreparedId, Route, RoutePhase, source_side
 from clusterlink_engine.routes import groups, producers
 from clusterlink_engine.routes.step import LOOK_SECONDS, Step, now_ms
 
-# Lag at which the pause may begin.
+# Lag at which the write stall may begin.
 _LAG_SECONDS = 1.0
 
 # Pause between two looks at open transactions. Other transactional producers are waiting.
@@ -35,11 +35,11 @@ async def prepare(step: Step) -> None:
     await _claim_groups(step, await groups.find_groups(step.old, step.target, topics, step.reported_groups))
     step.waits = f"groups and transactional ids are being prepared on the {step.switchover.to} cluster"
     await step.flow.offset_sync.settle()
-    seats, prepared = await _take_seats(step), await _prepare_ids(step)
-    await step.store(lambda route: switchovers.noted(route, seats=seats, prepared_ids=prepared))
+    placeholders, prepared = await _add_placeholders(step), await _prepare_ids(step)
+    await step.store(lambda route: switchovers.updated(route, placeholders=placeholders, prepared_ids=prepared))
     step.waits = "the offsets of groups and the settings of topics are being copied"
     if refusals := await groups.copy_offsets(
-        step.old, step.target, step.switchover.groups, topics, seats, stable=False
+        step.old, step.target, step.switchover.groups, topics, placeholders, stable=False
     ):
         raise FailedPreconditionError(refusals[0])
     errors = await all_of(map(step.flow.config_sync.sync_last, step.mirrors))
@@ -70,7 +70,7 @@ async def hold(step: Step) -> None:
         raise FailedPreconditionError(stray)
     step.waits = f"new groups and transactional ids are being prepared on the {step.switchover.to} cluster"
     await _claim_groups(step, step.reported_groups)
-    seats, prepared = await both(_take_seats(step), _prepare_ids(step))
+    placeholders, prepared = await both(_add_placeholders(step), _prepare_ids(step))
     await _await_transactions(step, set(prepared))
     step.waits = f"the producers are being read from the {step.route.active} cluster"
     ends = await _source_ends(step)  # First, so that every write that the tables lack shows in the log ends.
@@ -80,7 +80,7 @@ async def hold(step: Step) -> None:
         pass
     await step.store(
         lambda route: switchovers.advanced(
-            route, RoutePhase.COMMITTING, seats=seats, prepared_ids={}, pending=tables, end_sums=sums
+            route, RoutePhase.COMMITTING, placeholders=placeholders, prepared_ids={}, pending=tables, end_sums=sums
         )
     )
 
@@ -91,13 +91,13 @@ async def commit(step: Step) -> None:
 
     def begin(route: Route) -> tuple[Route, list[MirrorTopic]] | None:
         # A gateway that has released the writes confirms too. The tables are outdated then.
-        is_safe = not (gateways.unconfirmed(route) or gateways.abandoning(route) or step.switchover.rollback_reason)
+        is_safe = not (gateways.unconfirmed(route) or gateways.abandoning(route) or step.switchover.abort_reason)
         return switchovers.reversing(route, mirrors, uuid4().hex) if is_safe else None
 
-    while not step.switchover.cohort_id:
+    while not step.switchover.joint_stop_id:
         await step.await_gateways()
         await step.store(begin)
-        if not step.switchover.cohort_id:
+        if not step.switchover.joint_stop_id:
             await gateways.news(LOOK_SECONDS)
     await step.await_mirrors(
         lambda: () if switchovers.has_passed(step.route, mirrors) else step.switchover.topics,
@@ -113,7 +113,7 @@ async def unblock(step: Step) -> None:
         active = step.route.active
         return [one for one in step.mirrors if one.phase is Phase.ACTIVE and source_side(one.direction) is active]
 
-    if step.switchover.cohort_id:
+    if step.switchover.joint_stop_id:
         await step.await_mirrors(
             lambda: [one.name for one in staying() if one.producer_block], "its producers are being released"
         )
@@ -123,17 +123,17 @@ async def unblock(step: Step) -> None:
             await all_of(is_applied(source, one.source_topic, blocked=False, only_led=True) for one in staying())
         ):
             pass
-    await step.store(lambda route: switchovers.rolled_back(route, now_ms()))
+    await step.store(lambda route: switchovers.aborted(route, now_ms()))
 
 
 async def tidy_up(step: Step) -> None:
-    """Leave the seats after a rollback, and give the groups back to the offset sync: the step of the phase READY."""
+    """Remove the placeholders after an abort, and give the groups back to the offset sync: the step of the phase READY."""
     if step.route.switchover is None:
         return
     if names := step.switchover.groups:
-        warnings = await groups.leave_seats(step.target, names)
+        warnings = await groups.remove_placeholders(step.target, names)
         await return_groups(step)
-        await step.store(lambda route: switchovers.noted(route, warnings, groups=(), seats={}))
+        await step.store(lambda route: switchovers.updated(route, warnings, groups=(), placeholders={}))
     step.parts.flow_from(step.route, step.route.active).offset_sync.run_now()
 
 
@@ -148,15 +148,15 @@ async def return_groups(step: Step) -> None:
 
 
 async def _claim_groups(step: Step, names: list[str]) -> None:
-    """Store groups before anything is done to them, so that the offset sync and a rollback know of it."""
+    """Store groups before anything is done to them, so that the offset sync and an abort know of it."""
     if not set(names).issubset(step.switchover.groups):
         await step.store(
-            lambda route: switchovers.noted(route, groups=tuple(sorted({*step.switchover.groups, *names})))
+            lambda route: switchovers.updated(route, groups=tuple(sorted({*step.switchover.groups, *names})))
         )
 
 
-async def _take_seats(step: Step) -> dict[str, Seat]:
-    return await groups.take_seats(step.old, step.target, step.switchover.groups, step.switchover.seats)
+async def _add_placeholders(step: Step) -> dict[str, Placeholder]:
+    return await groups.add_placeholders(step.old, step.target, step.switchover.groups, step.switchover.placeholders)
 
 
 # Transactions.

@@ -96,9 +96,9 @@ class Gateways:
         """Return the longest time for which a gateway has held requests, from the reports about the current phase."""
         return max((report.pause_ms for report in self._in_phase(route)), default=0)
 
-    def arrived_guests(self, route: Route) -> set[str]:
-        """Return the member ids of the guests that have arrived, from the reports about the current phase."""
-        return {guest for report in self._in_phase(route) for guest in report.arrived_guests}
+    def arrived_members(self, route: Route) -> set[str]:
+        """Return the member ids of the migrating members that have arrived, from the reports about the current phase."""
+        return {member for report in self._in_phase(route) for member in report.arrived_members}
 
     def _in_phase(self, route: Route) -> list[GatewayReport]:
         return [report for report in self.reports(route).values() if report.known_revision >= route.phase_revision]

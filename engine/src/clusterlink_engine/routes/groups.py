@@ -1,4 +1,4 @@
-"""Consumer groups of a switchover: seats on the target, committed offsets, and the guests.
+"""Consumer groups of a switchover: placeholders on the target, committed offsets, and the migrating members.
 
 `old` is the cluster that the clients leave. Each function can be repeated, also by a new engine leader, and retries
 coordinators that load or move.
@@ -21,17 +21,17 @@ from clusterlink_engine.admin.group_offsets import (
     is_in_use,
 )
 from clusterlink_engine.errors import FailedPreconditionError, KafkaError, is_retriable
-from clusterlink_engine.model.routes import GroupHandover, Seat
+from clusterlink_engine.model.routes import GroupHandover, Placeholder
 from clusterlink_engine.printable import quoted_name, some_of
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import CLIENT_ID
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.types import TopicPartition
 
-# A seat sends no heartbeats, and has to outlast a change of the engine leader.
-_SEAT_SESSION_SECONDS = 300.0
-# The coordinator waits for the seat for this time, which must be longer than the wait for a guest.
-_SEAT_REBALANCE_SECONDS = 120.0
+# A placeholder sends no heartbeats, and has to outlast a change of the engine leader.
+_PLACEHOLDER_SESSION_SECONDS = 300.0
+# The coordinator waits for the placeholder for this time, which must be longer than the wait for a migrating member.
+_PLACEHOLDER_REBALANCE_SECONDS = 120.0
 # Each join occupies a connection for the coordinator's `group.initial.rebalance.delay.ms`.
 _JOINS_AT_ONCE = 200
 
@@ -40,11 +40,11 @@ _REBALANCE_SECONDS = 15.0
 _LOOK_SECONDS = 0.2
 
 
-class Guests(NamedTuple):
+class Migration(NamedTuple):
     """Members of the groups at the moment of a switchover.
 
     Attributes:
-        idle: Member ids of the guests that have nothing to give up, so that they count as arrived.
+        idle: Member ids of the migrating members that have nothing to give up, so that they count as arrived.
         warnings: Sentence for each group that cannot be handed over exactly.
     """
 
@@ -53,8 +53,8 @@ class Guests(NamedTuple):
     warnings: tuple[str, ...] = ()
 
 
-def is_seat(member: Member) -> bool:
-    """Return whether the engine has joined as this member. An earlier leader may have died before it stored the seat."""
+def is_placeholder(member: Member) -> bool:
+    """Return whether the engine has joined as this member. An earlier leader may have died before it stored the placeholder."""
     return member.client_id == CLIENT_ID
 
 
@@ -88,7 +88,7 @@ async def find_groups(old: Cluster, target: Cluster, topics: Collection[str], re
         assigned = {topic for member in group.members for topic in member.topics}
         if assigned and assigned.isdisjoint(topics):
             others.remove(name)
-    others -= {name for name, group in there.complete().items() if not all(map(is_seat, group.members))}
+    others -= {name for name, group in there.complete().items() if not all(map(is_placeholder, group.members))}
     ahead = (await _read_offsets(target, others & unused, topics, stable=False)).complete()
     others -= {name for name, found in ahead.items() if _behind(offsets.results[name], found)}
     return sorted(seen | others)
@@ -99,36 +99,38 @@ def _behind(offsets: Offsets, others: Offsets) -> set[TopicPartition]:
     return {key for key in offsets.keys() & others.keys() if offsets[key].offset < others[key].offset}
 
 
-async def take_seats(
-    old: Cluster, target: Cluster, groups: Collection[str], seats: Mapping[str, Seat]
-) -> dict[str, Seat]:
+async def add_placeholders(
+    old: Cluster, target: Cluster, groups: Collection[str], placeholders: Mapping[str, Placeholder]
+) -> dict[str, Placeholder]:
     """Be the only member on the target of each classic group that has members on the old cluster.
 
-    A new seat takes the coordinator's `group.initial.rebalance.delay.ms`, which is 3 s by default.
+    A new placeholder takes the coordinator's `group.initial.rebalance.delay.ms`, which is 3 s by default.
 
     Args:
         old: Cluster with the members.
-        target: Cluster for the seats.
+        target: Cluster for the placeholders.
         groups: Groups that move.
-        seats: Seats that were taken before. They are kept if the target still has them.
+        placeholders: Placeholders that were added before. They are kept if the target still has them.
 
     Returns:
-        All seats, by group.
+        All placeholders, by group.
 
     Raises:
         FailedPreconditionError: A group has other members on the target, or rebalances for too long.
         KafkaError: A request failed.
     """
     there = (await describe_members(target, groups)).complete()
-    if used := [quoted_name(name) for name, group in sorted(there.items()) if not all(map(is_seat, group.members))]:
+    if used := [
+        quoted_name(name) for name, group in sorted(there.items()) if not all(map(is_placeholder, group.members))
+    ]:
         raise FailedPreconditionError(
             f"These groups have members on the {target.side} cluster: {some_of(used)}. Stop these consumers."
         )
-    here = await _stable_groups(old, groups, there.keys() & seats.keys())
+    here = await _stable_groups(old, groups, there.keys() & placeholders.keys())
     kept = {
-        name: seats[name]
-        for name in there.keys() & seats.keys()
-        if [member.member_id for member in there[name].members] == [seats[name].member_id]
+        name: placeholders[name]
+        for name in there.keys() & placeholders.keys()
+        if [member.member_id for member in there[name].members] == [placeholders[name].member_id]
         and not (name in here and here[name].uses_consumer_protocol)
     }
     (await remove_members(target, {name: there[name].members for name in there.keys() - kept.keys()})).complete()
@@ -136,8 +138,8 @@ async def take_seats(
     return kept | await _join(target, wanted)
 
 
-async def _stable_groups(old: Cluster, groups: Collection[str], seated: Collection[str]) -> dict[str, Group]:
-    """Return the groups with members, after the rebalances of the classic ones that have no seat."""
+async def _stable_groups(old: Cluster, groups: Collection[str], occupied: Collection[str]) -> dict[str, Group]:
+    """Return the groups with members, after the rebalances of the classic ones that have no placeholder."""
     found: dict[str, Group] = {}
     give_up_at = asyncio.get_running_loop().time() + _REBALANCE_SECONDS
     while True:
@@ -145,7 +147,7 @@ async def _stable_groups(old: Cluster, groups: Collection[str], seated: Collecti
         groups = [
             name
             for name, group in described.items()
-            if not (group.uses_consumer_protocol or group.protocol or name in seated)
+            if not (group.uses_consumer_protocol or group.protocol or name in occupied)
         ]
         found |= {name: group for name, group in described.items() if name not in groups}
         if not groups:
@@ -159,15 +161,15 @@ async def _stable_groups(old: Cluster, groups: Collection[str], seated: Collecti
         await asyncio.sleep(_LOOK_SECONDS)
 
 
-async def _join(target: Cluster, groups: Mapping[str, Group]) -> dict[str, Seat]:
+async def _join(target: Cluster, groups: Mapping[str, Group]) -> dict[str, Placeholder]:
     """Join groups like one of their members, because a coordinator admits only members with a common assignor."""
     turns = asyncio.Semaphore(_JOINS_AT_ONCE)
     tried: set[str] = set()
 
-    async def join(node: int, name: str) -> Seat:
+    async def join(node: int, name: str) -> Placeholder:
         group = groups[name]
         if name in tried:  # The member of the last try would delay this one until its session ends.
-            await leave_seats(target, [name])
+            await remove_placeholders(target, [name])
         tried.add(name)
         async with turns:
             connection = GroupConnection(await target.open(node), name, group.protocol_type)
@@ -175,25 +177,25 @@ async def _join(target: Cluster, groups: Mapping[str, Group]) -> dict[str, Seat]
                 joined = await connection.join(
                     "",
                     {group.protocol: group.members[0].metadata},
-                    session_seconds=_SEAT_SESSION_SECONDS,
-                    rebalance_seconds=_SEAT_REBALANCE_SECONDS,
+                    session_seconds=_PLACEHOLDER_SESSION_SECONDS,
+                    rebalance_seconds=_PLACEHOLDER_REBALANCE_SECONDS,
                     at_once=True,
                 )
                 await connection.sync(joined, {})
             finally:
                 connection.close()
-        return Seat(joined.member_id, joined.generation)
+        return Placeholder(joined.member_id, joined.generation)
 
     return (await at_coordinators(target, GROUP, groups, for_each(join), "Joining the group")).complete()
 
 
-async def leave_seats(target: Cluster, groups: Collection[str]) -> list[str]:
-    """Leave groups on the target, also with seats that were never stored. Return a warning for each refused group.
+async def remove_placeholders(target: Cluster, groups: Collection[str]) -> list[str]:
+    """Leave groups on the target, also with placeholders that were never stored. Return a warning for each refused group.
 
     Raises:
         KafkaError: A coordinator was unavailable for a long time.
     """
-    errors = await _remove(target, groups, is_seat)
+    errors = await _remove(target, groups, is_placeholder)
     return _warnings(
         errors, "Its consumers there can wait for some minutes, until the member of the engine has expired."
     )
@@ -211,7 +213,7 @@ async def copy_offsets(
     target: Cluster,
     groups: Collection[str],
     topics: Collection[str],
-    seats: Mapping[str, Seat],
+    placeholders: Mapping[str, Placeholder],
     *,
     stable: bool = True,
 ) -> list[str]:
@@ -222,9 +224,9 @@ async def copy_offsets(
         target: Cluster that gets them.
         groups: Groups that move.
         topics: Topics that move.
-        seats: Seats by group. Other groups must have no members on the target.
+        placeholders: Placeholders by group. Other groups must have no members on the target.
         stable: False for an early copy, while the clients work. It does not wait for offsets that a transaction is
-            about to change, and it lowers no offset, because the switchover may be rolled back.
+            about to change, and it lowers no offset, because the switchover may be aborted.
 
     Returns:
         A sentence for each group that a cluster has refused for good.
@@ -244,8 +246,10 @@ async def copy_offsets(
 
     async def commit(node: int, group: str) -> None:
         connection = await target.controlled(node, COMMIT_API_KEY)
-        codes = (await commit_offsets(connection, group, changes[group], *seats.get(group, Seat("", -1)))).values()
-        if group in seats and any(map(is_in_use, codes)):  # The session of the seat has ended.
+        codes = (
+            await commit_offsets(connection, group, changes[group], *placeholders.get(group, Placeholder("", -1)))
+        ).values()
+        if group in placeholders and any(map(is_in_use, codes)):  # The session of the placeholder has ended.
             codes = (await commit_offsets(connection, group, changes[group])).values()
         if code := next(filter(None, codes), 0):
             raise broker_error(code, "OffsetCommit", target.side)
@@ -286,8 +290,8 @@ def _warnings(errors: Mapping[str, KafkaError], advice: str) -> list[str]:
     return [f"{error} {advice}" for _, error in sorted(errors.items())]
 
 
-async def read_guests(old: Cluster, groups: Collection[str], seats: Mapping[str, Seat]) -> Guests:
-    """Return the handovers of the groups that have members or a seat. Joins must be held.
+async def read_members(old: Cluster, groups: Collection[str], placeholders: Mapping[str, Placeholder]) -> Migration:
+    """Return the handovers of the groups that have members or a placeholder. Joins must be held.
 
     Raises:
         KafkaError: A coordinator was unavailable for a long time.
@@ -295,27 +299,27 @@ async def read_guests(old: Cluster, groups: Collection[str], seats: Mapping[str,
     described, errors = await describe_members(old, groups)
     warnings = _warnings(errors, "Its members were not handed over, so restart the consumers that fail.")
     handovers = []
-    for name in sorted(described.keys() | seats.keys()):
+    for name in sorted(described.keys() | placeholders.keys()):
         group = described.get(name, Group(()))
-        guests = [member for member in group.members if not member.has_left and not is_seat(member)]
-        if len(guests) > 1 and not group.uses_consumer_protocol and name not in seats:
+        migrating = [member for member in group.members if not member.has_left and not is_placeholder(member)]
+        if len(migrating) > 1 and not group.uses_consumer_protocol and name not in placeholders:
             warnings.append(
-                f"The group {quoted_name(name)} has started during the pause, so it may read records again."
+                f"The group {quoted_name(name)} has started during the write stall, so it may read records again."
             )
         handovers.append(
             GroupHandover(
                 group=name,
                 uses_consumer_protocol=group.uses_consumer_protocol,
-                guests=tuple(sorted(guest.member_id for guest in guests)),
-                instances={guest.instance_id: guest.member_id for guest in guests if guest.instance_id},
-                seat=seats.get(name),
+                members=tuple(sorted(member.member_id for member in migrating)),
+                instances={member.instance_id: member.member_id for member in migrating if member.instance_id},
+                placeholder=placeholders.get(name),
             )
         )
     idle = frozenset(member.member_id for group in described.values() for member in group.members if member.is_idle)
-    return Guests(tuple(handovers), idle, tuple(warnings))
+    return Migration(tuple(handovers), idle, tuple(warnings))
 
 
-async def remove_guests(old: Cluster, handovers: Iterable[GroupHandover]) -> list[str]:
+async def empty_groups(old: Cluster, handovers: Iterable[GroupHandover]) -> list[str]:
     """Empty the groups on the old cluster, because their members would block the offset sync and the failback.
 
     Returns:

@@ -73,4 +73,4 @@ def _news(before: Route, route: Route) -> Iterator[tuple[EventKind, str, str]]:
             text = f"The switchover is complete. Writes were held for {last.pause_ms / 1000:.1f} s."
             yield EventKind.STATE, "SWITCHOVER_COMPLETED", " ".join([text, *last.warnings])
         else:
-            yield EventKind.FAILURE, "SWITCHOVER_ROLLED_BACK", f"The switchover was rolled back. {last.message}"
+            yield EventKind.FAILURE, "SWITCHOVER_ROLLED_BACK", f"The switchover was aborted. {last.message}"

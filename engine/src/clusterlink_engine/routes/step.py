@@ -117,7 +117,7 @@ class Step:
     @property
     def switchover(self) -> Switchover:
         """Latest record of the switchover."""
-        return switchovers.of(self.route)
+        return switchovers.switchover_of(self.route)
 
     @property
     def mirrors(self) -> list[MirrorTopic]:
@@ -199,7 +199,7 @@ class Step:
     # Errors.
 
     async def persist(self, work: Callable[[], Awaitable[Result]]) -> Result:
-        """Repeat work until it succeeds. Before the point of no return, a permanent error rolls the switchover back."""
+        """Repeat work until it succeeds. Before the point of no return, a permanent error aborts the switchover."""
         backoff = Backoff(0.03, _ERROR_SECONDS)
         while True:
             try:
@@ -209,7 +209,7 @@ class Step:
                 reason = self._explain(error)
                 backoff.failed(reason)
                 if not (isinstance(error, ClusterlinkError) and is_retriable(error)):
-                    await self.roll_back(reason)
+                    await self.abort(reason)
             else:
                 self._failure = ""
                 return result
@@ -225,15 +225,15 @@ class Step:
         self._failure = text
         return text
 
-    async def roll_back(self, reason: str) -> None:
+    async def abort(self, reason: str) -> None:
         """Give the switchover up, if that is still possible and can be stored now."""
         mirrors = self.parts.state.mirrors
 
         def change(route: Route) -> tuple[Route, Sequence[MirrorTopic]] | None:
-            is_possible = switchovers.can_roll_back(route, mirrors)
-            return switchovers.rolling_back(route, mirrors, reason, now_ms()) if is_possible else None
+            is_possible = switchovers.can_abort(route, mirrors)
+            return switchovers.aborting(route, mirrors, reason, now_ms()) if is_possible else None
 
-        if switchovers.can_roll_back(self.route, mirrors):
+        if switchovers.can_abort(self.route, mirrors):
             await self.try_to_store(change)
 
     async def try_to_store(self, change: Change) -> None:

@@ -72,7 +72,7 @@ class Switchovers:
     async def start(self, name: str, to: Side, max_pause_ms: int = 0, *, validate_only: bool = False) -> Route:
         """Begin a switchover, and return the stored route. The caller checks the clusters and the clients.
 
-        A route that is at this side, or on its way there, is not changed. 0 stands for the pause of the route.
+        A route that is at this side, or on its way there, is not changed. 0 stands for the write stall of the route.
 
         Raises:
             RequestError: The route is on its way to the other side, or its mirror topics cannot be reversed.
@@ -83,7 +83,7 @@ class Switchovers:
 
         def begin(route: Route) -> Route | None:
             is_needed = switchovers.is_needed(route, to)
-            return switchovers.begun(route, to, max_pause_ms, state.mirrors, now_ms()) if is_needed else None
+            return switchovers.started(route, to, max_pause_ms, state.mirrors, now_ms()) if is_needed else None
 
         if (wanted := begin(state.route(name))) is not None:
             mirror = switchovers.moving(wanted, state.mirrors)[0]
@@ -94,7 +94,7 @@ class Switchovers:
         return state.route(name)
 
     async def cancel(self, name: str) -> Route:
-        """Begin to roll a switchover back, and return the stored route. Without a switchover nothing is changed.
+        """Begin to abort a switchover, and return the stored route. Without a switchover nothing is changed.
 
         Raises:
             RequestError: The point of no return has passed.
@@ -110,9 +110,9 @@ class Switchovers:
                     field="name",
                     reason="POINT_OF_NO_RETURN",
                 )
-            if not switchovers.can_roll_back(route, mirrors):
+            if not switchovers.can_abort(route, mirrors):
                 return None
-            return switchovers.rolling_back(route, mirrors, "The switchover was cancelled.", now_ms())
+            return switchovers.aborting(route, mirrors, "The switchover was cancelled.", now_ms())
 
         await self._parts.store(name, cancelled)
         return self._state.route(name)
@@ -147,19 +147,19 @@ class Switchovers:
         self._driven.remove(name)
 
     async def _watch(self, step: Step) -> None:
-        """Wait for the end of a phase. Meanwhile say what it waits for, and roll back if there is a reason."""
+        """Wait for the end of a phase. Meanwhile say what it waits for, and abort if there is a reason."""
         gateways, clock = self._parts.gateways, asyncio.get_running_loop().time
         said_at = clock()
         while step.is_current:
             route = step.route
             if not route.is_switching:
                 await gateways.news(_IDLE_SECONDS)
-            elif reason := switchovers.reason_to_roll_back(
+            elif reason := switchovers.reason_to_abort(
                 route, self._state.mirrors, gateways.abandoning(route), step.obstacle, now_ms()
             ):
-                await step.roll_back(reason)
+                await step.abort(reason)
             elif clock() - said_at > _MESSAGE_SECONDS and step.obstacle != step.switchover.message:
-                await step.try_to_store(partial(switchovers.noted, message=step.obstacle))
+                await step.try_to_store(partial(switchovers.updated, message=step.obstacle))
                 said_at = clock()
             else:
                 await gateways.news(LOOK_SECONDS)

@@ -27,8 +27,8 @@ from clusterlink_engine.model.mirrors import (
     PartitionProgress,
     Replacement,
     Seed,
+    StopOptions,
     Stopping,
-    Terms,
 )
 from clusterlink_engine.model.properties import CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR
 from clusterlink_engine.model.routes import Route
@@ -50,8 +50,8 @@ _GROUPS: Mapping[str, type[Stored]] = {"origin": Origin, "seed": Seed, "stopping
 
 # What version 10 has added: fields of mirror topics with their defaults, warnings, and properties of a link.
 _NEW_FIELDS = {
-    "terms": Terms().model_dump(),
-    "cohort": None,
+    "terms": StopOptions().model_dump(),
+    "cohort": None,  # words: stored name
     "saved_ends": {},
     "retention_ms": 0,
     "acknowledged_ends": {},
@@ -139,7 +139,7 @@ _NO_KEYS = Keyring()
 
 def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
     """Encode a record, and encrypt its secrets if there is a key."""
-    content = value.model_dump(mode="json", by_alias=True)
+    content = value.model_dump(mode="json")
     if isinstance(value, MirrorTopic):
         content = _flat(content)
     elif isinstance(value, DetachedMirror):
@@ -213,7 +213,8 @@ def grouped(stored: Any) -> Any:
         return stored
     fields = {**stored, "before": grouped(stored.get("before"))}
     for group, kind in _GROUPS.items():
-        fields[group] = {name: fields.pop(name) for name in kind.model_fields if name in fields}
+        names = [field.alias or name for name, field in kind.model_fields.items()]
+        fields[group] = {name: fields.pop(name) for name in names if name in fields}
     return fields
 
 

@@ -22,7 +22,7 @@ from clusterlink_engine.errors import ClusterTimeoutError, Side
 from clusterlink_engine.model.acls import Acl, denial
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import TopicLag
-from clusterlink_engine.model.producer_ids import shown_id, written_id
+from clusterlink_engine.model.producer_ids import virtual_id, written_id
 from clusterlink_engine.model.route_tables import PartitionProducer, TransactionState
 from clusterlink_engine.model.routes import MAX_TABLE_ENTRIES, Route
 from clusterlink_engine.model.states import MirrorTopicState
@@ -42,7 +42,7 @@ _USAGE = Usage(
     [_CLIENT],
     {"billing": Group((_MEMBER,))},
     [
-        PartitionProducer("orders", 0, written_id(shown_id(1, 1), 1), 0, 9, _NOW),
+        PartitionProducer("orders", 0, written_id(virtual_id(1, 1), 1), 0, 9, _NOW),
         PartitionProducer("orders", 0, 2, 0, 9, _NOW),
     ],
     owners={2: "tx"},
@@ -178,9 +178,9 @@ def test_only_groups_of_consumers_with_one_protocol_move() -> None:
     _is_one(_found(other_groups={"jobs": "share"}), "GROUP_NOT_MOVABLE", 'share group "jobs"')
 
 
-def test_the_target_must_be_free_except_for_seats() -> None:
+def test_the_target_must_be_free_except_for_placeholders() -> None:
     _is_one(_found(target_groups={"billing": Group((_STRANGER,))}), "GROUP_ON_TARGET", '"billing"', '"old-app"')
-    assert _found(target_groups={"billing": Group((Member("seat", CLIENT_ID),))}) == []
+    assert _found(target_groups={"billing": Group((Member("placeholder", CLIENT_ID),))}) == []
     _is_one(_found(target_transactions={"tx": TransactionState(9, 0, is_open=True)}), "TRANSACTION_ON_TARGET", '"tx"')
 
 

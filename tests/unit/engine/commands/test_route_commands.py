@@ -223,11 +223,11 @@ def test_a_switchover_can_be_repeated(capsys: Output) -> None:
     assert capsys.readouterr().out == "The route apps is on the local cluster already.\n"
 
 
-def test_a_rollback_is_a_failure_with_its_reason(engine: ScriptedEngine, capsys: Output) -> None:
+def test_an_abort_is_a_failure_with_its_reason(engine: ScriptedEngine, capsys: Output) -> None:
     engine.script = [rolled_back()]
     assert run(*TO_LOCAL) == 1
     assert capsys.readouterr().out == (
-        "Rolled back: the route apps stays on the remote cluster. Writes were held for 5 s. Reason: orders lags\n"
+        "Aborted: the route apps stays on the remote cluster. Writes were held for 5 s. Reason: orders lags\n"
     )
 
 
@@ -277,13 +277,13 @@ def test_the_wait_can_be_left_out_limited_and_taken_up_again(engine: ScriptedEng
 
 
 @pytest.mark.usefixtures("engine")
-def test_an_interrupt_says_how_to_roll_back(capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_interrupt_says_how_to_abort(capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupt(_: float) -> None:
         raise KeyboardInterrupt
 
     on_sleep(monkeypatch, interrupt)
     assert run(*TO_LOCAL) == 1
-    assert "`clusterlink switchover apps --cancel` rolls it back" in capsys.readouterr().err
+    assert "`clusterlink switchover apps --cancel` aborts it" in capsys.readouterr().err
 
 
 def test_a_gateway_names_all_options_that_it_lacks(capsys: Output) -> None:
@@ -311,9 +311,9 @@ def test_the_result_of_a_later_switchover_is_not_taken_for_its_own(engine: Scrip
     assert "another switchover has started" in capsys.readouterr().err
 
 
-def test_a_cancellation_waits_for_the_rollback(engine: ScriptedEngine, capsys: Output) -> None:
+def test_a_cancellation_waits_for_the_abort(engine: ScriptedEngine, capsys: Output) -> None:
     engine.route, engine.script = holding(), [holding(), holding(), rolled_back()]
     assert run("switchover", "apps", "--cancel") == 0
-    assert capsys.readouterr().out.startswith("Rolled back")
+    assert capsys.readouterr().out.startswith("Aborted")
     assert run("switchover", "apps", "--cancel") == 0
     assert capsys.readouterr().out == "No switchover of the route apps is running.\n"

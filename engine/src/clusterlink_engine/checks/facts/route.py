@@ -13,7 +13,7 @@ from clusterlink_engine.model.route_tables import PartitionProducer, Transaction
 from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.replication.gap_strategy import fills_gaps
-from clusterlink_engine.routes.groups import is_seat
+from clusterlink_engine.routes.groups import is_placeholder
 
 RECENT_MS = 30_000
 """A partition remembers a producer for a day. After this time without a write, it counts as stopped."""
@@ -151,7 +151,7 @@ def past_gateways(usage: Usage) -> list[RouteClient]:
                 member_ids=(member.member_id,),
             )
             for member in group.members
-            if member.member_id not in members and not member.has_left and not is_seat(member)
+            if member.member_id not in members and not member.has_left and not is_placeholder(member)
         ]
     written: dict[int, set[str]] = {}
     for producer in unseen_producers(usage):

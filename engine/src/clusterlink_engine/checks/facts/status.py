@@ -47,7 +47,7 @@ class RouteNow(NamedTuple):
         silent: Names of its silent gateways.
         heard_at: Time of the latest report of each gateway that this leader has heard.
         connections: Number of connections in these reports.
-        can_cancel: Whether a switchover runs that can be rolled back.
+        can_cancel: Whether a switchover runs that can be aborted.
         unusable: Why gateways cannot use a cluster, by its side and by gateway.
     """
 
@@ -68,6 +68,6 @@ def look(route: Route, gateways: Gateways, mirrors: switchovers.Mirrors, now: in
         gateways.silent(route),
         {name: now - round(seconds * 1000) for name, seconds in gateways.ages(route).items()},
         {name: report.connections for name, report in gateways.reports(route).items()},
-        switchovers.can_roll_back(route, mirrors),
+        switchovers.can_abort(route, mirrors),
         {route.active: gateways.active_problems(route), other_side(route.active): gateways.target_problems(route)},
     )

@@ -18,7 +18,7 @@ from clusterlink_engine.model import route_tables
 from clusterlink_engine.model.names import OFFSETS_TOPIC
 from clusterlink_engine.model.routes import PreparedId
 from clusterlink_engine.printable import duration, printable, quoted_name, some_of
-from clusterlink_engine.routes.groups import is_seat
+from clusterlink_engine.routes.groups import is_placeholder
 
 
 @rule(RouteClients, "CLIENT_PAST_GATEWAY")
@@ -58,7 +58,7 @@ def weak_producers(facts: RouteClients) -> Iterator[Finding]:
             yield Finding(
                 "ACKS_ZERO",
                 Severity.WARNING,
-                f"The {who} writes with acks=0, so what it sends during the pause is lost without an error. Set acks=all.",
+                f"The {who} writes with acks=0, so its records of the write stall are lost without an error. Set acks=all.",
             )
         elif client.lacks_idempotence:
             yield Finding(
@@ -101,7 +101,7 @@ def groups(facts: RouteClients) -> Iterator[Finding]:
         yield from _outside(facts.usage.topics, who, (topic for member in group.members for topic in member.topics))
     for name, group in sorted(facts.target_groups.items()):
         if others := sorted(
-            {_client(member.client_id, member.host) for member in group.members if not is_seat(member)}
+            {_client(member.client_id, member.host) for member in group.members if not is_placeholder(member)}
         ):
             yield Finding(
                 "GROUP_ON_TARGET",
@@ -129,7 +129,7 @@ def transactions(facts: RouteClients) -> Iterator[Finding]:
                 "LONG_TRANSACTION",
                 Severity.WARNING,
                 f"The {who} has had a transaction open for {duration(age / 1000)}. If it does not end within the maximum "
-                "pause, the switchover is rolled back. Let its producer commit more often, or allow a longer pause. If "
+                "write stall, the switchover is aborted. Let its producer commit more often, or allow a longer write stall. If "
                 f"the producer has died, the transaction ends {duration(state.timeout_ms / 1000)} after its start.",
             )
 

@@ -59,7 +59,7 @@ def add_max_pause(parser: argparse.ArgumentParser, default: str) -> None:
         type=_max_pause,
         default=0,
         metavar="DURATION",
-        help=f"roll a switchover back if writes are held for this time before its point of no return; {default}",
+        help=f"abort a switchover if writes are held for this time before its point of no return; {default}",
     )
 
 

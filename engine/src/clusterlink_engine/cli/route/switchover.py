@@ -34,14 +34,14 @@ def add(parser: Parser) -> None:
     """Add the arguments."""
     parser.description = (
         "Moves the running clients of a route to the other cluster, and reverses its mirror topics. Asks for "
-        "confirmation if the checks find a risk. The exit code is 1 if the switchover is refused or rolled back. Ctrl-C only "
+        "confirmation if the checks find a risk. The exit code is 1 if the switchover is refused or aborted. Ctrl-C only "
         "ends the waiting."
     )
     parser.add_argument("name", metavar="ROUTE")
     parser.add_argument("--to", choices=list(_SIDES), help="cluster of the link that the clients use afterwards")
     route_commands.add_max_pause(parser, "default: that of the route")
     parser.add_argument("--dry-run", action="store_true", help="only run the checks, change nothing")
-    parser.add_argument("--cancel", action="store_true", help="roll back a switchover before its point of no return")
+    parser.add_argument("--cancel", action="store_true", help="abort a switchover before its point of no return")
     waiting.add_options(parser, started="the switchover has started")
     parser.add_argument(
         "--dead-gateway",
@@ -157,9 +157,7 @@ def _follow(
         if options.cancel:
             raise
         cancel = command_line("switchover", [options.name], cancel=True)
-        print_error(
-            f"interrupted, but the switchover continues; before its point of no return, `{cancel}` rolls it back."
-        )
+        print_error(f"interrupted, but the switchover continues; before its point of no return, `{cancel}` aborts it.")
         return EXIT_FAILURE
     if route.switchover.attempt != response.route.switchover.attempt:
         describe = command_line("route describe", [route.name])
@@ -207,4 +205,4 @@ def _outcome(route: v1.Route) -> str:
     if switchover.result == v1.SWITCHOVER_RESULT_COMPLETED:
         return f"The route {route.name} has moved to the {side(route.active)} cluster.{pause}"
     why = f" Reason: {switchover.message}" if switchover.message else ""
-    return f"Rolled back: the route {route.name} stays on the {side(route.active)} cluster.{pause}{why}"
+    return f"Aborted: the route {route.name} stays on the {side(route.active)} cluster.{pause}{why}"

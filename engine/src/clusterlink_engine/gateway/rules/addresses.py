@@ -76,7 +76,7 @@ def metadata(request: Request, route: RouteView, _: Client) -> Exchange:
     response.brokers = [broker for broker in response.brokers if _shown(route, broker.node_id, broker)]
     response.cluster_id = route.orders.cluster_id
     for topic in response.topics:
-        topic.topic_id = route.shown_ids.get(topic.topic_id, topic.topic_id)
+        topic.topic_id = route.virtual_ids.get(topic.topic_id, topic.topic_id)
         for partition in topic.partitions:
             partition.leader_epoch = NO_EPOCH
     return request.response(response)

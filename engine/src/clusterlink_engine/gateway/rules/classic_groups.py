@@ -1,7 +1,7 @@
-"""Classic groups. For a guest, the handover is one ordinary rebalance.
+"""Classic groups. For a migrating member, the handover is one ordinary rebalance.
 
-The engine has joined the group on the new cluster: the seat. It does not join again, so the coordinator assigns nothing
-until all guests have joined and the seat has left.
+The engine has joined the group on the new cluster: the placeholder. It does not join again, so the coordinator
+assigns nothing until all migrating members have joined and the placeholder has left.
 """
 
 from kafka.protocol.consumer.group import (
@@ -26,7 +26,7 @@ _SEVERAL_LEAVE_SINCE = 3
 
 
 def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
-    """Tell a guest to join again. The coordinator would not know it, so it would drop its partitions."""
+    """Tell a migrating member to join again. The coordinator would not know it, so it would drop its partitions."""
     message = request.decode(HeartbeatRequest)
     if route.handover_of(message.group_id, message.member_id) is not None:
         error = (yield from coordinator_error(message.group_id)) or Code.REBALANCE_IN_PROGRESS
@@ -40,7 +40,7 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
 
 
 def sync(request: Request, route: RouteView, _: Client) -> Exchange:
-    """Tell a guest to join again, if the switchover has interrupted a rebalance."""
+    """Tell a migrating member to join again, if the switchover has interrupted a rebalance."""
     message = request.decode(SyncGroupRequest)
     if route.handover_of(message.group_id, message.member_id) is not None:
         return request.response(SyncGroupResponse(error_code=Code.REBALANCE_IN_PROGRESS, assignment=b""))
@@ -49,12 +49,12 @@ def sync(request: Request, route: RouteView, _: Client) -> Exchange:
 
 
 def join(request: Request, route: RouteView, client: Client) -> Exchange:
-    """Let a guest join as a new member."""
+    """Let a migrating member join as a new member."""
     message = request.decode(JoinGroupRequest)
     yield from route.holds.wait(Held.GROUP_CHANGES)
     known_id = message.member_id
-    guest = known_id or route.restarted_guest(message.group_id, message.group_instance_id)
-    if route.handover_of(message.group_id, guest) is not None:
+    migrating_id = known_id or route.restarted_member(message.group_id, message.group_instance_id)
+    if route.handover_of(message.group_id, migrating_id) is not None:
         message.member_id = ""
         if request.version >= _MEMBER_ID_REQUIRED_SINCE and not message.group_instance_id:
             # The gateway gets the id, because librdkafka drops its partitions when it sees MEMBER_ID_REQUIRED.
@@ -64,14 +64,14 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
                 return frame
             message.member_id = response.member_id
         elif error := (yield from coordinator_error(message.group_id)):
-            # This join gets no response before the seat leaves. So it must not count as arrived if it cannot succeed.
+            # This join gets no response before the placeholder leaves. So it must not count as arrived if it cannot succeed.
             return request.response(JoinGroupResponse(error_code=error, protocol_name="", member_id=known_id))
-        route.arrived_guests.add(guest)
+        route.arrived_members.add(migrating_id)
     # A join waits for the other members, which may be held. So it does not count as in flight.
     frame = yield Send(request.with_body(message))
     response = request.decode_response(JoinGroupResponse, frame)
-    if client.has_gone and message.member_id not in ("", guest):
-        # The guest has not learned this id, and joins with another. The group would wait a session timeout for this one.
+    if client.has_gone and message.member_id not in ("", migrating_id):
+        # The client has not learned this id, and joins with another. The group would wait a session timeout for this one.
         yield Send(
             Request.of(LeaveGroupRequest(version=1, group_id=message.group_id, member_id=message.member_id)).frame
         )
@@ -81,16 +81,16 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
 
 
 def leave(request: Request, route: RouteView, client: Client) -> Exchange:
-    """Let a guest leave, so that the others do not wait for it."""
+    """Let a migrating member leave, so that the others do not wait for it."""
     message = request.decode(LeaveGroupRequest)
     members = message.members if request.version >= _SEVERAL_LEAVE_SINCE else [message]
-    guests = [
+    migrating = [
         member.member_id for member in members if route.handover_of(message.group_id, member.member_id) is not None
     ]
-    route.arrived_guests.update(guests)
+    route.arrived_members.update(migrating)
     route.leaves(member.member_id for member in members)
     client.members.pop(message.group_id, None)
-    if guests and len(guests) == len(members):
+    if migrating and len(migrating) == len(members):
         left = [
             LeaveGroupResponse.MemberResponse(member_id=member.member_id, group_instance_id=member.group_instance_id)
             for member in message.members or ()

@@ -1,7 +1,7 @@
 """Groups of the consumer protocol (KIP-848).
 
-The gateway takes the partitions from the guests, which commit and confirm. When all have, they are fenced and join the
-new cluster. No member joins before, because the group must stay empty for the commits of the guests.
+The gateway takes the partitions from the migrating members, which commit and confirm. When all have, they are
+fenced and join the new cluster. No member joins before, because the group must stay empty for their commits.
 """
 
 from typing import Any
@@ -20,19 +20,21 @@ _JOINING = 0  # The epoch of a member that joins. One that leaves has a negative
 
 
 def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
-    """Translate ConsumerGroupHeartbeat, or respond to a guest."""
+    """Translate ConsumerGroupHeartbeat, or respond to a migrating member."""
     message = request.decode(ConsumerGroupHeartbeatRequest)
     if message.member_epoch < _JOINING:
         route.leaves([message.member_id])
     yield from route.holds.wait(Held.GROUP_CHANGES)
-    if message.member_epoch == _JOINING and (guest := route.restarted_guest(message.group_id, message.instance_id)):
-        route.arrived_guests.add(guest)
+    if message.member_epoch == _JOINING and (
+        migrating_id := route.restarted_member(message.group_id, message.instance_id)
+    ):
+        route.arrived_members.add(migrating_id)
     handover = route.handover_of(message.group_id, message.member_id)
     if handover is not None and not handover.is_complete:
         if message.member_epoch <= _JOINING or message.topic_partitions == []:  # None means that nothing has changed.
-            route.arrived_guests.add(message.member_id)
+            route.arrived_members.add(message.member_id)
         if message.member_epoch != _JOINING:
-            client.has_partitions = message.member_id not in route.arrived_guests
+            client.has_partitions = message.member_id not in route.arrived_members
             if client.has_partitions and (error := (yield from coordinator_error(message.group_id))):
                 return request.response(ConsumerGroupHeartbeatResponse(error_code=error))
             return request.response(_without_partitions(message, client))
@@ -46,7 +48,7 @@ def _forward(request: Request, route: RouteView, client: Client, message: Any) -
         topic.topic_id = route.active_ids.get(topic.topic_id, topic.topic_id)
     frame = yield Send(request.with_body(message), Held.GROUP_CHANGES)
     response = request.decode_response(ConsumerGroupHeartbeatResponse, frame)
-    # A member may be from the other cluster also if it is not a guest, because its session had ended.
+    # A member may be from the other cluster also if it is not a migrating member, because its session had ended.
     if message.member_epoch > _JOINING and response.error_code in (Code.GROUP_ID_NOT_FOUND, Code.UNKNOWN_MEMBER_ID):
         response.error_code = Code.FENCED_MEMBER_EPOCH  # The first of these errors is fatal for a client.
     if not response.error_code:
@@ -56,7 +58,7 @@ def _forward(request: Request, route: RouteView, client: Client, message: Any) -
         if _may_hurry(client):
             _set_interval(route, response)
     for topic in response.assignment.topic_partitions if response.assignment is not None else ():
-        topic.topic_id = route.shown_ids.get(topic.topic_id, topic.topic_id)
+        topic.topic_id = route.virtual_ids.get(topic.topic_id, topic.topic_id)
     return request.response(response)
 
 

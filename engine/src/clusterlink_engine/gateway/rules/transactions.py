@@ -25,7 +25,7 @@ from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Request, Send
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.commits import has_accepted, remove_epochs
-from clusterlink_engine.model.producer_ids import issued_id, shown_id
+from clusterlink_engine.model.producer_ids import issued_id, virtual_id
 from clusterlink_engine.wire.error_codes import Code
 
 
@@ -50,7 +50,7 @@ def init_producer_id(request: Request, route: RouteView, client: Client) -> Exch
     yield from route.holds.wait(Held.WRITES)
     response = request.decode_response(InitProducerIdResponse, (yield Send(request.with_body(message), Held.WRITES)))
     if not response.error_code:
-        response.producer_id = shown_id(response.producer_id, route.generation)
+        response.producer_id = virtual_id(response.producer_id, route.generation)
         if message.transactional_id:
             client.transactional_ids.add(message.transactional_id)
             route.open_transactions.discard(message.transactional_id)
@@ -99,7 +99,7 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
 
 
 def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
-    """Translate TxnOffsetCommit. A coordinator accepts it without a member, so a guest sends it that way."""
+    """Translate TxnOffsetCommit. A coordinator accepts it without a member, so a migrating member sends it that way."""
     message = request.decode(TxnOffsetCommitRequest)
     _translate(route, message)
     remove_epochs(message)

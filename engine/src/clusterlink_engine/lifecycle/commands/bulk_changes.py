@@ -15,7 +15,7 @@ from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, Terms, TopicDisposal
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.state.store import StateStore
 
@@ -61,7 +61,7 @@ class Change:
         disposal: What happens to the topics of deleted mirror topics. None for other actions.
         validate_only: Whether to only check the command.
         direction: Direction after a reversal. See `OrderlyStop`.
-        terms: What a promote or reverse waits for.
+        options: What a promote or reverse waits for.
         is_together: Whether all mirror topics are promoted or reversed, or none.
         ignores_transactions: Whether a reverse or restore goes on although open transactions may be invisible.
         start: Where restored topics start. See `Restores.truncate_and_restore`.
@@ -75,7 +75,7 @@ class Change:
     disposal: TopicDisposal | None = None
     validate_only: bool = False
     direction: Direction | None = None
-    terms: Terms = Terms()  # noqa: RUF009 - it is immutable
+    options: StopOptions = StopOptions()  # noqa: RUF009 - it is immutable
     is_together: bool = False
     ignores_transactions: bool = False
     start: str = ""
@@ -156,7 +156,7 @@ class BulkChanges:
             )
         for field, is_set, actions in (
             ("direction", change.direction, _REVERSALS),
-            ("options", change.terms != Terms(), _ORDERLY),
+            ("options", change.options != StopOptions(), _ORDERLY),
             ("together", change.is_together, _ORDERLY),
             ("ignore_transactions", change.ignores_transactions, (*_REVERSALS, Action.TRUNCATE_AND_RESTORE)),
             ("start_offset", change.start, (Action.TRUNCATE_AND_RESTORE,)),
@@ -193,7 +193,7 @@ class BulkChanges:
             case Action.PROMOTE | Action.REVERSE_AND_START | Action.REVERSE_AND_PAUSE:
                 wanted = OrderlyStop(
                     Stop[change.action],
-                    change.terms,
+                    change.options,
                     change.is_together,
                     change.direction,
                     change.ignores_transactions,

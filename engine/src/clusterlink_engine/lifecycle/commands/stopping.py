@@ -19,7 +19,7 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import Cohort, MirrorTopic, Phase, SourceAtFailover, Stop, Terms
+from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, Stop, StopOptions
 from clusterlink_engine.model.route_rules import check_not_in_use, check_not_switching, check_not_turned_away
 from clusterlink_engine.model.transitions import Unchanged
 
@@ -30,7 +30,7 @@ class OrderlyStop:
 
     Attributes:
         stop: The operation.
-        terms: What it waits for.
+        options: What it waits for.
         is_together: Whether all mirror topics stop or none.
         to: Direction after a reverse. A mirror topic that has it is not changed. None to reverse it in any case.
         ignores_transactions: Whether a reverse goes on although open transactions may be invisible.
@@ -38,7 +38,7 @@ class OrderlyStop:
     """
 
     stop: Stop
-    terms: Terms = Terms()  # noqa: RUF009 - it is immutable
+    options: StopOptions = StopOptions()  # noqa: RUF009 - it is immutable
     is_together: bool = False
     to: Direction | None = None
     ignores_transactions: bool = False
@@ -63,8 +63,8 @@ class StopCommands:
         """Start to promote or reverse mirror topics, which happens as soon as they have all records of their sources."""
         refusals = await self._check_failback(names, link, wanted, validate_only=validate_only)
 
-        def decide_all(cohort: Cohort | None = None) -> dict[str, Decision]:
-            transition = partial(self._begin, wanted=wanted, cohort=cohort)
+        def decide_all(joint_stop: JointStop | None = None) -> dict[str, Decision]:
+            transition = partial(self._begin, wanted=wanted, joint_stop=joint_stop)
             return {name: refusals.get(name) or decide(self._state, name, link, transition) for name in names}
 
         def decide_together() -> Mapping[str, Decision]:
@@ -74,17 +74,19 @@ class StopCommands:
                 for name, one in decisions.items()
             ]
             waiting = [mirror for mirror in records if mirror is not None and mirror.phase is Phase.PROMOTING]
-            if error := _obstacle_to_cohort(decisions, waiting):
+            if error := _obstacle_to_joint_stop(decisions, waiting):
                 return {name: one if isinstance(one, ClusterlinkError) else error for name, one in decisions.items()}
-            return decide_all(Cohort(id=uuid4().hex, size=len(waiting))) if len(waiting) > 1 else decisions
+            return decide_all(JointStop(id=uuid4().hex, size=len(waiting))) if len(waiting) > 1 else decisions
 
         return await carry_out(
             self._state, decide_together if wanted.is_together else decide_all, validate_only=validate_only
         )
 
-    def _begin(self, mirror: MirrorTopic, wanted: OrderlyStop, cohort: Cohort | None = None) -> MirrorTopic | Unchanged:
+    def _begin(
+        self, mirror: MirrorTopic, wanted: OrderlyStop, joint_stop: JointStop | None = None
+    ) -> MirrorTopic | Unchanged:
         check_not_switching(mirror, self._state.routes.values())
-        found = transitions.stop_when_equal(mirror, wanted.stop, wanted.terms, cohort=cohort, to=wanted.to)
+        found = transitions.stop_when_equal(mirror, wanted.stop, wanted.options, joint_stop=joint_stop, to=wanted.to)
         if isinstance(found, MirrorTopic) and wanted.stop.is_reverse:
             check_not_turned_away(mirror, self._state.routes.values())
         if isinstance(found, MirrorTopic) and mirror.phase is Phase.ACTIVE:
@@ -117,7 +119,7 @@ class StopCommands:
         }
 
     async def cancel(self, names: Sequence[str], link: str, *, validate_only: bool) -> list[Outcome]:
-        """Cancel promotes or reverses that are still waiting. The next round cancels the rest of their cohorts."""
+        """Cancel promotes or reverses that are still waiting. The next round cancels the rest of their joint stops."""
 
         def cancel(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
             check_not_switching(mirror, self._state.routes.values())
@@ -160,7 +162,9 @@ class StopCommands:
         return outcome._replace(mirror=self._state.mirror(name))
 
 
-def _obstacle_to_cohort(decisions: Mapping[str, Decision], waiting: Sequence[MirrorTopic]) -> ClusterlinkError | None:
+def _obstacle_to_joint_stop(
+    decisions: Mapping[str, Decision], waiting: Sequence[MirrorTopic]
+) -> ClusterlinkError | None:
     """Return why mirror topics cannot stop together. `waiting` are those that would be in the phase PROMOTING."""
     if refused := [name for name, one in decisions.items() if isinstance(one, ClusterlinkError)]:
         return FailedPreconditionError(
@@ -173,8 +177,8 @@ def _obstacle_to_cohort(decisions: Mapping[str, Decision], waiting: Sequence[Mir
             "Only mirror topics with the same link and direction can stop together; send one command for each.",
             field="together",
         )
-    if len({mirror.cohort for mirror in waiting}) > 1:
-        name = next(mirror.name for mirror in waiting if mirror.cohort is not None)
+    if len({mirror.joint_stop for mirror in waiting}) > 1:
+        name = next(mirror.name for mirror in waiting if mirror.joint_stop is not None)
         return FailedPreconditionError(
             f'The mirror topic "{name}" already waits to stop together with other topics; cancel that first.',
             field="together",

@@ -170,9 +170,11 @@ class Promotion:
         """Cancel the operations that can never be completed, and return whether there were any."""
         # A failed partition will never have all records. The state shows why, and a failover is still possible.
         failed = {mirror.name for mirror in mirrors if self._state.failures(mirror)}
-        sizes = Counter(mirror.cohort for mirror in mirrors if mirror.name not in failed)
+        sizes = Counter(mirror.joint_stop for mirror in mirrors if mirror.name not in failed)
         hopeless = [
-            one for one in mirrors if one.name in failed or (one.cohort and sizes[one.cohort] < one.cohort.size)
+            one
+            for one in mirrors
+            if one.name in failed or (one.joint_stop and sizes[one.joint_stop] < one.joint_stop.size)
         ]
         if hopeless:
             for name in await store_steps(self._state, [(mirror, transitions.abandoned) for mirror in hopeless]):
@@ -214,7 +216,7 @@ class Promotion:
 
     def _noise(self, mirror: MirrorTopic) -> str:
         """Return why the source has not been quiet for as long as the user wants."""
-        wanted, quiet = mirror.stopping.terms.quiet_ms / 1000, _now() - self._progress[mirror.name].quiet_since
+        wanted, quiet = mirror.stopping.options.quiet_ms / 1000, _now() - self._progress[mirror.name].quiet_since
         return (
             f"the source has to be quiet for {duration(wanted)}, and has been for {duration(quiet)}"
             if quiet < wanted
@@ -234,7 +236,7 @@ class Promotion:
 
     def _trickle(self, mirror: MirrorTopic) -> str:
         """Return a reason to wait if a blocked source was written a moment ago."""
-        if not mirror.needs_block or mirror.stopping.terms.is_held:
+        if not mirror.needs_block or mirror.stopping.options.is_held:
             return ""
         progress, last_write = (
             self._progress[mirror.name],
@@ -249,7 +251,7 @@ class Promotion:
 
     async def _judge_groups(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends) -> Verdict:
         link, flow = self._state.links[mirrors[0].link], self._local_worker.flow(mirrors[0])
-        waiting = [mirror for mirror in this.ready if not mirror.stopping.terms.ignores_groups]
+        waiting = [mirror for mirror in this.ready if not mirror.stopping.options.ignores_groups]
         if not link.consumer_offset_sync.enable or not waiting:
             return Verdict()
         followed = {
@@ -306,7 +308,7 @@ class Promotion:
 
     def _ignores_groups(self, mirror: MirrorTopic) -> bool:
         is_overdue = mirror.is_being_reversed and self._progress[mirror.name].is_blocked_for(_GROUPS_SECONDS)
-        return mirror.stopping.terms.ignores_groups or is_overdue
+        return mirror.stopping.options.ignores_groups or is_overdue
 
     def _working_group(self, mirror: MirrorTopic, verdict: Verdict, *, may_block: bool = False) -> str:
         """Return the group that a mirror topic waits for. With `may_block`, only a group that can finish counts.
@@ -317,8 +319,8 @@ class Promotion:
         return "" if is_pointless or self._ignores_groups(mirror) else verdict.waits.get(mirror.source_topic, "")
 
     def _warnings(self, mirror: MirrorTopic, verdict: Verdict) -> dict[MirrorWarning, str]:
-        text = "" if mirror.stopping.terms.ignores_groups else verdict.warnings.get(mirror.source_topic, "")
-        if (waits := verdict.waits.get(mirror.source_topic)) and not mirror.stopping.terms.ignores_groups:
+        text = "" if mirror.stopping.options.ignores_groups else verdict.warnings.get(mirror.source_topic, "")
+        if (waits := verdict.waits.get(mirror.source_topic)) and not mirror.stopping.options.ignores_groups:
             text = f"The reverse went on after {duration(_GROUPS_SECONDS)}, because producers were blocked: {waits}."
         return self._progress[mirror.name].warnings | ({MirrorWarning.GROUPS_STILL_ACTIVE: text} if text else {})
 
@@ -382,7 +384,7 @@ class Promotion:
 
     async def _last_syncs(self, mirror: MirrorTopic) -> str:
         """Synchronize settings and offsets for the last time. Return an error for as long as a retry may help."""
-        if mirror.stopping.terms.is_held:
+        if mirror.stopping.options.is_held:
             return ""
         flow, progress = self._local_worker.flow(mirror), self._progress[mirror.name]
         warnings: dict[MirrorWarning, str] = {}

@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 
 class Reversal:
-    """Steps that reverse one mirror topic, or a cohort."""
+    """Steps that reverse one mirror topic, or a joint stop."""
 
     def __init__(self, parts: Parts) -> None:
         self._state, self._local_worker, self._coordinator = parts

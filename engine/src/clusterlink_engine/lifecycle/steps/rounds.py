@@ -30,11 +30,11 @@ class Round:
         return [mirror for mirror in self._mirrors if mirror.name not in self.waits]
 
     def hold(self, reasons: Mapping[str, str | ClusterlinkError]) -> None:
-        """Hold back the mirror topics that have a reason, and their cohorts."""
+        """Hold back the mirror topics that have a reason, and their joint stops."""
         self.waits = {**{name: reason for name, reason in reasons.items() if reason}, **self.waits}
-        slowest = {mirror.cohort: mirror.name for mirror in reversed(self._mirrors) if reasons.get(mirror.name)}
+        slowest = {mirror.joint_stop: mirror.name for mirror in reversed(self._mirrors) if reasons.get(mirror.name)}
         for mirror in self.ready:
-            if mirror.cohort is not None and (name := slowest.get(mirror.cohort)):
+            if mirror.joint_stop is not None and (name := slowest.get(mirror.joint_stop)):
                 self.waits[mirror.name] = f'it stops together with "{name}": {self.waits[name]}'
 
     def hold_if(self, reason_of: Callable[[MirrorTopic], str], mirrors: Iterable[MirrorTopic] | None = None) -> None:

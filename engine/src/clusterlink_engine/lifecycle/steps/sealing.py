@@ -6,7 +6,7 @@
 3. After this is stored, the write guard is removed, and other clients can write to the topic. No process
    may look at the partitions from then on, because it would take their records for foreign writes.
 
-Each step gets one mirror topic, or a cohort. A cohort enters the next phase as a whole.
+Each step gets one mirror topic, or a joint stop. A joint stop enters the next phase as a whole.
 """
 
 import logging

@@ -34,7 +34,7 @@ async def store_steps(
 ) -> set[str]:
     """Store the results of a step in one transaction, and return the names of the changed mirror topics.
 
-    A mirror topic is left alone if a command has changed its course since the step began, and so is its cohort.
+    A mirror topic is left alone if a command has changed its course since the step began, and so is its joint stop.
 
     Args:
         state: State store.
@@ -48,10 +48,10 @@ async def store_steps(
 
     def decide() -> Mapping[str, Stored | None]:
         overtaken = [mirror for mirror, _ in results if _course(state.mirrors.get(mirror.name)) != _course(mirror)]
-        names, cohorts = {mirror.name for mirror in overtaken}, {mirror.cohort for mirror in overtaken} - {None}
+        names, joint_stops = {mirror.name for mirror in overtaken}, {mirror.joint_stop for mirror in overtaken} - {None}
         changed.clear()
         for mirror, change in results:
-            if mirror.name not in names and mirror.cohort not in cohorts:
+            if mirror.name not in names and mirror.joint_stop not in joint_stops:
                 changed[mirror.name] = change(state.mirrors[mirror.name])
         records = {key_of("mirror", name): record for name, record in changed.items()}
         return {**(others or {}), **records} if records else {}
@@ -65,7 +65,7 @@ async def store_steps(
 
 
 def _course(mirror: MirrorTopic | None) -> object:
-    return mirror and (mirror.phase, mirror.stopping, mirror.cohort)
+    return mirror and (mirror.phase, mirror.stopping, mirror.joint_stop)
 
 
 async def undo_step(

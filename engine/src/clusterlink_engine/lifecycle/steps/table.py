@@ -52,14 +52,16 @@ def alone(when: Condition, run: Callable[[MirrorTopic], Awaitable[str]]) -> Step
     return Step(when, run_one, lambda mirror: mirror.name)
 
 
-def _by_cohort(
+def _by_joint_stop(
     when: Phase, run: Callable[[Sequence[MirrorTopic]], Awaitable[str]], *, is_cancellable: bool = False
 ) -> Step:
     async def run_all(mirrors: Sequence[MirrorTopic]) -> Waits:
         return dict.fromkeys((mirror.name for mirror in mirrors), await run(mirrors))
 
     # A failover that replaces a reverse must not wait for an attempt that still needs the source.
-    return Step(when, run_all, lambda mirror: (mirror.cohort or mirror.name, mirror.is_being_reversed), is_cancellable)
+    return Step(
+        when, run_all, lambda mirror: (mirror.joint_stop or mirror.name, mirror.is_being_reversed), is_cancellable
+    )
 
 
 def all_steps(parts: Parts, guard: WriteGuard, creation: Creation, history: DestructionHistory) -> tuple[Step, ...]:
@@ -76,9 +78,9 @@ def all_steps(parts: Parts, guard: WriteGuard, creation: Creation, history: Dest
             lambda one: (one.link, one.direction),
             is_cancellable=True,
         ),
-        _by_cohort(Phase.SEALING, sealing.seal),
-        _by_cohort(Phase.RELEASING, sealing.release, is_cancellable=True),
-        _by_cohort(Phase.REVERSING, reversal.prepare_mirrors, is_cancellable=True),
+        _by_joint_stop(Phase.SEALING, sealing.seal),
+        _by_joint_stop(Phase.RELEASING, sealing.release, is_cancellable=True),
+        _by_joint_stop(Phase.REVERSING, reversal.prepare_mirrors, is_cancellable=True),
         alone(Phase.DETACHING, removal.detach),
         alone(Phase.DELETING, removal.delete),
         alone(lambda mirror: mirror.producer_block and not mirror.needs_block, blocks.release),

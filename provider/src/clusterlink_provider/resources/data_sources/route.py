@@ -35,7 +35,7 @@ _GATEWAY: Final = {
 _SWITCHOVER: Final = {
     "to": computed("Cluster to which it moves the clients: `REMOTE` or `LOCAL`.", cty.STRING),
     "result": computed("`RUNNING`, `COMPLETED` or `ROLLED_BACK`.", cty.STRING),
-    "message": computed("What it waits for, or why it was rolled back; null if there is nothing to say.", cty.STRING),
+    "message": computed("What it waits for, or why it was aborted; null if there is nothing to say.", cty.STRING),
     "pause_ms": computed("Time in milliseconds for which writes were held.", cty.NUMBER),
     "warnings": computed("One sentence for each group that was not handed over cleanly.", cty.list_of(cty.STRING)),
 }

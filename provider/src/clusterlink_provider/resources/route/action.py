@@ -17,7 +17,7 @@ class SwitchoverAction(WithoutRules):
 
     type_name = "clusterlink_switchover"
     schema = Schema(
-        description="Pauses the producers of a route briefly. Moves its running clients to the other cluster, and reverses "
+        description="Holds the writes of a route briefly. Moves its running clients to the other cluster, and reverses "
         "its mirror topics. A route that is there already is not changed. Omit `active` in the `clusterlink_route`, or the "
         "next plan fails until it has the new side.",
         attributes={

@@ -16,7 +16,7 @@ from clusterlink_provider.resources.route.convert import is_switching, phase, si
 DEFAULT_TIMEOUT: Final = "10m"
 MAX_PAUSE: Final = (
     "Longest time for which a switchover holds writes before its point of no return, from `100ms` to `5m`. If it "
-    "passes, the switchover is rolled back."
+    "passes, the switchover is aborted."
 )
 ACCEPT_RISKS: Final = (
     "Whether a switchover starts although its checks find risks, such as producers with `acks=0`. Findings that "
@@ -32,10 +32,10 @@ _PAUSES_MS: Final = range(100, 300_001)
 
 
 def valid_pause(value: Value, path: Path, diagnostics: Diagnostics) -> None:
-    """Check a time limit of the pause."""
+    """Check a time limit of the write stall."""
     try:
         if durations.milliseconds(value) not in _PAUSES_MS:
-            diagnostics.error("Invalid pause", f'Expected a duration from 100ms to 5m, got "{value}".', path)
+            diagnostics.error("Invalid max_pause", f'Expected a duration from 100ms to 5m, got "{value}".', path)
     except ValueError:
         durations.valid_duration(value, path, diagnostics)
 
@@ -83,7 +83,7 @@ def perform(
     `seen` gets the route of each response, so that the caller knows the last one after an error too.
 
     Raises:
-        DiagnosticError: It was refused or rolled back, or its result is not known.
+        DiagnosticError: It was refused or aborted, or its result is not known.
     """
     if run.is_interrupted:
         raise DiagnosticError.of(
@@ -107,14 +107,14 @@ def perform(
                 "Switchover is still running",
                 f"The switchover of the route {route.name} did not end {why}. Its phase is {progress} The engine "
                 f"continues. Before its point of no return, "
-                f"`clusterlink switchover {route.name} --cancel` rolls it back.",
+                f"`clusterlink switchover {route.name} --cancel` aborts it.",
             )
         yield from run.progress(progress)
         run.pause()
         try:
             found = run.session.client.get_route(route.name)
         except EngineError as error:
-            yield from run.missed(error, f"The switchover continues or is rolled back when an engine runs. {look}")
+            yield from run.missed(error, f"The switchover continues or is aborted when an engine runs. {look}")
             continue
         run.heard()
         if found is not None:
@@ -132,7 +132,7 @@ def _result(route: v1.Route, diagnostics: Diagnostics) -> str:
     ended = route.switchover
     if route.active != ended.to:
         raise DiagnosticError.of(
-            "Switchover was rolled back",
+            "Switchover was aborted",
             f"The clients of the route {route.name} stay on the {side(route.active)} cluster: "
             f"{sentence(ended.message)} The next apply tries again.",
         )

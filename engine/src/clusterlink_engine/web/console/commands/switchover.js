@@ -11,7 +11,7 @@ import { milliseconds } from "./applications.js";
 
 const SERVICE = "RouteService";
 
-const MAX_PAUSE = { name: "max_pause", label: "Limit of the pause", path: "max_pause_ms" };
+const MAX_PAUSE = { name: "max_pause", label: "Limit of the write stall", path: "max_pause_ms" };
 
 /** Return the side to which a switchover would move the clients of a route. */
 export function otherSide({ active }) {
@@ -62,7 +62,7 @@ export function switchOver(route, done) {
   });
 }
 
-/** Ask whether to roll the running switchover of a route back. */
+/** Ask whether to abort the running switchover of a route. */
 export function cancelSwitchover({ name }, done) {
   openDialog({
     title: `Cancel the switchover of ${name}`,
@@ -70,9 +70,9 @@ export function cancelSwitchover({ name }, done) {
       const { active, phase, switchover } = await call(`${SERVICE}/GetRoute`, { name }, signal);
       if (switchover?.can_cancel) {
         const effect = `The clients stay on ${sideName(active)}, which gets the writes that are held.`;
-        return { body: h("p", null, effect), confirm: "Roll back" };
+        return { body: h("p", null, effect), confirm: "Abort" };
       }
-      const why = { READY: "No switchover is running.", ROLLING_BACK: "The switchover is being rolled back already." };
+      const why = { READY: "No switchover is running.", ROLLING_BACK: "The switchover is being aborted already." };
       const passed = "The switchover has passed its point of no return. Wait for its end, and then switch back.";
       return { body: h("p", null, why[phase] ?? passed) };
     },
@@ -96,8 +96,8 @@ function preview(response, { to, max_pause_ms: limit }) {
       h(
         "p",
         null,
-        `Producers wait meanwhile. If the pause reaches ${shortDuration(limit || route.max_pause_ms)} before the `,
-        "point of no return, the switchover is rolled back.",
+        `Producers wait meanwhile. If the write stall reaches ${shortDuration(limit || route.max_pause_ms)} before the `,
+        "point of no return, the switchover is aborted.",
       ),
       h("h3", null, isRisky ? "The checks found risks" : state("All checks passed", "good")),
       found(findings),

@@ -65,7 +65,7 @@ function about(found, link) {
     ["Clients use", [h("strong", null, sideName(found.active)), h("p", { class: "help" }, cluster)]],
     ["Address", found.advertise],
     ["Link", to(["links", found.link], found.link)],
-    ["Default limit of the pause", shortDuration(found.max_pause_ms)],
+    ["Default limit of the write stall", shortDuration(found.max_pause_ms)],
   ]);
 }
 

@@ -41,12 +41,12 @@ function running({ phase, active, switchover, problems }) {
   const limited = switchover.can_cancel ? ` (limit ${shortDuration(limit)})` : "";
   return {
     tone: problems.some(({ code }) => code === "SWITCHOVER_STUCK") ? "bad" : isBack ? "warning" : "busy",
-    title: isBack ? `Rolling back: the clients stay on ${sideName(active)}` : `Switching over to ${sideName(to)}`,
+    title: isBack ? `Aborting: the clients stay on ${sideName(active)}` : `Switching over to ${sideName(to)}`,
     body: [
       facts([
         ["Clients", h("strong", null, isBack ? "Producers wait" : PHASES[phase][1])],
         [
-          isHeld ? "Pause so far" : "Pause",
+          isHeld ? "Write stall so far" : "Write stall",
           isHeld || pause ? [h("strong", null, shortDuration(pause)), limited] : "not yet",
         ],
         ["Started", time && ago(time)],
@@ -80,7 +80,7 @@ function progress(phase) {
   return h(
     "div",
     { class: "phases" },
-    part("reversible", hasPassed ? "Done" : "Can be rolled back", REVERSIBLE),
+    part("reversible", hasPassed ? "Done" : "Can be aborted", REVERSIBLE),
     part("irreversible", hasPassed ? "Point of no return: passed" : "Point of no return", IRREVERSIBLE),
   );
 }
@@ -91,7 +91,7 @@ function ended({ active, switchover }) {
   const but = warnings.length ? `, with ${counted(warnings.length, "warning")}` : "";
   return {
     tone: isComplete && !warnings.length ? "good" : "warning",
-    title: isComplete ? `Switched over to ${sideName(to)}${but}` : `The switchover to ${sideName(to)} was rolled back`,
+    title: isComplete ? `Switched over to ${sideName(to)}${but}` : `The switchover to ${sideName(to)} was aborted`,
     body: [
       h(
         "p",

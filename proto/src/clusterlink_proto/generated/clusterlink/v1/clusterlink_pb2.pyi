@@ -3927,7 +3927,7 @@ class Route(google.protobuf.message.Message):
     advertise: builtins.str
     """`host:port` at which clients reach the gateways. The ports of the brokers follow this port. Immutable."""
     max_pause_ms: builtins.int
-    """Default time limit for the pause before the point of no return. 0 means 5 seconds."""
+    """Default time limit for the write stall before the point of no return. 0 means 5 seconds."""
     active: global___RouteSide.ValueType
     """Output only: the cluster that the clients use."""
     phase: global___RoutePhase.ValueType
@@ -4024,15 +4024,15 @@ class Switchover(google.protobuf.message.Message):
     to: global___RouteSide.ValueType
     result: global___SwitchoverResult.ValueType
     message: builtins.str
-    """What it waits for, or why it was rolled back."""
+    """What it waits for, or why it was aborted."""
     pause_ms: builtins.int
     """Time for which writes were held. It grows while they are held."""
     max_pause_ms: builtins.int
-    """Time limit for its pause before the point of no return."""
+    """Time limit for its write stall before the point of no return."""
     holds_writes: builtins.bool
     """Whether producers are waiting at the moment."""
     can_cancel: builtins.bool
-    """Whether it runs, and neither has passed its point of no return nor rolls back already."""
+    """Whether it runs, and neither has passed its point of no return nor is being aborted."""
     @property
     def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """One sentence for each group that was not handed over cleanly."""
@@ -4427,7 +4427,7 @@ class GatewayReport(google.protobuf.message.Message):
     def clients(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RouteClient]: ...
     @property
     def arrived_guests(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
-        """Guests of the orders' generation that have joined the active cluster, have given up their partitions, or have left."""
+        """Migrating members of the orders' generation that have joined the active cluster, have given up their partitions, or have left."""
 
     def __init__(
         self,
@@ -4669,7 +4669,7 @@ global___MovedTransactionalId = MovedTransactionalId
 
 @typing.final
 class GroupHandover(google.protobuf.message.Message):
-    """Group whose members have joined on the other cluster. They are guests on the active one."""
+    """Group whose members have joined on the other cluster. They are migrating members on the active one."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -4703,12 +4703,12 @@ class GroupHandover(google.protobuf.message.Message):
     """Member with which the engine has joined a classic group on the active cluster, and its generation."""
     seat_generation: builtins.int
     is_complete: builtins.bool
-    """Whether all guests have arrived, or were given up."""
+    """Whether all migrating members have arrived, or were given up."""
     @property
     def guests(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
     @property
     def instances(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
-        """Member ids of the static guests, by instance id."""
+        """Member ids of the static migrating members, by instance id."""
 
     def __init__(
         self,
