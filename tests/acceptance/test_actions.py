@@ -106,7 +106,7 @@ def test_a_drill(terraform: Terraform, client: EngineClient, engine: RealEngine)
     assert "Reverse has nothing to do" in reversed_
     terraform.apply("-invoke=action.clusterlink_reverse.back")
     assert directions(client) == {"REMOTE_TO_LOCAL"}
-    assert "Missing records: 0, as of" in invoke(terraform, "failover").output
+    assert "No records are missing as of" in invoke(terraform, "failover").output
     invoke(terraform, "failover")
     assert states(client) == {"STOPPED"}
     produce.write(engine.remote_bootstrap, "orders", produce.varied(3, 1))
@@ -164,7 +164,7 @@ def test_the_loss_is_shown_before_the_question(terraform: Terraform, client: Eng
         text=True,
         check=False,
     )
-    assert "Missing records: 0" in asked.stdout.partition("Enter a value")[0].replace("\n", " ")
+    assert "No records are missing" in asked.stdout.partition("Enter a value")[0].replace("\n", " ")
     assert "Apply cancelled" in asked.stdout + asked.stderr
     assert states(client) == {"ACTIVE"}
 

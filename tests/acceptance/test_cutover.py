@@ -111,7 +111,7 @@ def test_several_resources_are_promoted_while_a_group_works_off_a_backlog(
             _process(member, producer, inbox, outputs, range(offset, offset + 20))
         applied = terraform.finish(running)
     assert applied.code == 0, applied.output
-    assert f"{topic_name} has 80 records left; apply waits for it" in warnings(applied)
+    assert f"{topic_name} has 80 records left; the operation waits for it" in warnings(applied)
     assert "The last write to the source was" in warnings(applied)
     assert "GROUPS_STILL_ACTIVE" not in warnings(applied)
     assert groups.committed(engine.local_bootstrap, topic_name, inbox, 1) == {0: RECORDS}
@@ -164,8 +164,8 @@ def test_a_link_becomes_bidirectional_after_a_failover(
         link(engine, topic_name) + stopped + 'data "clusterlink_consumer_groups" "all" {\n  link = "old"\n}\n'
     )
     said = warnings(terraform.apply())
-    assert f"{topic_name} may repeat up to 30 records; its offsets are" in said
-    assert 'A failback needs mode = "BIDIRECTIONAL" on the link old' in said
+    assert f"{topic_name} may process up to 30 records again; its offsets are" in said
+    assert "A failback needs `clusterlink link update old --mode BIDIRECTIONAL`" in said
     (group,) = terraform.state["data.clusterlink_consumer_groups.all"]["groups"]
     assert (group["name"], group["may_skip_records"], group["offsets_age_seconds"] < 60) == (topic_name, False, True)
     before = terraform.state[LINK]["link_id"]

@@ -1,5 +1,6 @@
 """Promote, failover and failback in the console, with what they mean for applications."""
 
+import json
 from collections.abc import Callable
 from pathlib import Path
 
@@ -44,7 +45,7 @@ def test_a_promote_names_the_groups_and_blocks_the_producers(
     with groups.member(source_cluster.bootstrap_servers, group, topic_name):
         browser.open(f"{engine.http_address}/#/links/dr/topics/{topic_name}")
         browser.click("Promote …")
-        browser.wait_for(f"{group} has 15 records left. The operation waits for it.")
+        browser.wait_for(f"{group} has 15 records left; the operation waits for it")
         browser.wait_for("The last write to the source was")
         _tick(browser, "Block the producers")
         browser.click("More options")
@@ -53,7 +54,7 @@ def test_a_promote_names_the_groups_and_blocks_the_producers(
         assert not browser.offers("Promote 1 mirror topic")
         browser.fill("Wait until the source is quiet for", "500ms")
         _tick(browser, "Do not wait for consumer groups")
-        browser.wait_for("It is not waited for.")
+        browser.wait_for("it is not waited for")
         browser.click("Promote 1 mirror topic")
         browser.click("Unblock producers …")
     wanted = v1.StopOptions(quiet_for_ms=500, block_producers=True, ignore_groups=True)
@@ -84,15 +85,16 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     browser.wait_for(" s old")
     browser.evaluate("window.scrollTo(0, 9999)")
     browser.click("Fail over all …")
-    browser.wait_for(f"{group} may process up to 15 records again. Its offsets are")
+    browser.wait_for(f"{group} may process up to 15 records again; its offsets are")
     browser.wait_for("A failback needs clusterlink link update dr --mode BIDIRECTIONAL")
     # The engine reports these only while an output or a coordinator is stuck, so they are put into its responses.
+    unknown = {"code": "GROUPS_UNKNOWN", "text": "Not all consumer groups are known: no coordinator"}
+    added = json.dumps(unknown)
     browser.evaluate(
         "const send = window.fetch; window.fetch = async (...call) => { const found = await send(...call); "
         """const text = (await found.text()).replaceAll('"may_skip_records":false', '"may_skip_records":true')"""
-        """.replace('"groups_error":""', '"groups_error":"no coordinator"'); return new Response(text, found); }"""
+        f""".replace('"applications":[', '"applications":[{added},'); return new Response(text, found); }}"""
     )
-    browser.wait_for("Its offsets are ahead of its output, so it may skip records.")
     browser.wait_for("Not all consumer groups are known: no coordinator")
     browser.wait_for(" s old may skip records")
     browser.click("Fail over 2 mirror topics")

@@ -5,7 +5,7 @@
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
-from clusterlink_engine.api import consequences, convert_mirrors
+from clusterlink_engine.api import convert_mirrors, previews
 from clusterlink_engine.api.convert_problems import problem
 from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.problems import of_topic
@@ -34,9 +34,14 @@ def add_failure(topic) -> None:
 
 
 def consequences_of(request, results, links) -> list[v1.Consequence]:
-    ready = [result.mirror_topic for result in results if not result.reason]
-    stored = {mirror.link: _stored(links.get(mirror.link, v1.Link(name=mirror.link))) for mirror in ready}
-    return consequences.of_change(convert_mirrors.change(request), ready, stored)
+    return list(with_texts(v1.ChangeMirrorTopicsResponse(results=results), request, links).consequences)
+
+
+def with_texts(response, request, links) -> v1.ChangeMirrorTopicsResponse:
+    names = {result.mirror_topic.link for result in response.results}
+    stored = {name: _stored(links.get(name, v1.Link(name=name))) for name in names}
+    previews.add_texts(response, convert_mirrors.change(request), stored)
+    return response
 
 
 def _stored(link):

@@ -18,7 +18,9 @@ from google.protobuf import any_pb2
 from google.protobuf.timestamp_pb2 import Timestamp
 from google.rpc import error_details_pb2, status_pb2
 
-from clusterlink_engine.api import consequences
+from clusterlink_engine.api import convert_mirrors
+from clusterlink_engine.api.previews import consequences
+from clusterlink_engine.checks.facts.preview import Rebuild, Removal
 from clusterlink_proto import rpc, v1
 from tests.support import fake_advice
 from tests.support.certificates import Certificate
@@ -71,6 +73,7 @@ class FakeEngine:
         waits_for: Explanation of what operations wait for. While it is set, they do not progress.
         checks: Result of every link check.
         groups: Consumer groups in every preview, and in the list of groups.
+        findings: Findings of the readiness check in every preview.
         warnings: Warnings that a mirror topic gets when it becomes STOPPED.
         sees_transactions: Whether a reverse or restore works without `ignore_transactions`.
         changes: All requests for many mirror topics, except previews.
@@ -99,6 +102,7 @@ class FakeEngine:
     checks: list[v1.LinkCheck] = field(default_factory=list)
     waits_for: str = ""
     groups: list[v1.AffectedGroup] = field(default_factory=list)
+    findings: list[v1.ReadinessFinding] = field(default_factory=list)
     warnings: list[v1.MirrorTopicWarning] = field(default_factory=list)
     sees_transactions: bool = True
     changes: list[v1.ChangeMirrorTopicsRequest] = field(default_factory=list)
@@ -296,7 +300,7 @@ class FakeEngine:
         ]
         if self._link(request.name).mirror_topic_count > len(detached):
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "LINK_HAS_MIRROR_TOPICS", "Mirror topics are live.")
-        left = consequences.of_link_deletion([topic for topic in self.topics.values() if topic.link == request.name])
+        left = consequences(Removal([topic for topic in self.topics.values() if topic.link == request.name]))
         for name in detached:
             self._delete_mirror_topic(
                 v1.DeleteMirrorTopicRequest(name=name, topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC)
@@ -405,7 +409,10 @@ class FakeEngine:
             found = [topic for topic in found if topic.name in request.names]
             for topic in found:
                 self._step(topic)
-        response = v1.ListMirrorTopicsResponse(mirror_topics=found)
+        for topic in found:
+            if (topic.state, topic.stop) == (v1.MIRROR_TOPIC_STATE_STOPPED, v1.MIRROR_TOPIC_STOP_FAILOVER):
+                topic.missing_at_failover.CopyFrom(_lag(topic))
+        response = convert_mirrors.listing(found)
         for topic in response.mirror_topics:
             topic.lag.CopyFrom(_lag(topic))
         return response
@@ -441,7 +448,7 @@ class FakeEngine:
     def _rebuild_mirror_topic(self, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._live(request)
         if request.validate_only:
-            return v1.MirrorTopic(name=topic.name, link=topic.link, consequences=consequences.of_rebuild(topic))
+            return v1.MirrorTopic(name=topic.name, link=topic.link, consequences=consequences(Rebuild(topic)))
         if topic.state == v1.MIRROR_TOPIC_STATE_FAILED or topic.warnings:
             del topic.warnings[:]
             topic.ClearField("problem")
@@ -593,8 +600,8 @@ class FakeEngine:
         results = [self._change_one(request, name) for name in names]
         if not request.validate_only:
             return v1.ChangeMirrorTopicsResponse(results=results)
-        found = fake_advice.consequences_of(request, results, self.links)
-        return v1.ChangeMirrorTopicsResponse(results=results, groups=self.groups, consequences=found)
+        response = v1.ChangeMirrorTopicsResponse(results=results, groups=self.groups, readiness=self.findings)
+        return fake_advice.with_texts(response, request, self.links)
 
     def _change_one(self, request: v1.ChangeMirrorTopicsRequest, name: str) -> v1.MirrorTopicResult:
         action = v1.MirrorTopicAction.Name(request.action).removeprefix("MIRROR_TOPIC_ACTION_").lower()

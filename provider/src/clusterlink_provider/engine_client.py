@@ -224,6 +224,15 @@ class EngineClient:
         response: v1.ListMirrorTopicsResponse = self._call(self._topics.ListMirrorTopics, request, READ_SECONDS, action)
         return response.mirror_topics
 
+    def failover_text(self, link: str, names: Sequence[str]) -> str:
+        """Return sentences about the records that mirror topics lacked at their failover. An older engine has none."""
+        request, action = (
+            v1.ListMirrorTopicsRequest(link=link, names=names),
+            f"list the mirror topics of the link {link}",
+        )
+        response: v1.ListMirrorTopicsResponse = self._call(self._topics.ListMirrorTopics, request, READ_SECONDS, action)
+        return response.failover_text
+
     def create_mirror_topic(
         self, topic: v1.MirrorTopic, *, token: str, seconds: float, validate_only: bool = False
     ) -> v1.MirrorTopic:

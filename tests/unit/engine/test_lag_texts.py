@@ -6,8 +6,9 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api import convert_mirrors
+from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.status_text import promoting
-from clusterlink_engine.cli.shared.lag import missing_records, short_lag
+from clusterlink_engine.cli.shared.lag import short_lag
 from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, Stop
@@ -51,7 +52,7 @@ _MIRROR = MirrorTopic(
     ],
 )
 def test_missing_records_in_words(lag: v1.MirrorLag, short: str, sentences: str) -> None:
-    assert (short_lag(lag), missing_records(lag)) == (short, sentences)
+    assert (short_lag(lag), missing_records_of([lag])) == (short, sentences)
 
 
 def _now(state: MirrorTopicState, lags: dict[int, PartitionLag]) -> convert_mirrors.MirrorNow:

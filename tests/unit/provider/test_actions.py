@@ -22,6 +22,7 @@ from clusterlink_provider.framework.cty import UNKNOWN, SetValue
 from clusterlink_provider.resources.actions import running
 from clusterlink_provider.resources.provider import ClusterlinkProvider
 from tests.acceptance.resident import ResidentProvider
+from tests.support import fake_advice
 from tests.support.fake_engine import FakeEngine, Fault
 from tests.support.waiting import PATIENCE, wait_until
 
@@ -162,7 +163,10 @@ def _is_done(engine: FakeEngine, action: str) -> bool:
 TEXTS = {
     "reverse": ("Reverse of 2 mirror topics of the link dr: orders, trades: The engine blocks the producers", "2 of 2"),
     "truncate_and_restore": ("Lost records, which only the former source topics have: 6 in 2 partitions.", "2 of 2"),
-    "failover": ("They become normal topics now, with the records that they have.", "Missing records: 4, as of 2027"),
+    "failover": (
+        "They become normal topics now, with the records that they have.",
+        "4 records of 2 partitions are missing as of 2027",
+    ),
     "promote": ("They become normal topics as soon as they have all records", "2 of 2 mirror topics promoted."),
     "verify": ("The engine reads up to 14 records from each cluster.", "No difference was found."),
     "check_link": ("", "0 requirements of the link dr met"),
@@ -355,13 +359,34 @@ def test_a_plan_with_unknown_values_says_nothing(client: Client) -> None:
 def test_the_plan_names_the_groups_and_what_a_failback_needs(client: Client, engine: FakeEngine) -> None:
     assert "groups with members" not in client.plan("promote")
     engine.groups = [v1.AffectedGroup(name="billing", synchronized=True, records=5, offsets_age_ms=3000)]
-    assert "billing has 5 records left; apply waits for it" in client.plan("reverse", **REVERSE[1])
-    assert "apply does not wait for it" in client.plan("promote", ignore_groups=True)
+    assert "billing has 5 records left; the operation waits for it" in client.plan("reverse", **REVERSE[1])
+    assert "it is not waited for" in client.plan("promote", ignore_groups=True)
     engine.links["dr"].mode = v1.LINK_MODE_DESTINATION
     client.call("ConfigureProvider", config=_provider(engine.endpoint))
     planned = client.plan("failover")
-    assert "billing may repeat up to 5 records; its offsets are 3 s old" in planned
-    assert 'A failback needs mode = "BIDIRECTIONAL"' in planned
+    assert "billing may process up to 5 records again; its offsets are 3 s old" in planned
+    assert 'In Terraform, set `mode = "BIDIRECTIONAL"`' in planned
+
+
+@pytest.mark.parametrize(("action", "config"), [("promote", {}), ("failover", {}), REVERSE])
+def test_the_plan_warns_of_what_is_not_ready(client: Client, engine: FakeEngine, action: str, config: Any) -> None:
+    engine.findings = [
+        v1.ReadinessFinding(code="USERS", status=v1.READINESS_STATUS_NOT_READY, text="ann cannot log in."),
+        v1.ReadinessFinding(code="QUOTAS", status=v1.READINESS_STATUS_WARNING, text="A quota differs."),
+    ]
+    planned = client.plan(action, **config)
+    assert f"Not ready for a {action} on the link dr" in planned
+    assert "USERS: ann cannot log in." in planned
+    assert "quota" not in planned
+
+
+def test_a_failover_works_with_an_engine_that_sends_no_texts(
+    client: Client, engine: FakeEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fake_advice, "with_texts", lambda response, *_: response)
+    engine.groups = [v1.AffectedGroup(name="billing", synchronized=True, records=5)]
+    assert "Failover of 2 mirror topics" in client.plan("failover")
+    assert not client.invoke("failover")[1]
 
 
 def test_a_promote_that_waits_gets_new_options_and_its_block_can_be_lifted(client: Client, engine: FakeEngine) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.status_text import promoting, state_detail
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.errors import InvalidArgumentError, KafkaError
@@ -255,6 +256,12 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
             idle = state if state in _IDLE else "WAITING"
             message.partitions.extend(_partition(index, now, idle) for index in range(stored.partition_count))
     return message
+
+
+def listing(mirrors: Sequence[v1.MirrorTopic]) -> v1.ListMirrorTopicsResponse:
+    """Describe a list of mirror topics."""
+    lost = [mirror.missing_at_failover for mirror in mirrors if mirror.HasField("missing_at_failover")]
+    return v1.ListMirrorTopicsResponse(mirror_topics=mirrors, failover_text=missing_records_of(lost) if lost else "")
 
 
 def _add_silence(message: v1.MirrorTopic, statuses: Mapping[int, PartitionStatus]) -> None:

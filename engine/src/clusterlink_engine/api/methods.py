@@ -7,17 +7,19 @@ from functools import partial
 from typing import TypeVar
 
 from clusterlink_engine.aio import CallerTurns
-from clusterlink_engine.api import consequences, convert, convert_mirrors
+from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.convert_problems import problem
 from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.former_sources import add_former_source
 from clusterlink_engine.api.overview import OverviewMethods
+from clusterlink_engine.api.previews import add_texts, consequences
 from clusterlink_engine.api.readiness import get_link_readiness, preview_findings
 from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
 from clusterlink_engine.checks.actions import allowed
+from clusterlink_engine.checks.facts.preview import Rebuild, Removal, Retention
 from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.problems import of_topic
 from clusterlink_engine.leader.wiring import Leader
@@ -107,7 +109,7 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
             await delete_with_automatic_topics(links, leader.commands.mirror_topics, request.name)
         else:
             await links.delete(request.name)
-        return v1.DeleteLinkResponse(consequences=consequences.of_link_deletion(left))
+        return v1.DeleteLinkResponse(consequences=consequences(Removal(left)))
 
     async def pause(request: v1.PauseLinkRequest) -> v1.Link:
         return describe(await links.pause(request.name))
@@ -159,7 +161,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         )
         message = done(outcome)
         if request.validate_only and "retention_ms" in request.update_mask.paths:
-            message.consequences.extend(consequences.of_retention(outcome.record(), wanted.retention_ms))
+            message.consequences.extend(consequences(Retention(outcome.record(), wanted.retention_ms)))
         return message
 
     async def get(request: v1.GetMirrorTopicRequest) -> v1.MirrorTopic:
@@ -170,11 +172,8 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
     async def list_all(request: v1.ListMirrorTopicsRequest) -> v1.ListMirrorTopicsResponse:
         await leader.status.lags.look(topics.list(request.link, request.names) if request.include_partitions else ())
         found = topics.list(request.link, request.names)
-        return v1.ListMirrorTopicsResponse(
-            mirror_topics=await _described(
-                leader.turns, found, partial(describe, partitions=request.include_partitions)
-            )
-        )
+        described = await _described(leader.turns, found, partial(describe, partitions=request.include_partitions))
+        return convert_mirrors.listing(described)
 
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
         outcome = await topics.clear_warnings(request.name, request.link)
@@ -218,7 +217,7 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
         mirror = leader.state.mirror(message.name)
         flow, start = leader.local_worker.flow(mirror), mirror.start_on(leader.state.link(mirror.link))
         is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
-        message.consequences.extend(consequences.of_rebuild(message, is_source_replaced=not is_same, start=start))
+        message.consequences.extend(consequences(Rebuild(message, not is_same, start)))
     return message
 
 
@@ -267,10 +266,6 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         describe = partial(_mirror_topic, leader, partitions=request.include_partitions)
         results = await _described(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
         response = v1.ChangeMirrorTopicsResponse(results=results)
-        if wanted.validate_only:
-            ready = [one.mirror_topic for one in results if not one.reason and not one.mirror_topic.note]
-            known = [mirror for mirror in ready if mirror.link in leader.state.links]
-            response.consequences.extend(consequences.of_change(wanted, known, leader.state.links))
         possible = [one.mirror for one in outcomes if one.mirror and not one.error]
         if wanted.validate_only and wanted.action in Stop.__members__:
             is_orderly = wanted.action is not Action.FAILOVER
@@ -279,6 +274,8 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
                 preview_findings(leader, possible, is_orderly=is_orderly),
             )
             response.readiness.extend(findings)
+        if wanted.validate_only:
+            add_texts(response, wanted, leader.state.links)
         return response
 
     return {

@@ -6,7 +6,7 @@ from importlib import import_module
 from typing import Any, get_args
 
 from clusterlink_engine.checks import rules
-from clusterlink_engine.checks.facts import status
+from clusterlink_engine.checks.facts import preview, status
 from clusterlink_engine.checks.facts.link.observed import LinkFact
 from clusterlink_engine.checks.facts.move import Access, Coverage, Cutover, Failover
 from clusterlink_engine.checks.facts.route import GatewayClients, RouteClients, RouteContact, RouteSetup
@@ -28,11 +28,15 @@ GATHERED: Mapping[str, tuple[type, ...]] = {
     "link check": get_args(LinkFact),
     "status": (status.EngineStatus, status.LinkStatus, status.TopicStatus, status.RouteNow),
     "mirror describe": (status.TopicStatus,),
+    "mirror update": (preview.Retention,),
+    "mirror rebuild": (preview.Rebuild,),
+    "mirror delete": (preview.Removal,),
+    "link delete": (preview.Removal,),
     "route describe": (status.RouteNow,),
     "link readiness": (Failover, Cutover, Coverage, Access),
-    "mirror failover": (Failover, Cutover, Coverage, Access),
-    "mirror promote": (Cutover, Coverage, Access),
-    "mirror reverse": (Cutover, Coverage, Access),
+    "mirror failover": (Failover, Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
+    "mirror promote": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
+    "mirror reverse": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
     "switchover": (RouteContact, RouteSetup, GatewayClients, RouteClients, Coverage, Access),
 }
 """Kinds of facts by the command that gathers them."""

@@ -1,4 +1,4 @@
-"""Lists, numbers, times and errors in messages for people."""
+"""Lists, numbers and errors in messages for people."""
 
 from typing import Final
 
@@ -14,14 +14,6 @@ def some_of(texts: list[str]) -> str:
 def counted(count: int, noun: str) -> str:
     """Return a number with its noun."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
-def duration(seconds: float) -> str:
-    """Return a time in the largest unit that it has at least twice."""
-    for unit, size in (("d", 86_400), ("h", 3600), ("min", 60)):
-        if seconds >= 2 * size:
-            return f"{seconds // size:.0f} {unit}"
-    return f"{max(seconds, 0):.0f} s"
 
 
 def error_text(name: str, message: str) -> str | None:

@@ -79,7 +79,7 @@ def _rows(findings: Iterable[v1.ReadinessFinding]) -> Iterator[tuple[str, str, s
 
 
 def in_preview(preview: v1.ChangeMirrorTopicsResponse) -> str:
-    """Return the findings that the preview of a failover adds. Empty if everything is ready."""
+    """Return the findings that the preview of a promote, reverse or failover adds. Empty if everything is ready."""
     lines = [
         printable(f"  {name_of(v1.ReadinessStatus, finding.status)} {finding.code}: {finding.text}")
         for finding in preview.readiness

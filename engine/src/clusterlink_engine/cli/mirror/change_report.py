@@ -7,8 +7,9 @@ changed.
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.cli.shared import advice
-from clusterlink_engine.cli.shared.lag import missing_records, short_lag, sum_of
+from clusterlink_engine.cli.shared.lag import short_lag
 from clusterlink_engine.cli.shared.output import name_of
 from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.printable import command_line, counted
@@ -129,7 +130,8 @@ def preview(verb: Verb, link: str, ready: Sequence[v1.MirrorTopic]) -> str:
     what = f"the mirror topic {ready[0].name}" if len(ready) == 1 else counted(len(ready), "mirror topic")
     lines = [f"{verb.noun} of {what}{whose}."]
     if verb in (PROMOTE, FAILOVER):
-        lines.append(missing_records(sum_of(mirror.lag for mirror in ready)))
+        # The preview of many topics comes in parts, and the `lag_text` of each part has only its own sum.
+        lines.append(missing_records_of(mirror.lag for mirror in ready))
     if verb.effect:
         lines.append(verb.effect)
     return "\n".join(lines)
@@ -223,9 +225,11 @@ def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping
     text = ", ".join([*parts, f"{failed:,} failed"] if failed else parts) + "."
     lost = [result.mirror_topic for result in done if result.mirror_topic.HasField("missing_at_failover")]
     if verb is FAILOVER and lost:
-        total = sum_of(mirror.missing_at_failover for mirror in lost)
-        more = total.records - sum(before[mirror.name].lag.records for mirror in lost if mirror.name in before)
-        text += f" {missing_records(total)}"
+        lags = [mirror.missing_at_failover for mirror in lost]
+        more = sum(lag.records for lag in lags) - sum(
+            before[mirror.name].lag.records for mirror in lost if mirror.name in before
+        )
+        text += f" {missing_records_of(lags)}"
         if more > 0:
             text += f" These are {more:,} more than in the preview, because the source has received records since then."
     if verb.stop and (seals := describe_seals({one.name: one.mirror_topic.sealed_partitions for one in done})):

@@ -6,7 +6,6 @@ waits until the engine has finished, and prints a summary.
 
 import argparse
 import sys
-import time
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -14,7 +13,7 @@ from typing import Any
 import grpc
 
 from clusterlink_engine.cli.link import readiness
-from clusterlink_engine.cli.mirror import applications, change_report
+from clusterlink_engine.cli.mirror import change_report
 from clusterlink_engine.cli.mirror.change_report import UNFINISHED, Verb, is_ready
 from clusterlink_engine.cli.shared import advice, waiting
 from clusterlink_engine.cli.shared.common import (
@@ -246,11 +245,10 @@ def _may_begin(
     preview: v1.ChangeMirrorTopicsResponse,
 ) -> bool:
     """Return whether the user agrees, or is not asked."""
-    ready = [result.mirror_topic for result in preview.results if is_ready(result)]
     refused = [result.message for result in preview.results if result.reason]
     if not _asks(options, what, preview):
-        if what.stop and what is not change_report.FAILOVER and (lines := _applications(options, what, preview, ready)):
-            print(*lines, sep="\n", file=sys.stderr)
+        if what is not change_report.FAILOVER and any(said.code != "LAST_WRITE" for said in preview.applications):
+            print(*advice.texts(preview.applications), sep="\n", file=sys.stderr)
         return True
     lines = [_preview(options, what, preview)]
     if refused:
@@ -264,27 +262,8 @@ def _may_begin(
 def _preview(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> str:
     ready = [result.mirror_topic for result in preview.results if is_ready(result)]
     lines = [change_report.preview(what, options.link if options.all else "", ready)]
-    if what is change_report.FAILOVER:
-        lines += [applications.repeating_groups(preview), readiness.in_preview(preview)]
-    elif what.stop:
-        lines += _applications(options, what, preview, ready) or [
-            applications.last_write(ready, time.time_ns() // 1_000_000)
-        ]
-    lines += advice.texts(preview.consequences)
+    lines += [*advice.texts(preview.applications), readiness.in_preview(preview), *advice.texts(preview.consequences)]
     return "\n".join(filter(None, lines))
-
-
-def _applications(
-    options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse, ready: Sequence[v1.MirrorTopic]
-) -> list[str]:
-    """Return lines about the applications that still use the source of a promote or reverse. Empty if none seems to."""
-    now = time.time_ns() // 1_000_000
-    is_guarded = what is not change_report.PROMOTE or options.quiet_for or options.block_producers
-    producers = "" if is_guarded else applications.running_producers(ready, now)
-    groups = applications.groups_with_members(preview, is_ignored=options.ignore_groups)
-    if not (producers or groups):
-        return []
-    return [f"{applications.last_write(ready, now)} {producers}".rstrip(), *filter(None, [groups])]
 
 
 def _asks(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:

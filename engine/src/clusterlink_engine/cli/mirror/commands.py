@@ -6,6 +6,7 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.cli.mirror.former_source import former_source
 from clusterlink_engine.cli.shared import advice
 from clusterlink_engine.cli.shared.common import (
@@ -21,7 +22,7 @@ from clusterlink_engine.cli.shared.common import (
     verb,
     verbs_of,
 )
-from clusterlink_engine.cli.shared.lag import behind, missing_records, short_lag, time_of
+from clusterlink_engine.cli.shared.lag import behind, short_lag, time_of
 from clusterlink_engine.cli.shared.output import (
     for_scripts,
     is_for_scripts,
@@ -128,7 +129,10 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("state", name_of(v1.MirrorTopicState, mirror.state) if mirror.state else ""),
         ("since", time_of(mirror.state_since) if mirror.HasField("state_since") else ""),
         ("lag", short_lag(mirror.lag) if mirror.HasField("lag") else ""),
-        ("at failover", missing_records(mirror.missing_at_failover) if mirror.HasField("missing_at_failover") else ""),
+        (
+            "at failover",
+            missing_records_of([mirror.missing_at_failover]) if mirror.HasField("missing_at_failover") else "",
+        ),
         ("former source", former_source(mirror)),
         ("retention", {0: "", -1: "forever"}.get(mirror.retention_ms, duration(mirror.retention_ms / 1000))),
         ("kept retention", ", ".join(f"{name}={value}" for name, value in sorted(mirror.kept_retention.items()))),

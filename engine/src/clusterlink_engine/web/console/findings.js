@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { counted } from "./format.js";
-import { commandLine, icon, prose, state, toneOf } from "./parts.js";
+import { caution, commandLine, icon, prose, state, toneOf } from "./parts.js";
 
 /** Describe the consequences of a command. Severe ones stand out. */
 export function consequences(found) {
@@ -14,6 +14,16 @@ export function consequences(found) {
       h("span", null, prose(text)),
     ),
   );
+}
+
+/** Describe what a cutover means for producers and consumer groups. Further lines of a text are entries of a list. */
+export function applications(found) {
+  return found.map(({ code, text, severe }) => {
+    const [first, ...entries] = text.split("\n");
+    const isPlain = code === "LAST_WRITE" || (entries.length > 0 && !severe);
+    const items = entries.map((entry) => h("li", null, entry.trim()));
+    return [isPlain ? h("p", null, first) : caution(prose(first)), items.length > 0 && h("ul", null, items)];
+  });
 }
 
 /** Describe the findings of a readiness check. Those that have passed are folded away. */

@@ -109,24 +109,6 @@ export function missingAtFailover(lag) {
   return `${counted(lag.records, "record")}${more} as of ${timeOfDay(lag.as_of)}${before}${chain}`;
 }
 
-/** Return sentences that say how many records are missing, and what is not known about this. */
-export function missingRecords(lag) {
-  if (!lag?.as_of) return "It is unknown how many records are missing, because the source has not responded.";
-  let found = "No records are missing";
-  if (lag.records) {
-    const verb = lag.records === 1 ? "is" : "are";
-    found = `${counted(lag.records, "record")} of ${counted(lag.partitions, "partition")} ${verb} missing`;
-  }
-  const age = isOld(lag) ? `, ${ageOf(lag)} ago` : "";
-  const unknown = lag.unknown_partitions
-    ? ` The number is unknown for ${counted(lag.unknown_partitions, "further partition")}.`
-    : "";
-  return (
-    `${found} as of ${timeOfDay(lag.as_of)}${age}.${unknown} This is an estimate from offsets; records that the ` +
-    "source received later are unknown."
-  );
-}
-
 /** Return the sum of several lags, with the age of the oldest. */
 export function totalLag(lags) {
   const known = lags.filter((lag) => lag?.as_of);

@@ -1,6 +1,5 @@
 """Actions that the engine starts for many mirror topics with one call of ChangeMirrorTopics."""
 
-import time
 from abc import abstractmethod
 from collections.abc import Sequence
 from typing import Final
@@ -9,7 +8,7 @@ from clusterlink_proto import v1
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Attribute
-from clusterlink_provider.resources import cutover_texts, stop_options
+from clusterlink_provider.resources import stop_options
 from clusterlink_provider.resources.actions.mirror_changes import AT_ONCE, MirrorTopicAction, Preview, Start
 from clusterlink_provider.resources.actions.running import Run
 from clusterlink_provider.resources.mirror_topic.convert import STARTING
@@ -36,14 +35,10 @@ class BulkAction(MirrorTopicAction):
     def request(self, config: Object) -> v1.ChangeMirrorTopicsRequest:
         """Return the request, without the link and the names."""
 
-    def applications(self, preview: v1.ChangeMirrorTopicsResponse, config: Object) -> str:  # noqa: ARG002 - for subclasses
-        """Return what the operation means for producers and consumer groups."""
-        return ""
-
     def preview(self, session: Session, topics: Sequence[v1.MirrorTopic], config: Object) -> Preview:
         """Ask the engine what it would do."""
         response = self._call(session, topics, config, validate_only=True)
-        return Preview(_starts(response), self.applications(response, config))
+        return Preview(_starts(response), response)
 
     def start(self, run: Run, topics: Sequence[v1.MirrorTopic], config: Object) -> Sequence[Start]:
         """Start the operation."""
@@ -59,13 +54,7 @@ class BulkAction(MirrorTopicAction):
 
 
 class OrderlyAction(BulkAction):
-    """A promote or reverse, which waits until both topics are equal.
-
-    Attributes:
-        always_blocks: Whether the operation blocks producers whatever its options are.
-    """
-
-    always_blocks: bool
+    """A promote or reverse, which waits until both topics are equal."""
 
     def ready(self, topics: Sequence[v1.MirrorTopic], config: Object) -> Sequence[v1.MirrorTopic]:
         """Wait for the first copy, because the engine refuses the operation until then."""
@@ -78,27 +67,18 @@ class OrderlyAction(BulkAction):
             stop_options.to_message(config), topic.stop_options
         )
 
-    def applications(self, preview: v1.ChangeMirrorTopicsResponse, config: Object) -> str:
-        """Return the groups with members, and the age of the last write."""
-        options = stop_options.to_message(config)
-        options.block_producers |= self.always_blocks
-        return cutover_texts.working_applications(preview, options, time.time_ns() // 1_000_000)
 
-
-def caution_of_stop(session: Session, link: str, names: Sequence[str], status: str) -> str:
-    """Return what a failback needs, and name the resources, whose next plan would want to undo a promote or failover."""
-    renamed = {topic.name for topic in session.mirror_topics_of(link) if topic.name != topic.source_topic}
-    texts = [cutover_texts.failback(session.links.with_known_mode(link), sorted(renamed.intersection(names)))]
+def caution_of_stop(session: Session, names: Sequence[str], status: str) -> str:
+    """Name the resources whose next plan would want to undo a promote or failover. Empty if there are none."""
     if managed := [name for name in names if session.mirror_names.contains(name)]:
-        texts.append(
+        return (
             f"Terraform manages {some_of(managed)}: set `status` of these resources to {status} instead, or their next plan "
             "wants to make them mirror topics again."
         )
-    return " ".join(filter(None, texts))
+    return ""
 
 
 def _starts(response: v1.ChangeMirrorTopicsResponse) -> list[Start]:
     return [
-        Start(result.name, "" if result.reason in ("", _UNFINISHED) else result.message, result.mirror_topic.lag)
-        for result in response.results
+        Start(result.name, "" if result.reason in ("", _UNFINISHED) else result.message) for result in response.results
     ]

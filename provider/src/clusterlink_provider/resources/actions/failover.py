@@ -1,16 +1,16 @@
 """The action `clusterlink_failover`."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
+from functools import partial
 
 from clusterlink_proto import v1
+from clusterlink_provider.engine_client import try_read
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Schema
-from clusterlink_provider.resources import cutover_texts
 from clusterlink_provider.resources.actions.bulk_change import BulkAction, caution_of_stop
-from clusterlink_provider.resources.actions.mirror_changes import Progress
+from clusterlink_provider.resources.actions.mirror_changes import AT_ONCE, Progress
 from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
 from clusterlink_provider.resources.session import Session
-from clusterlink_provider.resources.texts import counted
 
 
 class FailoverAction(BulkAction):
@@ -21,6 +21,7 @@ class FailoverAction(BulkAction):
     done = "failed over"
     effect = "They become normal topics now, with the records that they have. Terraform cannot undo this."
     default_timeout = "5m"
+    shows_lag = True
     schema = Schema(
         description="Ends mirroring, and records that have not arrived yet are missing afterwards. Makes mirror topics normal "
         "topics immediately, whatever the state of their sources. For mirror topics that Terraform manages, set `status` of "
@@ -48,21 +49,14 @@ class FailoverAction(BulkAction):
         """Return the request of a failover."""
         return v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_FAILOVER)
 
-    def applications(self, preview: v1.ChangeMirrorTopicsResponse, config: Object) -> str:  # noqa: ARG002
-        """Return what the consumer groups repeat or may skip."""
-        return cutover_texts.repeating_groups(preview)
+    def outcome(self, session: Session, link: str, names: Sequence[str]) -> str:
+        """Return the engine's sentences about the missing records, for as many mirror topics as fit into a request."""
+        parts = [names[start : start + AT_ONCE] for start in range(0, len(names), AT_ONCE)]
+        texts = [try_read(partial(session.client.failover_text, link, part)) or "" for part in parts]
+        if len(parts) > 1:
+            texts = [f"{part[0]} to {part[-1]}: {text}" for part, text in zip(parts, texts, strict=True) if text]
+        return " ".join(texts)
 
-    def loss(self, lost: Collection[v1.MirrorLag]) -> str:
-        """Return how many records are missing, and what is not known about this."""
-        known = [lag for lag in lost if lag.HasField("as_of")]
-        if not known:
-            return "It is unknown how many records are missing, because the source has not responded." if lost else ""
-        oldest = min(known, key=lambda lag: lag.as_of.ToNanoseconds())
-        unknown = sum(lag.unknown_partitions for lag in lost)
-        text = f"Missing records: {sum(lag.records for lag in lost):,}, as of {oldest.as_of.ToJsonString()}. "
-        text += f"The number is unknown for {counted(unknown, 'further partition')}. " if unknown else ""
-        return f"{text}This is an estimate from offsets; records that the source received later are unknown."
-
-    def caution(self, session: Session, names: Sequence[str], config: Object) -> str:
-        """Return what a failback needs, and which mirror topics are resources."""
-        return caution_of_stop(session, config["link"], names, "FAILED_OVER")
+    def caution(self, session: Session, names: Sequence[str], config: Object) -> str:  # noqa: ARG002
+        """Return which mirror topics are resources."""
+        return caution_of_stop(session, names, "FAILED_OVER")

@@ -70,10 +70,10 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Preview:
-    """What an operation would do. `applications` says what it means for producers and consumer groups."""
+    """What an operation would do. `response` has the texts of the engine."""
 
     starts: Sequence[Start] = ()
-    applications: str = ""
+    response: v1.ChangeMirrorTopicsResponse = field(default_factory=v1.ChangeMirrorTopicsResponse)
 
 
 class MirrorTopicAction(WithoutRules, ABC):
@@ -86,6 +86,7 @@ class MirrorTopicAction(WithoutRules, ABC):
         advice: How to end an operation that still waits.
         default_timeout: Time limit if the configuration has none, in addition to `quiet_for`.
         shows_warnings: Whether the operation can leave warnings on a mirror topic, which the action then shows.
+        shows_lag: Whether the operation leaves the records behind that the mirror topics lack, which the plan then shows.
     """
 
     type_name: str
@@ -96,6 +97,7 @@ class MirrorTopicAction(WithoutRules, ABC):
     advice: str = ""
     default_timeout: str
     shows_warnings: bool = True
+    shows_lag: bool = False
 
     @abstractmethod
     def progress(self, topic: v1.MirrorTopic, config: Object) -> Progress:
@@ -125,6 +127,10 @@ class MirrorTopicAction(WithoutRules, ABC):
         """Return how many records the operation loses, as sentences."""
         return ""
 
+    def outcome(self, session: Session, link: str, names: Sequence[str]) -> str:  # noqa: ARG002 - for subclasses
+        """Return what else to say when the operation is complete for these mirror topics, as sentences."""
+        return ""
+
     def plan(self, context: Context[Session], config: Object) -> None:
         """Say what would happen. Nothing is an error, because the same run may change the mirror topics before."""
         session = context.session
@@ -136,6 +142,7 @@ class MirrorTopicAction(WithoutRules, ABC):
             topics = [topic for topic in found if self.progress(topic, config) is Progress.TO_DO]
             preview = self.preview(session, topics, config) if topics else Preview()
             caution = self.caution(session, [start.name for start in preview.starts if not start.refusal], config)
+            failback = cutover_texts.failback(preview.response, session.links.with_known_mode(link))
         except EngineError as error:
             context.diagnostics.warning(
                 f"{self.noun} not checked",
@@ -148,11 +155,14 @@ class MirrorTopicAction(WithoutRules, ABC):
         possible = [start for start in starts if not start.refusal]
         if possible:
             names = [start.name for start in possible]
-            texts = (self.effect, self.loss([start.lost for start in possible]), caution)
+            loss = preview.response.lag_text if self.shows_lag else self.loss([start.lost for start in possible])
+            texts = (self.effect, loss, failback, caution)
             context.diagnostics.warning(
                 f"{self.noun} of {counted(len(topics) - len(starts) + len(possible), 'mirror topic')} of the link {link}",
-                f"{some_of(names)}: {' '.join(filter(None, texts))}\n\n{preview.applications}".strip(),
+                f"{some_of(names)}: {' '.join(filter(None, texts))}\n\n{cutover_texts.applications(preview.response)}".strip(),
             )
+            if findings := cutover_texts.not_ready(preview.response):
+                context.diagnostics.warning(f"Not ready for a {self.noun.lower()} on the link {link}", findings)
         elif running:
             context.diagnostics.warning(f"{self.noun} is in progress", f"The action waits for {some_of(running)}.")
         elif not refused:
@@ -256,7 +266,8 @@ class _Operation:
                 f"{counted(len(self._failed), 'mirror topic')} of the link {self._link} could not be {action.done}: "
                 f"{reasons(self._failed)} {self._count()}",
             )
-        yield f"{self._count()} {action.loss(self._lost.values())}".strip()
+        loss = action.loss(self._lost.values()) or action.outcome(run.session, self._link, self._names)
+        yield f"{self._count()} {loss}".strip()
 
     def _look(self) -> Iterator[str]:
         """Look at the mirror topics that are not done, start what has not started, and yield the reports of that."""
@@ -300,8 +311,6 @@ class _Operation:
     def _finish(self, topic: v1.MirrorTopic) -> None:
         del self._open[topic.name]
         self._done += 1
-        if topic.HasField("missing_at_failover"):
-            self._lost[topic.name] = topic.missing_at_failover
         if topic.warnings and self._action.shows_warnings:
             self._with_warnings.append(topic)
         if topic.sealed_partitions and self._action.shows_warnings:

@@ -27,7 +27,6 @@ class PromoteAction(OrderlyAction):
         "To cancel a promote that still waits, or to take an option back, use `clusterlink mirror promote --cancel`."
     )
     default_timeout = PROMOTE_TIMEOUT
-    always_blocks = False
     schema = Schema(
         description="Ends mirroring, and later records of the sources stay behind. Makes mirror topics normal topics as soon "
         "as they have all records of their sources, and the consumer groups there have processed them. For mirror topics "
@@ -65,6 +64,6 @@ class PromoteAction(OrderlyAction):
             action=v1.MIRROR_TOPIC_ACTION_PROMOTE, options=stop_options.to_message(config), together=config["together"]
         )
 
-    def caution(self, session: Session, names: Sequence[str], config: Object) -> str:
-        """Return what a failback needs, and which mirror topics are resources."""
-        return caution_of_stop(session, config["link"], names, "PROMOTED")
+    def caution(self, session: Session, names: Sequence[str], config: Object) -> str:  # noqa: ARG002
+        """Return which mirror topics are resources."""
+        return caution_of_stop(session, names, "PROMOTED")

@@ -23,7 +23,6 @@ class ReverseAction(OrderlyAction):
     )
     advice = "To cancel a reverse that still waits, use `clusterlink mirror reverse-and-start --cancel`."
     default_timeout = "10m"
-    always_blocks = True
     schema = Schema(
         description="Interrupts the producers of the source topics, which must write to the other cluster afterwards. Swaps "
         "source and mirror as soon as both topics are equal, without copying them. No records are lost if the producers were "

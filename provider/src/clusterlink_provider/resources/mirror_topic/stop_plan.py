@@ -1,6 +1,5 @@
 """What the plan says about a promote or failover, and about changes of its options."""
 
-import time
 from typing import Final
 
 from clusterlink_proto import v1
@@ -35,8 +34,9 @@ def check_new_stop(context: PlanContext[Session], prior: Object, planned: Object
     wanted, session, mirror = planned["status"], context.session, prior["id"]
     if prior.get("direction") == REVERSED:
         mirror = f"{mirror} was reversed: the topic {prior['source_topic']} on the remote cluster"
-    link = None if session is None else try_read(lambda: session.links.with_known_mode(prior["link"]))
-    failback = cutover_texts.failback(link, [prior["name"]] if prior["name"] != prior["source_topic"] else [])
+    failback = ""
+    if session is not None and not context.is_applied and (preview := _preview(context, session, prior, planned)):
+        failback = cutover_texts.failback(preview, try_read(lambda: session.links.with_known_mode(prior["link"])))
     context.diagnostics.warning(
         "Terraform cannot undo this",
         f"{mirror} becomes a normal topic {_MEANINGS[wanted]} {failback or stopping.RESTORE_ADVICE}",
@@ -49,8 +49,6 @@ def check_new_stop(context: PlanContext[Session], prior: Object, planned: Object
             action=v1.MIRROR_TOPIC_ACTION_PROMOTE, link=prior["link"], names=[prior["name"]]
         )
         recovery.refuse_end_of_mirroring(context, session, request)
-    if session is not None and not context.is_applied:
-        _warn_of_applications(context, session, prior, planned)
 
 
 def check_begun_stop(context: PlanContext[Session], prior: Object, planned: Object) -> None:
@@ -97,11 +95,14 @@ def _check_time_limit(context: PlanContext[Session], planned: Object) -> None:
         )
 
 
-def _warn_of_applications(context: PlanContext[Session], session: Session, prior: Object, planned: Object) -> None:
+def _preview(
+    context: PlanContext[Session], session: Session, prior: Object, planned: Object
+) -> v1.ChangeMirrorTopicsResponse | None:
+    """Ask the engine for a preview, warn of what it finds, and return it. None if there is no preview."""
     link, is_promote = prior["link"], planned["status"] == "PROMOTED"
     number = session.planned_stops.add((link, planned["status"]))
     if number > _MAX_PREVIEWS + 1:
-        return
+        return None
     is_for_link = number > _MAX_PREVIEWS
     subject = f"the mirror topics of the link {link}" if is_for_link else prior["id"]
     request = v1.ChangeMirrorTopicsRequest(
@@ -109,6 +110,7 @@ def _warn_of_applications(context: PlanContext[Session], session: Session, prior
         link=link,
         names=() if is_for_link else [prior["name"]],
         all=is_for_link,
+        options=stop_options.to_message(planned["promote"]) if is_promote else None,
         validate_only=True,
     )
     try:
@@ -119,12 +121,15 @@ def _warn_of_applications(context: PlanContext[Session], session: Session, prior
             f"The engine could not say which consumer groups use {subject}: {sentence(error.message or error.code.name)}",
             ("status",),
         )
-        return
+        return None
     # Terraform prints only the first warning with the same title, so the titles have the subject.
-    if is_promote:
-        options = stop_options.to_message(planned["promote"])
-        if text := cutover_texts.working_applications(preview, options, time.time_ns() // 1_000_000):
-            context.diagnostics.warning(f"Applications may still use the source of {subject}", text, ("status",))
-    elif text := cutover_texts.repeating_groups(preview):
+    codes, text = {said.code for said in preview.applications}, cutover_texts.applications(preview)
+    if is_promote and codes - {"LAST_WRITE"}:
+        context.diagnostics.warning(f"Applications may still use the source of {subject}", text, ("status",))
+    elif text and (preview.groups_error or any(group.records or group.may_skip_records for group in preview.groups)):
         verb = "skip" if any(group.may_skip_records for group in preview.groups) else "repeat"
         context.diagnostics.warning(f"Consumer groups may {verb} records of {subject}", text, ("status",))
+    if text := cutover_texts.not_ready(preview):
+        noun = "promote" if is_promote else "failover"
+        context.diagnostics.warning(f"Not ready for a {noun} of {subject}", text, ("status",))
+    return preview

@@ -7,17 +7,10 @@
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
-import { consequences, readinessFindings } from "../findings.js";
-import { counted, missingRecords, number, shortLag, totalLag } from "../format.js";
+import { applications, consequences, readinessFindings } from "../findings.js";
+import { counted, number, shortLag, totalLag } from "../format.js";
 import { problem, someOf } from "../parts.js";
-import {
-  OPTIONS,
-  groupsWithMembers,
-  lastWrite,
-  repeatingGroups,
-  runningProducers,
-  stopRequest,
-} from "./applications.js";
+import { OPTIONS, stopRequest } from "./stop_options.js";
 
 // Names in one call. By default the engine accepts 512 KiB, and a name has up to 249 characters.
 const AT_ONCE = 2_000;
@@ -29,7 +22,7 @@ const REVERSE = {
   done: "being reversed",
   fields: [OPTIONS.together, OPTIONS.quiet_for, OPTIONS.ignore_groups, OPTIONS.ignore_transactions],
   request: stopRequest,
-  details: ({ topics, response, values }) => [toCopy(topics), lastWrite(topics), groupsWithMembers(response, values)],
+  details: orderlyStop,
   direction: ({ direction }) => (direction === "REMOTE_TO_LOCAL" ? "LOCAL_TO_REMOTE" : "REMOTE_TO_LOCAL"),
 };
 
@@ -49,12 +42,7 @@ export const CHANGES = {
     purpose: "The topics become normal topics as soon as everything has arrived. The source must respond.",
     fields: [OPTIONS.together, OPTIONS.block_producers, OPTIONS.quiet_for, OPTIONS.ignore_groups],
     request: stopRequest,
-    details: ({ topics, response, values }) => [
-      toCopy(topics),
-      lastWrite(topics),
-      runningProducers(topics, values),
-      groupsWithMembers(response, values),
-    ],
+    details: orderlyStop,
   },
   FAILOVER: {
     label: "Fail over",
@@ -63,8 +51,8 @@ export const CHANGES = {
     details: ({ topics, response }) => [
       h("h3", null, "Topics that become normal topics"),
       named(topics, ({ lag }) => lag?.records > 0 && `lacks ${number(lag.records)}`),
-      h("h3", null, "Consumer groups"),
-      repeatingGroups(response),
+      response.applications.length > 0 && h("h3", null, "Consumer groups"),
+      applications(response.applications),
       readiness(response),
     ],
   },
@@ -136,7 +124,7 @@ export function change(action, { link, names = [], all = false }, done) {
     preview: async (values, signal) => {
       const response = await ask(values, { names, all, validate_only: true }, signal);
       previewed = outcomes(response.results).changed;
-      return preview(command, response, values);
+      return preview(command, response);
     },
     run: async (values) => {
       const results = [];
@@ -187,16 +175,16 @@ export function leftOut(results) {
   ];
 }
 
-function preview(command, response, values) {
+function preview(command, response) {
   const possible = outcomes(response.results).changed;
   const topics = possible.map((result) => result.mirror_topic).filter(Boolean);
   return {
     body: [
       possible.length > 0 && [
         command.purpose && h("p", null, command.purpose),
-        command.lead?.(topics),
+        command.lead?.(topics, response),
         consequences(response.consequences),
-        command.details?.({ topics, response, values }),
+        command.details?.({ topics, response }),
       ],
       leftOut(response.results),
     ],
@@ -205,18 +193,20 @@ function preview(command, response, values) {
   };
 }
 
-function toCopy(topics) {
-  return h("p", null, `Still to be copied: ${shortLag(totalLag(topics.map(({ lag }) => lag)))}.`);
+/** Describe what a promote or reverse waits for. */
+function orderlyStop({ topics, response }) {
+  const toCopy = h("p", null, `Still to be copied: ${shortLag(totalLag(topics.map(({ lag }) => lag)))}.`);
+  return [toCopy, applications(response.applications), readiness(response)];
 }
 
 /** Describe the records that a failover leaves behind. */
-function loss(topics) {
+function loss(topics, response) {
   const lag = totalLag(topics.map((topic) => topic.lag));
   const amount = lag.records ? `About ${counted(lag.records, "record")}` : "An unknown number of records";
   const isLosing = lag.records > 0 || lag.unknown_partitions > 0;
   return [
     isLosing && h("p", { class: "figure" }, `${amount} will be lost`),
-    h("p", { class: isLosing ? "help" : null }, missingRecords(lag)),
+    h("p", { class: isLosing ? "help" : null }, response.lag_text),
   ];
 }
 

@@ -5,7 +5,7 @@ import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { counted, number } from "../format.js";
 import { caution, someOf } from "../parts.js";
-import { OPTIONS } from "./applications.js";
+import { OPTIONS } from "./stop_options.js";
 import { leftOut, outcomes, summary } from "./changes.js";
 import { may } from "./roles.js";
 

@@ -2178,14 +2178,18 @@ class ListMirrorTopicsResponse(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     MIRROR_TOPICS_FIELD_NUMBER: builtins.int
+    FAILOVER_TEXT_FIELD_NUMBER: builtins.int
+    failover_text: builtins.str
+    """Sentences about the sum of their `missing_at_failover`. Empty if none of them was failed over."""
     @property
     def mirror_topics(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MirrorTopic]: ...
     def __init__(
         self,
         *,
         mirror_topics: collections.abc.Iterable[global___MirrorTopic] | None = ...,
+        failover_text: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["mirror_topics", b"mirror_topics"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["failover_text", b"failover_text", "mirror_topics", b"mirror_topics"]) -> None: ...
 
 global___ListMirrorTopicsResponse = ListMirrorTopicsResponse
 
@@ -2815,8 +2819,14 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
     GROUPS_ERROR_FIELD_NUMBER: builtins.int
     CONSEQUENCES_FIELD_NUMBER: builtins.int
     READINESS_FIELD_NUMBER: builtins.int
+    APPLICATIONS_FIELD_NUMBER: builtins.int
+    LAG_TEXT_FIELD_NUMBER: builtins.int
     groups_error: builtins.str
     """Why `groups` may be incomplete. Empty if it is complete."""
+    lag_text: builtins.str
+    """Only for a promote, reverse or failover with `validate_only`: sentences about the records that these mirror
+    topics lack now.
+    """
     @property
     def results(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MirrorTopicResult]:
         """Results in the order of the names. With `all`, in alphabetical order."""
@@ -2838,6 +2848,13 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
         reverse has only those that waiting does not resolve.
         """
 
+    @property
+    def applications(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
+        """Only for a promote, reverse or failover with `validate_only`: sentences about the last write and about
+        `groups`, in the order in which to show them. Each further line of a text is an indented entry of a list.
+        The codes are LAST_WRITE, PRODUCERS_MAY_RUN, GROUPS_AT_SOURCE, GROUPS_CONTINUE and GROUPS_UNKNOWN.
+        """
+
     def __init__(
         self,
         *,
@@ -2846,8 +2863,10 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
         groups_error: builtins.str = ...,
         consequences: collections.abc.Iterable[global___Consequence] | None = ...,
         readiness: collections.abc.Iterable[global___ReadinessFinding] | None = ...,
+        applications: collections.abc.Iterable[global___Consequence] | None = ...,
+        lag_text: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["consequences", b"consequences", "groups", b"groups", "groups_error", b"groups_error", "readiness", b"readiness", "results", b"results"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["applications", b"applications", "consequences", b"consequences", "groups", b"groups", "groups_error", b"groups_error", "lag_text", b"lag_text", "readiness", b"readiness", "results", b"results"]) -> None: ...
 
 global___ChangeMirrorTopicsResponse = ChangeMirrorTopicsResponse
 

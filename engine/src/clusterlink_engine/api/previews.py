@@ -1,0 +1,41 @@
+"""Convert the findings of previews to messages. The command line, the console and the provider only display them."""
+
+import time
+
+from clusterlink_engine.api.lag_messages import missing_records_of
+from clusterlink_engine.checks.facts.preview import Applications, CutoverRequest, Links, Removal
+from clusterlink_engine.checks.finding import Finding, Severity
+from clusterlink_engine.checks.selection import judge
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.model.mirrors import Stop, TopicDisposal
+from clusterlink_proto import v1
+
+
+def consequences(facts: object) -> list[v1.Consequence]:
+    """Return what a command would cause, the most severe first."""
+    return sorted(map(_consequence, judge(facts)), key=lambda consequence: not consequence.severe)
+
+
+def add_texts(response: v1.ChangeMirrorTopicsResponse, change: Change, links: Links) -> None:
+    """Add the sentences to a preview that has its results and groups."""
+    possible = [
+        result.mirror_topic for result in response.results if not result.reason and result.mirror_topic.link in links
+    ]
+    changed = [mirror for mirror in possible if not mirror.note]
+    if change.action is Action.DELETE:
+        destroyed = [
+            mirror for mirror in changed if change.disposal is not TopicDisposal.KEEP_TOPIC or mirror.incomplete
+        ]
+        response.consequences.extend(consequences(Removal(changed, destroyed, links)))
+    if change.action not in Stop.__members__:
+        return
+    if changed:
+        response.consequences.extend(consequences(CutoverRequest(change.action, changed, links)))
+    if live := [mirror for mirror in possible if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED]:
+        facts = Applications(change, live, response.groups, response.groups_error, time.time_ns() // 1_000_000)
+        response.applications.extend(map(_consequence, judge(facts)))
+        response.lag_text = missing_records_of(mirror.lag for mirror in live)
+
+
+def _consequence(finding: Finding) -> v1.Consequence:
+    return v1.Consequence(code=finding.code, text=finding.text, severe=finding.severity is Severity.ERROR)

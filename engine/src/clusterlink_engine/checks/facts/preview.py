@@ -1,0 +1,54 @@
+"""Facts for the previews of commands. Mirror topics are given as the API describes them."""
+
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
+from typing import NamedTuple
+
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.model.links import EARLIEST, Link
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_proto import v1
+
+Mirrors = Sequence[v1.MirrorTopic]
+Links = Mapping[str, Link]
+
+
+class CutoverRequest(NamedTuple):
+    """Promote, reverse or failover of at least one mirror topic."""
+
+    action: Action
+    mirrors: Mirrors
+    links: Links
+
+
+class Applications(NamedTuple):
+    """Producers and consumer groups of at least one mirror topic in a cutover. `at` is in milliseconds since 1970."""
+
+    change: Change
+    mirrors: Mirrors
+    groups: Sequence[v1.AffectedGroup]
+    groups_error: str
+    at: int
+
+
+class Removal(NamedTuple):
+    """Deletion of mirror topics. The topics of those in `destroyed` are deleted with their data."""
+
+    mirrors: Mirrors
+    destroyed: Mirrors = ()
+    links: Links = MappingProxyType({})
+
+
+class Rebuild(NamedTuple):
+    """Rebuild of a FAILED or DEGRADED mirror topic, from the start offset `start`."""
+
+    mirror: v1.MirrorTopic
+    is_source_replaced: bool = False
+    start: str = EARLIEST
+
+
+class Retention(NamedTuple):
+    """Change of the retention of a mirror topic."""
+
+    before: MirrorTopic
+    retention_ms: int

@@ -1,0 +1,91 @@
+"""What a promote, reverse or failover means for producers and consumer groups.
+
+A list of groups follows its heading, with one indented line for each group.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from clusterlink_engine.checks.facts.preview import Applications, Mirrors
+from clusterlink_engine.checks.finding import Finding, Severity
+from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action
+from clusterlink_engine.printable import counted, duration, printable
+from clusterlink_proto import v1
+
+_MAX_GROUPS = 10
+
+# A producer that has written within this time may still be running.
+_RECENT_MS = 60_000
+
+
+@rule(Applications, "LAST_WRITE", "PRODUCERS_MAY_RUN")
+def producers_have_stopped(facts: Applications) -> Iterator[Finding]:
+    """Check that the sources of a promote were not written recently, unless it blocks producers or waits for silence."""
+    action, terms = facts.change.action, facts.change.terms
+    if action is not Action.FAILOVER:
+        yield Finding("LAST_WRITE", Severity.OK, _last_write(facts.mirrors, facts.at))
+    is_recent = any(facts.at - mirror.last_write_at.ToMilliseconds() <= _RECENT_MS for mirror in facts.mirrors)
+    if action is Action.PROMOTE and is_recent and not (terms.quiet_ms or terms.blocks_producers):
+        text = (
+            "If a producer still runs, its later records stay behind. `--quiet-for` or `--block-producers` prevents that "
+            "(in Terraform, `quiet_for` or `block_producers`)."
+        )
+        yield Finding("PRODUCERS_MAY_RUN", Severity.WARNING, text)
+
+
+@rule(Applications, "GROUPS_AT_SOURCE", "GROUPS_CONTINUE", "GROUPS_UNKNOWN")
+def groups_continue_exactly(facts: Applications) -> Iterator[Finding]:
+    """Check that no consumer group still works at the source, or repeats or skips records after a failover."""
+    groups, shown = facts.groups, facts.groups[:_MAX_GROUPS]
+    if groups and facts.change.action is Action.FAILOVER:
+        text = _listing("Consumer groups continue at their copied offsets:", list(map(_repeated, shown)), len(groups))
+        severity = Severity.WARNING if any(group.records for group in groups) else Severity.OK
+        yield Finding(
+            "GROUPS_CONTINUE", Severity.ERROR if any(group.may_skip_records for group in groups) else severity, text
+        )
+    elif groups:
+        lines = [_backlog(group, is_ignored=facts.change.terms.ignores_groups) for group in shown]
+        yield Finding(
+            "GROUPS_AT_SOURCE",
+            Severity.WARNING,
+            _listing("Consumer groups with members at the source:", lines, len(groups)),
+        )
+    if facts.groups_error:
+        yield Finding(
+            "GROUPS_UNKNOWN", Severity.UNKNOWN, f"Not all consumer groups are known: {printable(facts.groups_error)}"
+        )
+
+
+def _last_write(mirrors: Mirrors, now_ms: int) -> str:
+    written = max(mirrors, key=lambda mirror: mirror.last_write_at.ToMilliseconds())
+    if written.HasField("last_write_at"):
+        age = duration(max(now_ms - written.last_write_at.ToMilliseconds(), 0) / 1000)
+        return f"The last write to the source was {age} ago{f' ({written.source_topic})' if len(mirrors) > 1 else ''}."
+    if not all(mirror.HasField("quiet_since") for mirror in mirrors):
+        return "The time of the last write to the source is unknown."
+    quiet = now_ms - max(mirror.quiet_since.ToMilliseconds() for mirror in mirrors)
+    return f"The last write to the source was more than {duration(max(quiet, 0) / 1000)} ago, when the engine began to watch."
+
+
+def _backlog(group: v1.AffectedGroup, *, is_ignored: bool) -> str:
+    line = f"{group.name} has {_records(group)} left" if group.records else f"{group.name} has processed everything"
+    if not group.synchronized:
+        return f"{line}; the link does not copy its offsets"
+    return (
+        f"{line}; {'it is not waited for' if is_ignored else 'the operation waits for it'}" if group.records else line
+    )
+
+
+def _repeated(group: v1.AffectedGroup) -> str:
+    age = f"{duration(group.offsets_age_ms / 1000)} old" if group.offsets_age_ms >= 0 else "of unknown age"
+    line = f"{group.name} may process up to {_records(group)} again; its offsets are {age}"
+    return f"{line}, and ahead of its output, so it MAY SKIP RECORDS" if group.may_skip_records else line
+
+
+def _records(group: v1.AffectedGroup) -> str:
+    return counted(group.records, "record") if group.records >= 0 else "an unknown number of records"
+
+
+def _listing(heading: str, lines: Sequence[str], count: int) -> str:
+    more = [f"and {counted(count - len(lines), 'more group')}"] if count > len(lines) else []
+    return "\n  ".join([heading, *map(printable, lines), *more])

@@ -1,0 +1,185 @@
+"""What a command would cause, for its preview. An ERROR loses records, or cannot be undone."""
+
+from collections.abc import Iterator
+
+from clusterlink_engine.checks.facts.preview import CutoverRequest, Links, Mirrors, Rebuild, Removal, Retention
+from clusterlink_engine.checks.finding import Finding, Severity
+from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.links import EARLIEST, LinkMode
+from clusterlink_engine.model.states import ONLY_COPY
+from clusterlink_engine.model.topic_settings import shortens_retention
+from clusterlink_engine.model.transitions import Unchanged
+from clusterlink_engine.printable import command_line, some_of
+from clusterlink_proto import v1
+
+_STOPS = (Action.PROMOTE, Action.FAILOVER)
+
+
+@rule(CutoverRequest, "IRREVERSIBLE", "PRODUCERS_REJECTED")
+def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
+    """Check that a cutover neither cuts topics off from their sources nor rejects producers."""
+    if facts.action is Action.FAILOVER:
+        text = "This cannot be undone: the topics get no more records from their source, also if it comes back."
+        yield Finding("IRREVERSIBLE", Severity.ERROR, text)
+    elif facts.action is not Action.PROMOTE:
+        text = (
+            "Producers of the source are blocked. One that still writes gets a final error, and loses that record unless "
+            "its application keeps it. Stop them first."
+        )
+        yield Finding("PRODUCERS_REJECTED", Severity.ERROR, text)
+
+
+@rule(CutoverRequest, "GROUPS_NOT_COPIED")
+def offsets_are_copied(facts: CutoverRequest) -> Iterator[Finding]:
+    """Check that the link of a promote or failover copies the offsets of consumer groups."""
+    action, mirrors, links = facts
+    inbound = sorted({mirror.link for mirror in mirrors if action in _STOPS and not _is_remote(mirror)})
+    if unsynced := [name for name in inbound if not links[name].consumer_offset_sync.enable]:
+        who = f"link {unsynced[0]} does" if len(unsynced) == 1 else f"links {some_of(unsynced)} do"
+        text = (
+            f"The {who} not copy the offsets of consumer groups, so consumers will not continue where they stopped at the "
+            "source."
+        )
+        if all(mirror.state == v1.MIRROR_TOPIC_STATE_ACTIVE for mirror in mirrors):
+            update = command_line("link update", unsynced[:1], include_groups="*")
+            text += (
+                f" To copy them first, run `{update}`, and look at `{command_line('link group list', unsynced[:1])}`."
+            )
+        yield Finding("GROUPS_NOT_COPIED", Severity.WARNING, text)
+
+
+@rule(CutoverRequest, "NO_FAILBACK", "FAILBACK_NEEDS_MODE")
+def failback_is_possible(facts: CutoverRequest) -> Iterator[Finding]:
+    """Check that a failback is possible after a promote or failover."""
+    mirrors, links = (
+        [mirror for mirror in facts.mirrors if facts.action in _STOPS and not _is_remote(mirror)],
+        facts.links,
+    )
+    renamed = {
+        mirror.name for mirror in mirrors if mirror.name != mirror.source_topic and not links[mirror.link].topic_prefix
+    }
+    if renamed:
+        text = (
+            f"There is no failback for mirror topics with other names than their sources: {some_of(sorted(renamed))}."
+        )
+        yield Finding("NO_FAILBACK", Severity.WARNING, text)
+    others = sorted({mirror.link for mirror in mirrors if mirror.name not in renamed})
+    link = next((links[name] for name in others if links[name].mode is LinkMode.DESTINATION), None)
+    if link is not None and link.topic_prefix:
+        text = f"There is no failback on the link {link.name}, because it has a topic prefix."
+        yield Finding("NO_FAILBACK", Severity.WARNING, text)
+    elif link is not None:
+        update = command_line("link update", [link.name], mode="BIDIRECTIONAL")
+        text = f'A failback needs `{update}`, which you can also run afterwards. In Terraform, set `mode = "BIDIRECTIONAL"`.'
+        yield Finding("FAILBACK_NEEDS_MODE", Severity.WARNING, text)
+
+
+@rule(Removal, "TOPIC_DELETED", "MAY_BE_ONLY_COPY", "CREATED_AGAIN")
+def no_topic_is_destroyed(facts: Removal) -> Iterator[Finding]:
+    """Check that a deletion destroys no records, and that the link does not create the mirror topics again."""
+    _, mirrors, links = facts
+    if not mirrors:
+        return
+    if len(mirrors) == 1:
+        text = f"{_topic_of(mirrors[0])} will be deleted with its data."
+    else:
+        text = f"The topics of {len(mirrors):,} mirror topics will be deleted with their data."
+    if incomplete := [mirror.name for mirror in mirrors if mirror.incomplete]:
+        text += f" The first copy of {some_of(incomplete)} is not complete."
+    yield Finding("TOPIC_DELETED", Severity.ERROR, text)
+    yield from _only_copies(mirrors)
+    if again := _selected(links, mirrors):
+        link = again[0].link  # A command names one link, or mirror topics that rarely belong to several.
+        topics = "topic" if len(again) == 1 else "topics"
+        command = command_line("link update", [link], config="auto.create.mirror.topics.enable=false")
+        text = (
+            f"The filters of the link {link} select {some_of([mirror.source_topic for mirror in again])}, so it creates "
+            f"the mirror {topics} again after a few seconds. To prevent this, first exclude the {topics} in "
+            f"auto.create.mirror.topics.filters, or run `{command}`."
+        )
+        yield Finding("CREATED_AGAIN", Severity.WARNING, text)
+
+
+@rule(Removal, "UNLIMITED_RETENTION", "PRODUCERS_STAY_BLOCKED")
+def no_setting_is_left(facts: Removal) -> Iterator[Finding]:
+    """Check that a deletion leaves neither an unlimited retention nor blocked producers behind."""
+    destroyed = {mirror.name for mirror in facts.destroyed}
+    live = [mirror for mirror in facts.mirrors if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED]
+    if kept := [mirror for mirror in live if not (mirror.name in destroyed or mirror.incomplete or _retains(mirror))]:
+        what = f"{_topic_of(kept[0])} keeps its data" if len(kept) == 1 else f"{len(kept):,} topics keep their data"
+        normal = "it as a normal topic" if len(kept) == 1 else "them as normal topics"
+        text = (
+            f"{what}, and the settings that mirroring needs, such as retention.ms=-1, so Kafka deletes no old records. Set "
+            f"retention.ms and retention.bytes before you use {normal}."
+        )
+        yield Finding("UNLIMITED_RETENTION", Severity.WARNING, text)
+    stopped = [mirror for mirror in facts.mirrors if mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED]
+    if blocked := [mirror.source_topic for mirror in stopped if mirror.producers_blocked]:
+        text = (
+            f"Producers of {some_of(blocked)} stay blocked at the former source. To end that, set max.message.bytes there; "
+            "the engine's log has the earlier value."
+        )
+        yield Finding("PRODUCERS_STAY_BLOCKED", Severity.WARNING, text)
+
+
+@rule(Rebuild, "TOPIC_DELETED", "MAY_BE_ONLY_COPY")
+def rebuild_is_harmless(facts: Rebuild) -> Iterator[Finding]:
+    """Check that a rebuild deletes only records that it can copy again."""
+    mirror, is_source_replaced, start = facts
+    only_copy = (
+        [Finding("MAY_BE_ONLY_COPY", Severity.ERROR, ONLY_COPY)] if is_source_replaced else list(_only_copies([mirror]))
+    )
+    then = ", and get only what its source has now" if only_copy else " and copied again from the start"
+    then = then if start == EARLIEST else f', and get only the records from the start offset "{start}" on'
+    text = f"{_topic_of(mirror)} will be deleted with its data{then}. Consumer groups lose their offsets on it."
+    yield Finding("TOPIC_DELETED", Severity.ERROR, text)
+    yield from only_copy
+
+
+@rule(Retention, "RETENTION_SHORTENED", "RETENTION_NOT_SHORTENED")
+def retention_is_not_shorter(facts: Retention) -> Iterator[Finding]:
+    """Check that another retention deletes no records.
+
+    There is always a finding, so that a caller can recognize an older engine.
+    """
+    before, after = facts.before, transitions.update(facts.before, facts.before.config, facts.retention_ms)
+    if isinstance(after, Unchanged) or not shortens_retention(
+        before.own_retention, after.own_retention, before.desired
+    ):
+        yield Finding("RETENTION_NOT_SHORTENED", Severity.OK, f"{before.name} keeps its records at least as long.")
+    else:
+        yield Finding("RETENTION_SHORTENED", Severity.ERROR, f"{before.name} may delete old records at once.")
+
+
+def _topic_of(mirror: v1.MirrorTopic) -> str:
+    return f"The topic of {mirror.name} on the {'remote' if _is_remote(mirror) else 'local'} cluster"
+
+
+def _is_remote(mirror: v1.MirrorTopic) -> bool:
+    return mirror.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+
+
+def _retains(mirror: v1.MirrorTopic) -> bool:
+    has_own = mirror.kept_retention or (mirror.retention_ms and not _is_remote(mirror))
+    return bool(has_own) and mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED
+
+
+def _only_copies(mirrors: Mirrors) -> Iterator[Finding]:
+    if names := [mirror.name for mirror in mirrors if mirror.problem.code == "MAY_BE_ONLY_COPY" or _retains(mirror)]:
+        yield Finding(
+            "MAY_BE_ONLY_COPY", Severity.ERROR, ONLY_COPY if len(mirrors) == 1 else f"{some_of(names)}: {ONLY_COPY}"
+        )
+
+
+def _selected(links: Links, mirrors: Mirrors) -> list[v1.MirrorTopic]:
+    """Return the mirror topics whose source topics their links mirror automatically."""
+    found: list[v1.MirrorTopic] = []
+    for name in sorted({mirror.link for mirror in mirrors}):
+        automatic = links[name].auto_create_mirror_topics
+        if automatic.enable:
+            own = {mirror.source_topic: mirror for mirror in mirrors if mirror.link == name and not _is_remote(mirror)}
+            found += [own[topic] for topic in select(automatic.filters, own)]
+    return found
