@@ -1,4 +1,4 @@
-"""The effect of a first copy on a producer of the destination, and the cost of giving way to it."""
+"""The effect of a first copy on a producer of the destination, and the cost of throttling the copy."""
 
 import statistics
 import time

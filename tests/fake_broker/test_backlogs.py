@@ -1,4 +1,4 @@
-"""A fetch loop leaves out a backlog that gives way to clients, and fetches all other partitions as before."""
+"""A fetch loop leaves out a backlog that is throttled for clients, and fetches all other partitions as before."""
 
 import asyncio
 from unittest.mock import Mock
@@ -17,14 +17,14 @@ from tests.fake_broker.mirroring import batch, cursor, source_of
 from tests.support.waiting import until
 
 
-async def test_only_a_backlog_that_gives_way_waits(
+async def test_only_a_throttled_backlog_waits(
     broker: FakeBroker, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(source, "_BACKLOG_MS", 50)
     await cluster.metadata([TOPIC])
     broker.handlers[FETCH] = source_of(lambda _, offset: bytes(batch(offset)) if offset < 990 else b"")
-    giving_way = {"backlog"}
-    throttle = Throttle(Bucket(), giving_way.__contains__)
+    throttled = {"backlog"}
+    throttle = Throttle(Bucket(), throttled.__contains__)
     fetching = Source(cluster, NODE, Budget(1 << 30), throttle, FetchLimits.of({}), lambda: None)
     sink = Sink(cluster, NODE, 3.0, lambda: None)
     sink.clients.rate = Mock(has_clients=True, at=lambda _: 0.0)  # Other backlogs leave nothing of it.
@@ -41,7 +41,7 @@ async def test_only_a_backlog_that_gives_way_waits(
         await until(lambda: other.core.fetch_offset >= stopped_at + 30, "the other partition to go on")
         assert backlog.core.fetch_offset == stopped_at
         assert (sink.clients.slows(backlog), sink.clients.slows(other)) == (True, False)
-        giving_way.clear()
+        throttled.clear()
         await until(lambda: backlog.core.fetch_offset > stopped_at, "the backlog to go on")
         assert not sink.clients.slows(backlog)
     finally:

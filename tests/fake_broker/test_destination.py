@@ -48,7 +48,7 @@ async def test_brokers_that_are_gone_take_nothing() -> None:
     running: set[int] = set()
 
     def has_read() -> bool:
-        destination.watch.hurry()
+        destination.watch.refresh_soon()
         running.add(len(asyncio.all_tasks()) - before)
         return cluster.readings >= _READINGS
 

@@ -5,7 +5,7 @@ import itertools
 import random
 import time
 
-from clusterlink_engine.admin import partitions, transactions
+from clusterlink_engine.admin import own_producer, transactions
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.wire.protocol.primitives import varint
 from clusterlink_engine.wire.records.batch import TornBatchError
@@ -60,7 +60,7 @@ def case() -> Case:
     recordings = load()
     keys = sorted({response.api_key for recording in recordings for response in recording.responses})
     # What a broker may put off for a while is not waited for.
-    partitions._PRODUCER_ID_SECONDS = transactions._PATIENCE_SECONDS = -1.0
+    own_producer._PRODUCER_ID_SECONDS = transactions._TIMEOUT_SECONDS = -1.0
 
     async def run(randomness: random.Random) -> str:
         state = randomness.getstate()

@@ -3,7 +3,7 @@
 import itertools
 import random
 
-from clusterlink_engine.admin import partitions, transactions
+from clusterlink_engine.admin import own_producer, transactions
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.wire.records.batch import TornBatchError
 from tests.fuzz.campaign import Case
@@ -16,7 +16,7 @@ def case() -> Case:
     """Return a scenario in which one response is damaged, and sometimes all later ones of its kind."""
     recordings = load()
     # What a broker may put off for a while is not waited for.
-    partitions._PRODUCER_ID_SECONDS = transactions._PATIENCE_SECONDS = -1.0
+    own_producer._PRODUCER_ID_SECONDS = transactions._TIMEOUT_SECONDS = -1.0
 
     async def run(randomness: random.Random) -> str:
         recording = randomness.choice(recordings)

@@ -1,4 +1,4 @@
-"""A backlog gives way to a client of the destination, but live traffic and a promote do not."""
+"""A backlog is throttled for a client of the destination, but live traffic and a promote do not."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -68,7 +68,7 @@ def _assert_not_slowed(engine: EngineProcess, copied: Callable[[], int]) -> None
 
 
 @pytest.mark.slow
-def test_a_backlog_gives_way_to_a_client_until_a_promote_waits(
+def test_a_backlog_is_throttled_for_a_client_until_a_promote_waits(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
     start_engine: Callable[..., EngineProcess],

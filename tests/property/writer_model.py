@@ -13,7 +13,7 @@ from clusterlink_engine.core.send_window import WINDOW
 from tests.property.broker_model import MARKER, PRODUCER_ID, TRANSACTION_PRODUCER_ID, Broker, Request, Response
 from tests.property.source_model import Source, kept
 
-_PATIENCE = 8
+_MAX_UNSTEADY = 8
 _FILLERS_OF_A_BATCH = 3
 
 
@@ -302,9 +302,9 @@ class Writer:
         producer = self.producer
         if first != end:
             self.unsteady_readings += 1
-            patience = self.unsteady_readings < _PATIENCE
+            may_retry = self.unsteady_readings < _MAX_UNSTEADY
             self._forget_reading()
-            self.apply(self.partition.unsteady(first, end, producer, patience=patience))
+            self.apply(self.partition.unsteady(first, end, producer, may_retry=may_retry))
             return
         last = self.broker.last_batch() if self.partition.needs_last_batch(producer, end) else None
         self._forget_reading()

@@ -1,4 +1,4 @@
-"""Player of the stories about backlogs that give way to clients, in a simulated time.
+"""Player of the stories about backlogs that are throttled for clients, in a simulated time.
 
 A story has commands that begin with `>`, each followed by its indented outcome. Rates are in MiB per second.
 

@@ -19,7 +19,7 @@ Events and their words, of which those with a default can be left out:
     refused no|refused|in_doubt|stale                                             the oldest in flight is not
     lost                                                                          the connection broke
     log_end N                                                                     a look at an idle log
-    unsteady N..N [producer=EPOCH/LAST_SEQUENCE] [patience]
+    unsteady N..N [producer=EPOCH/LAST_SEQUENCE] [may_retry]
     source log_start=N high_watermark=N [last_stable=high_watermark]
     diverged EPOCH END
     stored                                                                        what the next owner must know
@@ -286,7 +286,7 @@ class Teller:
 
     def _unsteady(self, words: Words) -> str:
         first, last = _span(words.bare[0])
-        return self._apply(self.partition.unsteady(first, last, _producer(words), patience="patience" in words.bare))
+        return self._apply(self.partition.unsteady(first, last, _producer(words), may_retry="may_retry" in words.bare))
 
     def _trimmed(self, words: Words) -> str:
         return self._apply(self.partition.trimmed(None if words.bare[0] == "failed" else int(words.bare[0])))

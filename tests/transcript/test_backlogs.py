@@ -1,4 +1,4 @@
-"""Backlogs that give way to clients, by stories; `--rewrite-transcripts` updates their outcomes."""
+"""Backlogs that are throttled for clients, by stories; `--rewrite-transcripts` updates their outcomes."""
 
 from pathlib import Path
 

@@ -15,7 +15,7 @@ from weakref import WeakSet
 
 from clusterlink_engine.errors import ClusterTimeoutError
 
-PATIENCE_SECONDS = 20.0
+STALL_SECONDS = 20.0
 """Time for which something may fail without being a problem. Leader elections and restarts of brokers take less."""
 
 RETRYING = "RETRYING"
@@ -40,7 +40,7 @@ WORK: ContextVar[Work] = ContextVar("work", default=Work())  # noqa: B039 - immu
 
 
 class Stall(NamedTuple):
-    """Trouble that has lasted for longer than `PATIENCE_SECONDS`.
+    """Trouble that has lasted for longer than `STALL_SECONDS`.
 
     Attributes:
         since: Time at which it began, in milliseconds since 1970.
@@ -117,7 +117,7 @@ class Trouble:
 
     def stall(self, now: float) -> Stall | None:
         """Return the trouble if it has lasted too long and is not over. `now` is on the monotonic clock."""
-        return self._stall if now < self._over_at and self._failed_at - self._began >= PATIENCE_SECONDS else None
+        return self._stall if now < self._over_at and self._failed_at - self._began >= STALL_SECONDS else None
 
 
 # Tokens are fetched in threads.

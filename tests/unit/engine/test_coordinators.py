@@ -49,11 +49,11 @@ async def test_a_passing_fault_is_retried_at_the_new_coordinator(
     assert sorted(asked) == [(1, "a"), (2, "b"), (3, "b")]
 
 
-@pytest.mark.parametrize(("code", "patience"), [(Code.GROUP_AUTHORIZATION_FAILED, 20.0), (Code.NOT_COORDINATOR, 0.0)])
+@pytest.mark.parametrize(("code", "timeout"), [(Code.GROUP_AUTHORIZATION_FAILED, 20.0), (Code.NOT_COORDINATOR, 0.0)])
 async def test_a_lasting_fault_names_its_key_and_spares_the_others(
-    monkeypatch: pytest.MonkeyPatch, code: Code, patience: float
+    monkeypatch: pytest.MonkeyPatch, code: Code, timeout: float
 ) -> None:
-    monkeypatch.setattr(coordinators, "_PATIENCE_SECONDS", patience)
+    monkeypatch.setattr(coordinators, "_TIMEOUT_SECONDS", timeout)
     outcome = await _run(monkeypatch, broker_error(code, "It", Side.LOCAL), [])
     assert outcome.results == {"a": 1}
     with pytest.raises(BrokerRefusedError, match=f'Reading the group "b" .*{code.name}'):

@@ -438,7 +438,7 @@ def test_a_claim_counts_when_several_brokers_agree_for_a_while() -> None:
         suspicion = Suspicion()
         for now, broker, what in said:
             suspicion.hear(what, broker, now, longest_silence=60)
-        return suspicion.confirmed(said[-1][0], patience=10.0, brokers=brokers)
+        return suspicion.confirmed(said[-1][0], min_seconds=10.0, brokers=brokers)
 
     assert outcome((0, "a", claim), (10, "b", claim)) == claim
     assert outcome((0, "a", claim), (9, "b", claim)) is None

@@ -20,7 +20,7 @@ Key = TypeVar("Key", bound=Hashable)
 Result = TypeVar("Result")
 
 # A dead broker loses its partitions after 9 s by default, and the next coordinator has to load them.
-_PATIENCE_SECONDS = 20.0
+_TIMEOUT_SECONDS = 20.0
 
 # Kafka's clients retry these too, although the library does not say so.
 _PASSING = (Code.CONCURRENT_TRANSACTIONS, Code.UNSTABLE_OFFSET_COMMIT)
@@ -118,7 +118,7 @@ async def at_all_brokers(cluster: Cluster, ask: Callable[[int], Awaitable[Result
         KafkaError: A broker has refused the request, or has failed for a long time.
     """
     delays, clock = Delays(0.02, 0.5), asyncio.get_running_loop().time
-    give_up_at = clock() + _PATIENCE_SECONDS
+    give_up_at = clock() + _TIMEOUT_SECONDS
     while True:
         try:
             return await all_of(map(ask, (await cluster.metadata([])).brokers))
@@ -152,7 +152,7 @@ async def _until_done(
             refuse(codes)
 
     delays, clock = Delays(0.02, 0.5), asyncio.get_running_loop().time
-    give_up_at = clock() + _PATIENCE_SECONDS
+    give_up_at = clock() + _TIMEOUT_SECONDS
     left = set(keys)
     while left:
         by_node: dict[int, list[Key]] = {}

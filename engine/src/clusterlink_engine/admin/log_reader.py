@@ -22,7 +22,7 @@ _EMPTY_RESPONSES = 5
 _EMPTY_SECONDS = 0.2
 
 # Maximum time without progress. The reader must not skip records, so a stalled broker is an error.
-_PATIENCE_SECONDS = 30.0
+_TIMEOUT_SECONDS = 30.0
 
 
 async def committed_batches(
@@ -61,10 +61,10 @@ async def committed_batches(
             first = next(portions, None)
             if first is None:
                 empty += entry is not None and not response.throttle_ms and entry.last_stable_offset >= end
-                if loop.time() - moved_at > _PATIENCE_SECONDS:
+                if loop.time() - moved_at > _TIMEOUT_SECONDS:
                     message = (
                         f"{at.topic}-{at.partition} has returned no records from offset {at.offset} on for "
-                        f"{_PATIENCE_SECONDS:g} s."
+                        f"{_TIMEOUT_SECONDS:g} s."
                     )
                     raise ClusterTimeoutError(message, side=connection.side)
                 await asyncio.sleep(_EMPTY_SECONDS)

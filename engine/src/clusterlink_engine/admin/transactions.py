@@ -31,7 +31,7 @@ _END_TRANSACTION = (3, 4)  # API key 26; since version 5, each end increases the
 # Transaction timeout. An unfinished transaction of a process that died blocks consumers for this
 # time.
 _TIMEOUT_MS = 10_000
-_PATIENCE_SECONDS = 30.0
+_TIMEOUT_SECONDS = 30.0
 
 
 class TransactionalProducer(NamedTuple):
@@ -58,7 +58,7 @@ async def init_producer(cluster: Cluster, transactional_id: str) -> Transactiona
     Raises:
         KafkaError: The request failed.
     """
-    return await when_loaded(lambda: _claim(cluster, transactional_id), _PATIENCE_SECONDS)
+    return await when_loaded(lambda: _claim(cluster, transactional_id), _TIMEOUT_SECONDS)
 
 
 async def _claim(cluster: Cluster, transactional_id: str) -> TransactionalProducer:

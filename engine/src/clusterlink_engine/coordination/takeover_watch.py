@@ -107,8 +107,8 @@ class TakeoverWatch:
         def has_news() -> bool:
             # The first part of a response counts only once, because the rest may never arrive.
             nonlocal seen_at
-            has_begun, seen_at = connection.response_began_at != seen_at, connection.response_began_at
-            return has_begun or reply.done() or connection.has_unread()
+            is_arriving, seen_at = connection.response_began_at != seen_at, connection.response_began_at
+            return is_arriving or reply.done() or connection.has_unread()
 
         self._lease.has_news = has_news
         self._lease.doubt()  # Something may have been written before the request was open.

@@ -1,4 +1,4 @@
-"""Choose the rate at which backlogs are written to one broker, so that they give way to its other clients.
+"""Choose the rate at which backlogs are written to one broker, so that they are throttled for its other clients.
 
 The rule follows LEDBAT (RFC 6817). The base delay is the broker's response time without backlogs. The rate grows
 while the response time is below a target a little above the base delay, and shrinks while it is above.
@@ -27,7 +27,7 @@ _INTERVAL_SECONDS: Final = 0.25
 _PERIOD_SECONDS: Final = 30.0
 _MEASURING_SECONDS: Final = 1.5
 
-# The target is above the base delay by this share of it, but at least by this time, because shorter delays are noise.
+# The target is above the base delay by this share of it, but at least by this time, because shorter delays are jitter.
 _TOLERATED_SHARE: Final = 0.5
 _MIN_TOLERATED_SECONDS: Final = 0.004
 

@@ -59,7 +59,7 @@ class LostTombstones:
         # Holes below this offset do not wait, because a search has read this part of the log.
         self._searched_until = 0
         # Keys by offset: keys that were assigned to a hole, and tombstones that a search found.
-        self._placed: dict[int, bytes] = {}
+        self._assigned: dict[int, bytes] = {}
         self._waiting: deque[bytes] = deque()
         self._until = 0
         self._last = -1
@@ -135,7 +135,7 @@ class LostTombstones:
     @property
     def has_keys(self) -> bool:
         """Whether there are tombstones that have to be written, or may have to be."""
-        return bool(self._placed or self._waiting)
+        return bool(self._assigned or self._waiting)
 
     def add(self, keys: Iterable[bytes], until: int) -> None:
         """Write tombstones for these keys into the next holes below the offset `until`."""
@@ -147,12 +147,12 @@ class LostTombstones:
 
         They are written at these offsets even if the source removes them before they are fetched.
         """
-        self._placed.update(tombstones)
+        self._assigned.update(tombstones)
 
     def expected(self, log_end: int) -> Collection[bytes]:
         """Return the keys whose tombstones belong at or after the mirror's log end. Forget the others."""
-        self._placed = {offset: key for offset, key in self._placed.items() if offset >= log_end}
-        return self._placed.values()
+        self._assigned = {offset: key for offset, key in self._assigned.items() if offset >= log_end}
+        return self._assigned.values()
 
     def are_written(self, log_end: int) -> bool:
         """Return whether a mirror with this log end has the tombstones of all added keys."""
@@ -172,7 +172,7 @@ class LostTombstones:
     def forget(self) -> None:
         """Forget all keys."""
         self._waiting.clear()
-        self._placed.clear()
+        self._assigned.clear()
         self._last = -1
 
     def place(self, gap: Gap) -> list[Gap | Tombstones]:
@@ -182,13 +182,13 @@ class LostTombstones:
         for offset in range(gap.first, min(gap.end, self._until)):
             if not self._waiting:
                 break
-            if offset not in self._placed:
-                self._placed[offset] = self._waiting.popleft()
+            if offset not in self._assigned:
+                self._assigned[offset] = self._waiting.popleft()
                 self._last = max(self._last, offset)
-        if gap.end - gap.first <= len(self._placed):
-            offsets = [offset for offset in range(gap.first, gap.end) if offset in self._placed]
+        if gap.end - gap.first <= len(self._assigned):
+            offsets = [offset for offset in range(gap.first, gap.end) if offset in self._assigned]
         else:
-            offsets = sorted(offset for offset in self._placed if gap.first <= offset < gap.end)
+            offsets = sorted(offset for offset in self._assigned if gap.first <= offset < gap.end)
         return self._pieces(gap, offsets)
 
     def _pieces(self, gap: Gap, offsets: Iterable[int]) -> list[Gap | Tombstones]:
@@ -201,7 +201,7 @@ class LostTombstones:
                 keys, size = [], 0
             if offset != position:
                 pieces.append(gap._replace(first=position, end=offset))
-            keys.append(self._placed[offset])
+            keys.append(self._assigned[offset])
             size += len(keys[-1])
             position = offset + 1
         if keys:

@@ -546,18 +546,18 @@ class Partition:
         return None
 
     def unsteady(
-        self, first_end: int, last_end: int, producer: Producer | None, *, patience: bool
+        self, first_end: int, last_end: int, producer: Producer | None, *, may_retry: bool
     ) -> PartitionStep | None:
         """Process a log end that moved during a probe, because another process or client is writing.
 
         If the link's own producer id wrote the records, another process of this link still writes
         by mistake, so the probe is retried. Otherwise, or if the writer is unknown, the partition
-        fails as soon as `patience` is false.
+        fails as soon as `may_retry` is false.
         """
         if self.log_state is not LogState.PROBING:
             return None
         explained = self._ownership.explained(producer, last_end)
-        if patience or (explained is not None and explained >= first_end):
+        if may_retry or (explained is not None and explained >= first_end):
             return PartitionStep(probe=Probe(settle=self.in_doubt, later=True))
         own_end = self._ownership.own_end if explained is None else explained
         return self._fail(failures.foreign_writer(self.name, first_end, last_end, own_end))

@@ -122,14 +122,14 @@ class Suspicion:
         if broker:
             self._brokers.add(broker)
 
-    def confirmed(self, now: float, *, patience: float, brokers: int) -> FailureReason | None:
+    def confirmed(self, now: float, *, min_seconds: float, brokers: int) -> FailureReason | None:
         """Return the claim if it is confirmed, otherwise None.
 
         Args:
             now: Current time in seconds, on the same clock as for `hear`.
-            patience: Seconds for which brokers must have made the claim.
+            min_seconds: Seconds for which brokers must have made the claim.
             brokers: Number of brokers in the cluster.
         """
-        if now - self._since < patience or len(self._brokers) < min(brokers, _WITNESSES):
+        if now - self._since < min_seconds or len(self._brokers) < min(brokers, _WITNESSES):
             return None
         return self.claim

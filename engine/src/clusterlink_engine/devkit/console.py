@@ -14,21 +14,21 @@ class Console:
     def __init__(self) -> None:
         self._live = sys.stdout.isatty()
         self._number = 0
-        self._begun = time.monotonic()
+        self._started_at = time.monotonic()
 
     @property
     def seconds(self) -> float:
         """Time since the start of the demo."""
-        return time.monotonic() - self._begun
+        return time.monotonic() - self._started_at
 
     @contextmanager
     def step(self, title: str) -> Iterator[None]:
         """Print a numbered title, and at the end the duration of the step."""
         self._number += 1
         print(f"\n{self._strong(f'{self._number}. {title}')}", flush=True)
-        begun = time.monotonic()
+        started_at = time.monotonic()
         yield
-        print(self._faint(f"   {time.monotonic() - begun:.1f} s"), flush=True)
+        print(self._faint(f"   {time.monotonic() - started_at:.1f} s"), flush=True)
 
     def say(self, text: str) -> None:
         """Print an indented text."""

@@ -23,7 +23,7 @@ _RECORDS = 200
 # Generous, so that a busy machine shows a long write stall and not an abort.
 _MAX_PAUSE = "20s"
 
-_PATIENCE_SECONDS = 60.0
+_TIMEOUT_SECONDS = 60.0
 _POLL_SECONDS = 0.1
 
 # Consumers get this much time after the last record, in which a repetition would arrive.
@@ -145,11 +145,11 @@ class SwitchoverDemo:
 
 def _wait(condition: Callable[[], bool], failure: str) -> None:
     if not _becomes_true(condition):
-        raise DemoError(f"{failure} within {_PATIENCE_SECONDS:.0f} s")
+        raise DemoError(f"{failure} within {_TIMEOUT_SECONDS:.0f} s")
 
 
 def _becomes_true(condition: Callable[[], bool]) -> bool:
-    deadline = time.monotonic() + _PATIENCE_SECONDS
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
     while not condition():
         if time.monotonic() > deadline:
             return False

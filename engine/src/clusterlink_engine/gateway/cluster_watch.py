@@ -18,7 +18,7 @@ _LOOK_SECONDS = 1.0
 async def watch_clusters(
     route: RouteView,
     endpoints_of: Callable[[], tuple[Endpoint, Endpoint]],
-    ordered: asyncio.Event,
+    changed: asyncio.Event,
     progressed: Callable[[], None],
 ) -> None:
     """Try the clusters until cancelled: periodically, for each switchover, and when they or the clients' logins change.
@@ -26,13 +26,13 @@ async def watch_clusters(
     Args:
         route: Gets the results.
         endpoints_of: Returns the active cluster, and the target of the next switchover.
-        ordered: Set by new orders.
+        changed: Set by a new desired state.
         progressed: Called after each result.
     """
     tried, due = None, 0.0
     while True:
-        ordered.clear()
-        endpoints, attempt, generation = endpoints_of(), route.orders.attempt, route.generation
+        changed.clear()
+        endpoints, attempt, generation = endpoints_of(), route.desired.attempt, route.generation
         if (endpoints, attempt) != tried or route.clock() > due:
             active, target = await all_of(map(problem_of, endpoints))
             if route.generation == generation:
@@ -43,4 +43,4 @@ async def watch_clusters(
                 route.active_problem, route.target_problem, route.tried_attempt = active, target, attempt
                 progressed()
             tried, due = (endpoints, attempt), route.clock() + (_BAD_SECONDS if active or target else _GOOD_SECONDS)
-        await wait_for(ordered, _LOOK_SECONDS)
+        await wait_for(changed, _LOOK_SECONDS)

@@ -39,7 +39,7 @@ _IN_DOUBT_SECONDS = 1.0
 _ORPHAN_SECONDS = 30.0
 
 # A client at the port of an id that the cluster lacks is checked again after this time, because the broker may return.
-_PLACE_SECONDS = 1.0
+_BROKER_CHECK_SECONDS = 1.0
 
 # Time in which a closed client can still read its last response.
 _FLUSH_SECONDS = 2.0
@@ -71,7 +71,7 @@ class Owner(Protocol):
         """Register that something may have happened that the engine waits for."""
 
 
-class _MisplacedError(RefusalError):
+class _WrongBrokerError(RefusalError):
     """The connection leads to another broker than its port stands for. The next connection will reach the right one."""
 
 
@@ -129,7 +129,7 @@ class Connection(asyncio.Protocol):
         self._connecting: asyncio.Task[None] | None = None
         self._address: Address | None = None  # Of the broker, once it is connected.
         self.is_logged_in = False
-        self._placed_until = -inf  # Time until which the broker is taken for the right one.
+        self._right_broker_until = -inf  # Time until which the broker is taken for the right one.
         self._is_closed = self._is_reading_paused = self._is_client_slow = self._has_served = False
         self._input = bytearray()
         self._exchange: Exchange | None = None
@@ -184,7 +184,7 @@ class Connection(asyncio.Protocol):
             asyncio.get_running_loop().call_soon(self._go_on)
 
     def wake(self) -> None:
-        """Continue a request that is held, because the orders or the holds have changed."""
+        """Continue a request that is held, because the desired state or the holds have changed."""
         if self._exchange is not None and self._sent is None:
             self._step(b"")
             self._go_on()
@@ -245,7 +245,7 @@ class Connection(asyncio.Protocol):
                 self.close()
             elif is_busy or len(self._input) < size:
                 if not is_busy and size > most and len(self._input) >= _READ_AHEAD_BYTES:
-                    self._start(self._placed(None))  # Only a client that is logged in may use more memory.
+                    self._start(self._check_broker(None))  # Only a client that is logged in may use more memory.
                     continue
                 self._set_reading(is_paused=is_busy and len(self._input) >= _READ_AHEAD_BYTES)
                 return
@@ -270,23 +270,23 @@ class Connection(asyncio.Protocol):
         except (ValueError, IndexError, struct.error) as error:
             self._fail(error)
             return
-        is_placed = self._placed_until == inf or self._route.clock() < self._placed_until
-        self._start(exchange if is_placed or request.key in BEFORE_LOGIN else self._placed(exchange))
+        is_right_broker = self._right_broker_until == inf or self._route.clock() < self._right_broker_until
+        self._start(exchange if is_right_broker or request.key in BEFORE_LOGIN else self._check_broker(exchange))
 
     def _start(self, exchange: Exchange) -> None:
         self._exchange = exchange
         self._step(None)
 
-    def _placed(self, exchange: Exchange | None) -> Exchange:
+    def _check_broker(self, exchange: Exchange | None) -> Exchange:
         """Check the broker before an exchange. It closes the connection instead if the client has not logged in."""
         yield from find_brokers(self._route)
         broker_id = self.client.broker_id
         # An id that the active cluster lacks leads to any broker, from which the client learns the new ids.
         address = self._address if broker_id is None else self._route.active_brokers.get(broker_id)
         if address not in (None, self._address):
-            raise _MisplacedError
+            raise _WrongBrokerError
         self.is_logged_in = True
-        self._placed_until = self._route.clock() + _PLACE_SECONDS if address is None else inf
+        self._right_broker_until = self._route.clock() + _BROKER_CHECK_SECONDS if address is None else inf
         return None if exchange is None else (yield from exchange)
 
     def _step(self, response: Any) -> None:
@@ -330,7 +330,7 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def _fail(self, error: Exception) -> None:
-        if isinstance(error, _MisplacedError):
+        if isinstance(error, _WrongBrokerError):
             self.interrupt()
             return
         # Other errors could quote a request, which may have a password.

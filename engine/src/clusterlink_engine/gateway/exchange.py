@@ -1,7 +1,8 @@
 """One request of a client, and the steps that a rule can ask its connection to take.
 
-A rule is a generator. It yields `WAIT` until the orders allow it to go on, and `Send` to pass a request to the broker. It
-returns the response for the client, or None if there is nothing more to send. All frames begin with their size.
+A rule is a generator. It yields `WAIT` until the desired state allows it to go on, and `Send` to pass a request to the
+broker. It returns the response for the client, or None if there is nothing more to send. All frames begin with their
+size.
 """
 
 import struct
@@ -47,7 +48,7 @@ class Reply(Enum):
 
 
 class Send:
-    """ExchangeStep that sends a request to the broker. It counts as in flight for `kind` until the broker has responded.
+    """Step that sends a request to the broker. It counts as in flight for `kind` until the broker has responded.
 
     Attributes:
         rewrite: Function through which each chunk of the response passes. It raises `ValueError` for a malformed one.
@@ -69,7 +70,7 @@ class Send:
 
 
 WAIT: Final = None
-"""ExchangeStep that waits until the orders or the holds have changed."""
+"""Step that waits until the desired state or the holds have changed."""
 
 Exchange = Generator[Send | None, Frame, Frame | None]
 

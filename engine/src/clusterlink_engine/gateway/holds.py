@@ -29,7 +29,7 @@ class Holds:
         in_flight: Number of requests without a response from the broker, also of clients that have gone.
         release_at: Time at which `release` is due, or infinity.
         abandoned_attempt: Last switchover in which the gateway has released the requests by itself.
-        pause_seconds: Length of the hold in the latest switchover, once orders have ended it.
+        pause_seconds: Length of the hold in the latest switchover, once the desired state has ended it.
     """
 
     def __init__(self) -> None:
@@ -42,19 +42,19 @@ class Holds:
         self._is_abandoned = False
         self._held: frozenset[Held] = frozenset()
 
-    def follow(self, orders: v1.GatewayOrders, now: float) -> None:
-        """Hold what the orders say, unless their switchover was abandoned."""
-        if orders.attempt != self._attempt:
-            self._attempt, self.pause_seconds, self._held_since = orders.attempt, 0.0, inf
+    def follow(self, desired: v1.GatewayOrders, now: float) -> None:
+        """Hold what the desired state says, unless its switchover was abandoned."""
+        if desired.attempt != self._attempt:
+            self._attempt, self.pause_seconds, self._held_since = desired.attempt, 0.0, inf
         was_holding = bool(self._held)
-        self._is_abandoned = orders.attempt == self.abandoned_attempt and orders.phase in _WITHOUT_PROMISE
-        self._held = frozenset() if self._is_abandoned else _HELD.get(orders.phase, frozenset())
+        self._is_abandoned = desired.attempt == self.abandoned_attempt and desired.phase in _WITHOUT_PROMISE
+        self._held = frozenset() if self._is_abandoned else _HELD.get(desired.phase, frozenset())
         if self._held:
             self._held_since = min(self._held_since, now)
         elif was_holding:
             self.pause_seconds = max(now - self._held_since, 0.0)
-        may_release = orders.phase in _MAY_RELEASE and not self._is_abandoned
-        self.release_at = now + orders.release_after_ms / 1000 if may_release else inf
+        may_release = desired.phase in _MAY_RELEASE and not self._is_abandoned
+        self.release_at = now + desired.release_after_ms / 1000 if may_release else inf
 
     def release(self) -> None:
         """Abandon the switchover, because its time limit has passed. It can never be confirmed afterwards."""

@@ -1,4 +1,4 @@
-"""A gateway process: it reports to the engine, follows its orders, and goes on without it."""
+"""A gateway process: it reports to the engine, follows the desired state, and goes on without it."""
 
 import asyncio
 import logging
@@ -67,12 +67,12 @@ class _Process:
             await self._leave()
 
     async def _follow(self) -> None:
-        """Exchange reports and orders. A gateway serves no client before its first orders, which may have changed."""
+        """Exchange reports for the desired state. No client is served before the first one, which may have changed."""
         route, delays, problem = self._gateway.route, Delays(0.05, 0.5), ""
         while True:
-            is_serving = bool(route.orders.revision)
+            is_serving = bool(route.desired.revision)
             try:
-                orders = await self._call(self._report(wait_ms=_WAIT_MS))
+                desired = await self._call(self._report(wait_ms=_WAIT_MS))
             except grpc.RpcError as error:
                 failure: Any = error
                 if is_final(failure, is_serving=is_serving):
@@ -87,12 +87,12 @@ class _Process:
                 continue
             delays.reset()
             problem = ""
-            if orders is not None and orders.revision != route.orders.revision:
-                await self._apply(orders, is_serving=is_serving)
+            if desired is not None and desired.revision != route.desired.revision:
+                await self._apply(desired, is_serving=is_serving)
 
-    async def _apply(self, orders: v1.GatewayOrders, *, is_serving: bool) -> None:
+    async def _apply(self, desired: v1.GatewayOrders, *, is_serving: bool) -> None:
         try:
-            await self._gateway.follow(orders)
+            await self._gateway.follow(desired)
         except InvalidArgumentError as error:
             if not is_serving:
                 raise
@@ -107,7 +107,7 @@ class _Process:
         return report
 
     async def _call(self, report: v1.GatewayReport) -> v1.GatewayOrders | None:
-        """Send a report, and return the orders. Return None if there is news before them."""
+        """Send a report, and return the desired state. Return None if there is news before it."""
         loop, news = asyncio.get_running_loop(), self._gateway.news
         call = self._sync.future(report, timeout=_CALL_SECONDS)  # type: ignore[attr-defined] # see `rpc.Stub`
 
@@ -121,8 +121,8 @@ class _Process:
             await news.wait()
             if not call.done():
                 await asyncio.sleep(_GATHER_SECONDS)
-            orders: v1.GatewayOrders | None = call.result() if call.done() else None
-            return orders
+            desired: v1.GatewayOrders | None = call.result() if call.done() else None
+            return desired
         finally:
             call.cancel()
 
@@ -131,7 +131,7 @@ class _Process:
         holds = self._gateway.route.holds
         while any(holds.in_flight.values()):  # noqa: ASYNC110 - timers end them within a second
             await asyncio.sleep(_GATHER_SECONDS)
-        if self._gateway.route.orders.revision:
+        if self._gateway.route.desired.revision:
             with suppress(grpc.RpcError):
                 await asyncio.to_thread(self._sync, self._report(is_leaving=True), timeout=_CALL_SECONDS)
 

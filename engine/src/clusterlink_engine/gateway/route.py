@@ -1,4 +1,4 @@
-"""What a gateway knows of its route: the engine's orders, indexed for the rules, and what it has seen itself. No I/O."""
+"""What a gateway knows of its route: the desired state, indexed for the rules, and what it has seen itself. No I/O."""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
@@ -16,7 +16,7 @@ SequenceKey = tuple[str, int, int, int]
 """Topic, partition, and the producer id and epoch that the client knows."""
 
 # Members of KIP-848 groups learn of assignments only by heartbeats. So these stay frequent after a switchover.
-_HURRY_SECONDS = 8.0
+_SHORT_HEARTBEATS_SECONDS = 8.0
 
 # Members that leave within a moment are few, and their ids are part of each report.
 _MAX_LEFT = 200
@@ -38,7 +38,7 @@ class RouteView:
     """State that all connections of a gateway share.
 
     Attributes:
-        orders: Latest orders of the engine.
+        desired: Latest desired state from the engine.
         brokers: Real addresses by cluster id and broker id, as the brokers have told them.
         last_sequences: Last sequence numbers from before the switchover.
         continued: Those of them whose next batch the active cluster has.
@@ -51,9 +51,9 @@ class RouteView:
     """
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """Start without orders. `clock` returns seconds."""
+        """Start without a desired state. `clock` returns seconds."""
         self.clock = clock
-        self.orders = v1.GatewayOrders()
+        self.desired = v1.GatewayOrders()
         self.holds = Holds()
         self.generation = 0
         self.advertised_host = ""
@@ -70,36 +70,38 @@ class RouteView:
         self.slow_heartbeats_until = 0.0
         self.active_problem = self.target_problem = ""
         self.tried_attempt = 0
-        self._hurries_until = 0.0
+        self._short_heartbeats_until = 0.0
         self._left: set[str] = set()
 
-    def is_switched_by(self, orders: v1.GatewayOrders) -> bool:
-        """Return whether orders lead to another cluster, after a switchover or because the route was re-created."""
-        return (orders.generation, orders.active_cluster_id) != (self.generation, self.orders.active_cluster_id)
+    def is_switched_by(self, desired: v1.GatewayOrders) -> bool:
+        """Return whether a desired state leads to another cluster, after a switchover or because the route was re-created."""
+        return (desired.generation, desired.active_cluster_id) != (self.generation, self.desired.active_cluster_id)
 
-    def follow(self, orders: v1.GatewayOrders) -> None:
-        """Apply new orders. If they switch the route, all connections must be closed before any rule continues."""
-        if self.is_switched_by(orders):
+    def follow(self, desired: v1.GatewayOrders) -> None:
+        """Apply a new desired state. If it switches the route, all connections must be closed before any rule continues."""
+        if self.is_switched_by(desired):
             self.active_problem = self.target_problem = ""
             self.continued, self.open_transactions = set(), set()
             self.arrived_members, self._left = self._left, set()
-        if self.orders.phase == v1.ROUTE_PHASE_SETTLING or orders.generation != self.generation > 0:
-            self._hurries_until = self.clock() + _HURRY_SECONDS
-        self.orders, self.generation = orders, orders.generation
-        self.holds.follow(orders, self.clock())
-        self.advertised_host = parse_address(orders.advertise)[0]
-        self.apis = {api.api_key: (api.min_version, api.max_version) for api in orders.apis}
+        if self.desired.phase == v1.ROUTE_PHASE_SETTLING or desired.generation != self.generation > 0:
+            self._short_heartbeats_until = self.clock() + _SHORT_HEARTBEATS_SECONDS
+        self.desired, self.generation = desired, desired.generation
+        self.holds.follow(desired, self.clock())
+        self.advertised_host = parse_address(desired.advertise)[0]
+        self.apis = {api.api_key: (api.min_version, api.max_version) for api in desired.apis}
         self.virtual_ids = {
-            UUID(topic.active_id): UUID(topic.shown_id) for topic in orders.topics if topic.active_id and topic.shown_id
+            UUID(topic.active_id): UUID(topic.shown_id)
+            for topic in desired.topics
+            if topic.active_id and topic.shown_id
         }
         self.active_ids = {virtual: active for active, virtual in self.virtual_ids.items()}
         sequences = {
             (sequence.topic, sequence.partition, sequence.producer_id, sequence.epoch): sequence
-            for sequence in orders.sequences
+            for sequence in desired.sequences
         }
         self.last_sequences = {key: sequence.last_sequence for key, sequence in sequences.items()}
         self.continued = {key for key, sequence in sequences.items() if sequence.has_continued or key in self.continued}
-        self.moved_ids = {moved.name: moved for moved in orders.transactional_ids}
+        self.moved_ids = {moved.name: moved for moved in desired.transactional_ids}
         self.handovers = {
             handover.group: Handover(
                 frozenset(handover.guests),
@@ -109,24 +111,24 @@ class RouteView:
                 handover.is_complete,
                 dict(handover.instances),
             )
-            for handover in orders.handovers
+            for handover in desired.handovers
         }
 
     @property
     def active_brokers(self) -> dict[int, Address]:
         """Real addresses of the active cluster's brokers, by id."""
-        return self.brokers[self.orders.active_cluster_id]
+        return self.brokers[self.desired.active_cluster_id]
 
     @property
-    def hurries(self) -> bool:
+    def has_short_heartbeats(self) -> bool:
         """Whether members of KIP-848 groups get a short heartbeat interval."""
-        return self.orders.phase != v1.ROUTE_PHASE_READY or self.clock() < self._hurries_until
+        return self.desired.phase != v1.ROUTE_PHASE_READY or self.clock() < self._short_heartbeats_until
 
     @property
     def confirms(self) -> bool:
         """Whether the gateway has done what the phase demands."""
-        if self.orders.phase == v1.ROUTE_PHASE_PREPARING:
-            is_reachable = self.tried_attempt == self.orders.attempt and not self.target_problem
+        if self.desired.phase == v1.ROUTE_PHASE_PREPARING:
+            is_reachable = self.tried_attempt == self.desired.attempt and not self.target_problem
             return is_reachable and self.clock() >= self.slow_heartbeats_until
         return self.holds.is_complete
 
@@ -142,5 +144,5 @@ class RouteView:
 
     def leaves(self, member_ids: Iterable[str]) -> None:
         """Note members that leave just before the switch. The engine may have listed them as migrating members already."""
-        if self.orders.phase == v1.ROUTE_PHASE_COPYING_GROUPS and len(self._left) < _MAX_LEFT:
+        if self.desired.phase == v1.ROUTE_PHASE_COPYING_GROUPS and len(self._left) < _MAX_LEFT:
             self._left.update(member_id[:MAX_NAME_LENGTH] for member_id in islice(member_ids, _MAX_LEFT))

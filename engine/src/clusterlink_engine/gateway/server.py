@@ -1,4 +1,4 @@
-"""The listeners and connections of a gateway, and how they follow the orders of the engine."""
+"""The listeners and connections of a gateway, and how they follow the desired state of the route."""
 
 import asyncio
 import logging
@@ -63,27 +63,27 @@ class Gateway:
         """
         (await self._listen(None, 0, is_serving=False)).close()
 
-    async def follow(self, orders: v1.GatewayOrders) -> None:
-        """Apply new orders.
+    async def follow(self, desired: v1.GatewayOrders) -> None:
+        """Apply a new desired state.
 
         Raises:
-            InvalidArgumentError: The gateway cannot listen on a port. The orders are applied nevertheless.
+            InvalidArgumentError: The gateway cannot listen on a port. The state is applied nevertheless.
         """
-        if self.route.is_switched_by(orders):
+        if self.route.is_switched_by(desired):
             # Each client logs in at the new cluster by itself, and sends its held requests again.
             self._close_connections()
-        if (orders.phase, orders.active) != (self.route.orders.phase, self.route.orders.active):
-            phase, side = v1.RoutePhase.Name(orders.phase), v1.RouteSide.Name(orders.active)
+        if (desired.phase, desired.active) != (self.route.desired.phase, self.route.desired.active):
+            phase, side = v1.RoutePhase.Name(desired.phase), v1.RouteSide.Name(desired.active)
             log.info("%s, active is %s", phase.removeprefix("ROUTE_PHASE_"), side.removeprefix("ROUTE_SIDE_"))
-        self.route.follow(orders)
+        self.route.follow(desired)
         self._holds_changed()
         self._ordered.set()
         if self._watching is None:
             watch = watch_clusters(self.route, self._endpoints, self._ordered, self.progressed)
             self._watching = asyncio.create_task(watch, name="try the clusters")
-        advertised = parse_address(orders.advertise)[1]
+        advertised = parse_address(desired.advertise)[1]
         ports: dict[int | None, int] = {None: advertised}
-        ports.update(orders.broker_ports.items())
+        ports.update(desired.broker_ports.items())
         for broker_id, port in ports.items():
             if broker_id not in self._listeners:
                 self._listeners[broker_id] = await self._listen(broker_id, port - advertised)
@@ -98,7 +98,7 @@ class Gateway:
         self.news.clear()
         self._reported = self.route.confirms, len(self.route.arrived_members)
         return v1.GatewayReport(
-            known_revision=self.route.orders.revision,
+            known_revision=self.route.desired.revision,
             confirms=self._reported[0],
             abandoned_attempt=self.route.holds.abandoned_attempt,
             connections=len(self._connections),
@@ -139,7 +139,7 @@ class Gateway:
     def progressed(self) -> None:
         """See `connection.Owner`."""
         route = self.route
-        if route.orders.phase != v1.ROUTE_PHASE_READY and self._reported != (
+        if route.desired.phase != v1.ROUTE_PHASE_READY and self._reported != (
             route.confirms,
             len(route.arrived_members),
         ):

@@ -31,19 +31,19 @@ class Upstreams:
     @property
     def active(self) -> Endpoint:
         """Cluster that the clients use."""
-        orders = self._route.orders
-        return self._endpoint(orders.active, orders.bootstrap_servers, orders.active_cluster_id, ())
+        desired = self._route.desired
+        return self._endpoint(desired.active, desired.bootstrap_servers, desired.active_cluster_id, ())
 
     def target(self, mechanisms: Iterable[str]) -> Endpoint:
         """Return the cluster that is not active, for clients with these SASL mechanisms."""
-        orders = self._route.orders
-        side = v1.ROUTE_SIDE_LOCAL if orders.active == v1.ROUTE_SIDE_REMOTE else v1.ROUTE_SIDE_REMOTE
-        return self._endpoint(side, orders.target_bootstrap_servers, orders.target_cluster_id, mechanisms)
+        desired = self._route.desired
+        side = v1.ROUTE_SIDE_LOCAL if desired.active == v1.ROUTE_SIDE_REMOTE else v1.ROUTE_SIDE_REMOTE
+        return self._endpoint(side, desired.target_bootstrap_servers, desired.target_cluster_id, mechanisms)
 
     def _endpoint(
-        self, side: v1.RouteSide.ValueType, ordered: Iterable[str], cluster_id: str, mechanisms: Iterable[str]
+        self, side: v1.RouteSide.ValueType, changed: Iterable[str], cluster_id: str, mechanisms: Iterable[str]
     ) -> Endpoint:
-        servers = tuple(map(parse_address, self._settings[side].bootstrap_servers or ordered))
+        servers = tuple(map(parse_address, self._settings[side].bootstrap_servers or changed))
         return Endpoint(servers, self._contexts.get(side), cluster_id, frozenset(mechanisms))
 
     async def connect(self, protocol: asyncio.Protocol, broker_id: int | None) -> Address:

@@ -168,7 +168,7 @@ class TopicWatcher:
             self._suspicions[key] = suspicion
         else:
             self._suspicions.pop(key, None)
-        confirmed = suspicion.confirmed(now, patience=patience, brokers=brokers)
+        confirmed = suspicion.confirmed(now, min_seconds=patience, brokers=brokers)
         doubt = ""
         if seen.error:
             doubt = f'the {which} topic "{seen.name}" cannot be described: {seen.error}'

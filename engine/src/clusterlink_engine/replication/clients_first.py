@@ -1,4 +1,4 @@
-"""Let the backlogs that are written to one broker give way to its other clients.
+"""Throttle the backlogs that are written to one broker, so that its other clients come first.
 
 Backlogs wait before they are fetched, not before they are written. So they hold no memory that live traffic needs.
 The rules are in `core.backlog_rate` and `core.backlog_turns`.
@@ -90,7 +90,7 @@ class ClientsFirst:
                 continue
             if sizes is None:
                 log.info(
-                    "backlogs do not give way to the clients of broker %d of the %s cluster, because it does not "
+                    "backlogs are not throttled for the clients of broker %d of the %s cluster, because it does not "
                     "describe its logs; the engine needs DESCRIBE on the cluster for this",
                     self._node,
                     self._cluster.side,

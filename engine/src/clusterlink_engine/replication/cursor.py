@@ -617,7 +617,7 @@ class Cursor:
 
     def unsteady(self, first_end: int, last_end: int, producer: Producer | None) -> None:
         """Process a probe during which the mirror's log end moved, although nothing was in flight."""
-        self._carry_out(self.core.unsteady(first_end, last_end, producer, patience=self.probe.moved()))
+        self._carry_out(self.core.unsteady(first_end, last_end, producer, may_retry=self.probe.moved()))
 
     def troubled(self, activity: str, cause: str) -> None:
         """Register a failure that does not end with the next successful write, and may recur within seconds."""

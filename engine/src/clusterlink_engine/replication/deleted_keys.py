@@ -60,7 +60,7 @@ _HORIZON_AT = 27
 _POLL_SECONDS = 0.05
 
 # Seconds without progress after which a search releases its lock, so that other searches can run first.
-_PATIENCE_SECONDS = 30.0
+_TIMEOUT_SECONDS = 30.0
 
 
 class _GoneError(Exception):
@@ -251,13 +251,13 @@ class DeletedKeys:
         await self._until(
             cursor,
             lambda: lost.are_written(cursor.core.log_end) or cursor.core.log_end >= until,
-            patience=_PATIENCE_SECONDS,
+            timeout=_TIMEOUT_SECONDS,
         )
         return lost.give_up()
 
     async def _logs(self, cursor: Cursor) -> tuple[_Log, _Log]:
         """Return the mirror's log and the source's log, both from the start of the source's log."""
-        await self._until(cursor, lambda: cursor.core.log_state is LogState.COPYING, patience=_PATIENCE_SECONDS)
+        await self._until(cursor, lambda: cursor.core.log_state is LogState.COPYING, timeout=_TIMEOUT_SECONDS)
         if cursor.source is None or cursor.prober is None:
             raise ClusterUnavailableError(f"{cursor.core.name} currently has no leader.", side=self._source.side)
         # The cursor can lose both while the source responds.
@@ -293,12 +293,12 @@ class DeletedKeys:
             await asyncio.to_thread(take, batches)
             await asyncio.sleep(loop.time() - began)
 
-    async def _until(self, cursor: Cursor, condition: Callable[[], bool], patience: float = inf) -> None:
+    async def _until(self, cursor: Cursor, condition: Callable[[], bool], timeout: float = inf) -> None:
         """Wait until a condition is met.
 
         Raises:
             _GoneError: This process does not copy the partition any more.
-            ClusterUnavailableError: Nothing was written to the partition for `patience` seconds.
+            ClusterUnavailableError: Nothing was written to the partition for `timeout` seconds.
         """
         loop = asyncio.get_running_loop()
         log_end, moved_at = cursor.core.log_end, loop.time()
@@ -307,7 +307,7 @@ class DeletedKeys:
                 raise _GoneError
             if cursor.core.log_end != log_end:
                 log_end, moved_at = cursor.core.log_end, loop.time()
-            elif loop.time() - moved_at > patience:
+            elif loop.time() - moved_at > timeout:
                 raise ClusterUnavailableError(f"{cursor.core.name} makes no progress.", side=self._mirror.side)
             await asyncio.sleep(_POLL_SECONDS)
 

@@ -57,7 +57,7 @@ class Destination:
         self._probers: PerBroker[Prober] = PerBroker(tasks, f"reading log ends from {cluster.side} broker")
         self._paused_seconds = 0.0  # Of sinks that have ended.
         # Metadata from which all cursors were assigned. None if some assignments may have to change.
-        self._placed_by: Metadata | None = None
+        self._assigned_by: Metadata | None = None
         self._former = FormerLeaders(self.watch)
         # Newest leader epoch that a broker has reported for each partition.
         self._epochs: dict[Cursor, int] = {}
@@ -82,11 +82,11 @@ class Destination:
         self._epochs.pop(cursor, None)
 
     def _gaps_changed(self) -> None:
-        self._placed_by = None
-        self.watch.hurry()
+        self._assigned_by = None
+        self.watch.refresh_soon()
 
     def _refreshed(self, metadata: Metadata) -> None:
-        is_new, self._placed_by = metadata is not self._placed_by, metadata
+        is_new, self._assigned_by = metadata is not self._assigned_by, metadata
         left_alone: set[Cursor] = set()
         for cursor in self._cursors.values():
             if is_new or cursor.prober is None:
@@ -99,7 +99,7 @@ class Destination:
         in_use = {cursor.prober.node for cursor in left_alone if cursor.prober is not None}
         self._end_others(metadata.brokers.keys() | in_use)
         if left_alone:
-            self._placed_by = None
+            self._assigned_by = None
             self._former.ask_another()
         self._on_metadata(metadata)
 
@@ -161,7 +161,9 @@ class Destination:
     def _sink(self, node: int) -> Sink:
         def make() -> Sink:
             timeout = self._settings.request_timeout_ms / 1000
-            return Sink(self.cluster, node, timeout, self.watch.hurry, self._settings.produce_connections, self._is_own)
+            return Sink(
+                self.cluster, node, timeout, self.watch.refresh_soon, self._settings.produce_connections, self._is_own
+            )
 
         return self._sinks.get(node, make)
 
@@ -172,7 +174,7 @@ class Destination:
                 node,
                 grace=self._settings.grace_ms / 1000,
                 watch_interval=self._settings.watch_interval_ms / 1000,
-                on_moved=self.watch.hurry,
+                on_moved=self.watch.refresh_soon,
                 pending=lambda: self._gaps.pending(node),
                 on_replicated=self._gaps.replicated,
             )

@@ -57,12 +57,12 @@ class MetadataWatch:
         self._on_wrong_cluster = on_wrong_cluster
         self._topics: Counter[str] = Counter()
         self._followed: dict[str, set[str]] = {}
-        self._hurry = asyncio.Event()
+        self._is_wanted = asyncio.Event()
 
     def watch(self, topic: str) -> None:
         """Add one watcher of a topic."""
         self._topics[topic] += 1
-        self.hurry()
+        self.refresh_soon()
 
     def unwatch(self, topic: str) -> None:
         """Remove one watcher of a topic."""
@@ -80,15 +80,15 @@ class MetadataWatch:
         for topic in before - wanted:
             self.unwatch(topic)
 
-    def hurry(self) -> None:
+    def refresh_soon(self) -> None:
         """Read the metadata soon, because a leader may have changed."""
-        self._hurry.set()
+        self._is_wanted.set()
 
     async def run(self) -> None:
         """Read metadata until the task is cancelled. After an error, set `error`, back off and retry."""
         backoff = Backoff(0.2, 5.0)
         while True:
-            self._hurry.clear()
+            self._is_wanted.clear()
             try:
                 self.latest = await self.cluster.metadata(self._topics)
             except KafkaError as error:
@@ -105,7 +105,7 @@ class MetadataWatch:
             backoff.reset()
             self._listener(self.latest)
             await asyncio.sleep(_SHORTEST_SECONDS)
-            await wait_for(self._hurry, self.max_age)
+            await wait_for(self._is_wanted, self.max_age)
 
 
 class FormerLeaders:
@@ -146,4 +146,4 @@ class FormerLeaders:
         self._watch.cluster.ask_another()
         if self._asking is not None:
             self._asking.cancel()
-        self._asking = asyncio.get_running_loop().call_later(_ASK_ANOTHER_SECONDS, self._watch.hurry)
+        self._asking = asyncio.get_running_loop().call_later(_ASK_ANOTHER_SECONDS, self._watch.refresh_soon)

@@ -7,7 +7,7 @@ from clusterlink_engine.retries import Backoff, Delays
 
 # Number of probes with a moving log end after which the partition fails because of another client. Late
 # requests of this link are finished by then.
-_PATIENCE = 8
+_MAX_UNSTEADY = 8
 
 # Seconds that each partition adds to the delay of a joint retry, and their limit. A broker needs at least this time to
 # create a log, so an earlier request would only slow it down.
@@ -53,7 +53,7 @@ class ProbeSchedule:
     def moved(self) -> bool:
         """Register that the log end moved during the probe. Return whether this may still end by itself."""
         self._moved += 1
-        return self._moved < _PATIENCE
+        return self._moved < _MAX_UNSTEADY
 
     def finish(self) -> None:
         """Register that the log end is known."""

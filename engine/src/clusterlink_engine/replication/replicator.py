@@ -108,7 +108,7 @@ class Replicator:
         self._cursors: dict[str, dict[int, Cursor]] = {}
         self._retiring: dict[Cursor, asyncio.Task[None]] = {}
         # Metadata from which all cursors were assigned, except those without a fetch loop.
-        self._placed_by: Metadata | None = None
+        self._assigned_by: Metadata | None = None
         self._sources: PerBroker[Source] = PerBroker(tasks, f"fetching from {cluster.side} broker")
         self._former = FormerLeaders(self.watch)
 
@@ -267,7 +267,7 @@ class Replicator:
             yield from cursors.values()
 
     def _refreshed(self, metadata: Metadata) -> None:
-        is_new, self._placed_by = metadata is not self._placed_by, metadata
+        is_new, self._assigned_by = metadata is not self._assigned_by, metadata
         left_alone: set[Cursor] = set()
         for cursor in self._all():
             if not is_new and cursor.source is not None:
@@ -277,7 +277,7 @@ class Replicator:
             else:
                 self._place(cursor, metadata)
         if left_alone:
-            self._placed_by = None
+            self._assigned_by = None
             self._former.ask_another()
         in_use = {cursor.source.node for cursor in left_alone if cursor.source is not None}
         self._sources.end_others(metadata.brokers.keys() | in_use)
@@ -314,7 +314,7 @@ class Replicator:
                 self._budget,
                 self._throttle,
                 self._limits,
-                self.watch.hurry,
+                self.watch.refresh_soon,
                 self._destination.cluster,
             )
 

@@ -71,7 +71,7 @@ class SecondOpinion:
             async with asyncio.timeout(_ASK_SECONDS):
                 if _has_newer_leader(await cluster.metadata_at(node, known.topics), known):
                     await cluster.prefer(node)
-                    self._watch.hurry()
+                    self._watch.refresh_soon()
 
 
 def _has_newer_leader(other: Metadata, known: Metadata) -> bool:

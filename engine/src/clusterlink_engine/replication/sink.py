@@ -49,7 +49,7 @@ class Sink:
         node: Node id of the broker.
         on_moved: Called when the broker may have lost the leadership of a partition.
         usage: Memory of the batches that wait for the broker or are in flight.
-        clients: Limit with which backlogs give way to other clients of the broker.
+        clients: Limit with which backlogs are throttled for other clients of the broker.
     """
 
     def __init__(

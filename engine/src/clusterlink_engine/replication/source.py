@@ -114,7 +114,7 @@ class Source:
         self._cursors: dict[tuple[str, int], Cursor] = {}
         self._changed: dict[Cursor, None] = {}
         # Cursors that are omitted only because the memory is full, because enough was read ahead, or because their
-        # backlog gives way to clients.
+        # backlog is throttled for clients.
         self._crowded: dict[Cursor, None] = {}
         self._look_again_at = 0.0
         # End of the time in which requests use a short wait, because new partitions are expected. On
@@ -122,7 +122,7 @@ class Source:
         self._short_until = 0.0
         # Cursors whose source has more records than the last response contained.
         self._behind: set[Cursor] = set()
-        # Those of them whose backlog may have to give way to clients of the destination.
+        # Those of them whose backlog may have to be throttled for clients of the destination.
         self._backlogs: set[Cursor] = set()
         self._work = asyncio.Event()
         self._contact = Contact()
@@ -253,7 +253,7 @@ class Source:
         if not cursor.has_room(self._budget) or cursor.has_read_ahead(self._sizes.read_ahead_bytes):
             return 0
         most, sink = self._sizes.partition_bytes, cursor.sink
-        if sink is None or cursor not in self._behind or not self._gives_way(cursor):
+        if sink is None or cursor not in self._behind or not self._is_throttled_for_clients(cursor):
             self._end_backlog(cursor)
             return most
         self._backlogs.add(cursor)
@@ -262,13 +262,15 @@ class Source:
             self._throttle.slowed(now)
         return allowed
 
-    def _gives_way(self, cursor: Cursor) -> bool:
-        """Return whether a partition that is behind has a backlog that gives way to clients of the destination."""
+    def _is_throttled_for_clients(self, cursor: Cursor) -> bool:
+        """Return whether a partition that is behind has a backlog that is throttled for clients of the destination."""
         since = cursor.lag.since(cursor.core.log_end)
         is_old = 0 < since <= time_ns() // 1_000_000 - _BACKLOG_MS
         # Records that arrive while a backlog waits are seen late, so they would seem new, and end the backlog early.
         return (
-            (is_old or cursor in self._backlogs) and _unfetched(cursor) > 0 and self._throttle.gives_way(cursor.topic)
+            (is_old or cursor in self._backlogs)
+            and _unfetched(cursor) > 0
+            and self._throttle.is_throttled_for_clients(cursor.topic)
         )
 
     def _end_backlog(self, cursor: Cursor) -> None:

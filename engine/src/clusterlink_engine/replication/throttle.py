@@ -19,7 +19,7 @@ _LOOK_AGAIN_SECONDS = 0.25
 # default, so a valid throttle time is shorter.
 _LONGEST_PAUSE_SECONDS = 30.0
 
-# A backlog that gives way to clients is checked more often than this. A longer time does not count.
+# A backlog that is throttled for clients is checked more often than this. A longer time does not count.
 _SAME_WAIT_SECONDS = 1.0
 
 
@@ -86,17 +86,18 @@ class Throttle:
         waited_seconds: Seconds that fetches were delayed by the limits, summed over the brokers.
         paused_seconds: Seconds that fetches were throttled by quotas of the source brokers, summed over
             the brokers.
-        gives_way: Function that returns whether a backlog of a mirror topic gives way to clients of the destination.
+        is_throttled_for_clients: Function that returns whether a backlog of a mirror topic is throttled for clients of
+            the destination.
         slowed_seconds: Seconds in which a backlog was slowed down for this reason.
     """
 
-    def __init__(self, process: Bucket, gives_way: Callable[[str], bool] = lambda _: False) -> None:
+    def __init__(self, process: Bucket, is_throttled_for_clients: Callable[[str], bool] = lambda _: False) -> None:
         """Start without a limit of the link. All links share the bucket `process`."""
         self.limit = Bucket()
         self.fetched_bytes = 0
         self.waited_seconds = 0.0
         self.paused_seconds = 0.0
-        self.gives_way = gives_way
+        self.is_throttled_for_clients = is_throttled_for_clients
         self.slowed_seconds = 0.0
         self._slowed_at = -inf
         self._buckets = (process, self.limit)
@@ -122,7 +123,7 @@ class Throttle:
             bucket.consume(amount, now)
 
     def slowed(self, now: float) -> None:
-        """Count the time since the last call, because a backlog still gives way to clients."""
+        """Count the time since the last call, because a backlog is still throttled for clients."""
         if now - self._slowed_at < _SAME_WAIT_SECONDS:
             self.slowed_seconds += now - self._slowed_at
         self._slowed_at = now

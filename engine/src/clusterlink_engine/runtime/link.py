@@ -119,7 +119,7 @@ class LinkRuntime:
         self._listeners = listeners
         self._tasks = Tasks(lambda _: on_failure(self), link.name)
         self._leads = False
-        self.throttle = Throttle(local.limit, self._gives_way)
+        self.throttle = Throttle(local.limit, self._is_throttled_for_clients)
         cluster = open_remote(link.remote, link.config)
         admin = TopicAdmin(cluster)
         self._remote = ClusterHandle(cluster, admin, Topics(cluster, admin))
@@ -250,8 +250,8 @@ class LinkRuntime:
         rate = value_of(self._now().config, MAX_BYTES_PER_SECOND)
         self.throttle.limit.set_rate(rate * share, asyncio.get_running_loop().time())
 
-    def _gives_way(self, topic: str) -> bool:
-        """Return whether a backlog of a mirror topic gives way to clients. Applications wait for a promote or reverse."""
+    def _is_throttled_for_clients(self, topic: str) -> bool:
+        """Return whether a backlog of a mirror topic is throttled for clients. Applications wait for a promote or reverse."""
         mirror = self._view().mirrors.get(topic)
         is_awaited = mirror is not None and mirror.phase is Phase.PROMOTING
         return not is_awaited and bool(value_of(self._now().config, CLIENTS_FIRST))

@@ -32,7 +32,7 @@ from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.printable import duration, some_of
-from clusterlink_engine.retries import PATIENCE_SECONDS
+from clusterlink_engine.retries import STALL_SECONDS
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
 from clusterlink_engine.state.records import KINDS, key_of
 from clusterlink_engine.state.topic import Records, StateTopic
@@ -107,7 +107,7 @@ class StateStore(View):
     @property
     def problem(self) -> str:
         """Reason why changes cannot be stored at the moment, as a sentence. Empty if no reason is known."""
-        if (seconds := time.monotonic() - self._writing_since) > PATIENCE_SECONDS and self._home.has_leader:
+        if (seconds := time.monotonic() - self._writing_since) > STALL_SECONDS and self._home.has_leader:
             return (
                 f"Cannot write the state: the local cluster has not completed its transaction after {duration(seconds)} "
                 "(Produce, AddPartitionsToTxn or EndTxn)."

@@ -88,8 +88,8 @@ class ConsumerOffsetSync(MirrorSyncTask):
         return None if true_at is None else asyncio.get_running_loop().time() - true_at
 
     @property
-    def _patience_seconds(self) -> float:
-        return super()._patience_seconds + value_of(self._link().config, OFFSET_WAIT_MS) / 1000
+    def _stuck_seconds(self) -> float:
+        return super()._stuck_seconds + value_of(self._link().config, OFFSET_WAIT_MS) / 1000
 
     def _success_time(self) -> float:
         return time.time() - (self.age(topics={mirror.name for mirror in self._mirrors.all()}) or 0.0)

@@ -138,12 +138,12 @@ class SyncTask(ABC):
     def errors_now(self) -> tuple[TaskError, ...]:
         """Errors of the last run, and one for a run that does not end."""
         seconds = time.time() - min(self._running_since.values(), default=time.time())
-        if seconds <= self._patience_seconds:
+        if seconds <= self._stuck_seconds:
             return self.errors
         return (*self.errors, TaskError(NO_PROGRESS, f"A run of the task has not ended after {duration(seconds)}."))
 
     @property
-    def _patience_seconds(self) -> float:
+    def _stuck_seconds(self) -> float:
         """Time after which a run counts as stuck. With very many objects, every run takes long."""
         return max(_LONGEST_RUN_SECONDS, 2 * self.seconds)
 

@@ -183,7 +183,7 @@ class TopicConfigSync(MirrorSyncTask):
         self._access = access
         self._writing = asyncio.Lock()
         self._memories: defaultdict[str, _Memory] = defaultdict(_Memory)
-        self._hurried: set[str] = set()
+        self._urgent: set[str] = set()
         self._whole_due_at = 0.0
         self._theirs: LastSettings = LastSettings()
         self._ours: LastSettings = LastSettings()
@@ -211,7 +211,7 @@ class TopicConfigSync(MirrorSyncTask):
 
     def run_now_for(self, mirror: str) -> None:
         """Check one mirror topic now, because something has changed for it. The others wait for the next run."""
-        self._hurried.add(mirror)
+        self._urgent.add(mirror)
         super().run_now()
 
     async def work(self) -> list[TaskError]:
@@ -220,10 +220,10 @@ class TopicConfigSync(MirrorSyncTask):
         When many mirror topics start one after another, each one is read once, and not all of them
         each time.
         """
-        hurried, self._hurried = self._hurried, set()
+        urgent, self._urgent = self._urgent, set()
         mirrors, now = self._access.mirrors(), asyncio.get_running_loop().time()
         if now < self._whole_due_at:
-            some = [mirror for mirror in mirrors if mirror.name in hurried]
+            some = [mirror for mirror in mirrors if mirror.name in urgent]
             # The errors of the other mirror topics have not changed.
             return [*self.errors, *(await self.sync(some) if some else [])]
         self._whole_due_at = now + self.interval_ms / 1000

@@ -42,7 +42,7 @@ def find_brokers(route: RouteView) -> Generator[Send, Frame, None]:
 
 
 def _learn(route: RouteView, cluster_id: str | None, brokers: Iterable[Any]) -> None:
-    expected = route.orders.active_cluster_id
+    expected = route.desired.active_cluster_id
     if expected and cluster_id != expected:
         # A damaged length makes other fields a part of the id, and they must not reach the log.
         other = f'the cluster "{cluster_id}"' if _CLUSTER_ID.fullmatch(cluster_id or "") else "another cluster"
@@ -55,7 +55,7 @@ def _learn(route: RouteView, cluster_id: str | None, brokers: Iterable[Any]) -> 
 
 def _shown(route: RouteView, broker_id: int, entry: Any) -> bool:
     """Put the gateway's address for a broker into a message. Return False if the engine has not given it a port yet."""
-    port = route.orders.broker_ports.get(broker_id)
+    port = route.desired.broker_ports.get(broker_id)
     entry.host, entry.port = ("", -1) if port is None else (route.advertised_host, port)
     return port is not None
 
@@ -74,7 +74,7 @@ def metadata(request: Request, route: RouteView, _: Client) -> Exchange:
     if route.generation > 1:
         _add_former_brokers(route, response)
     response.brokers = [broker for broker in response.brokers if _shown(route, broker.node_id, broker)]
-    response.cluster_id = route.orders.cluster_id
+    response.cluster_id = route.desired.cluster_id
     for topic in response.topics:
         topic.topic_id = route.virtual_ids.get(topic.topic_id, topic.topic_id)
         for partition in topic.partitions:
@@ -88,7 +88,7 @@ def _add_former_brokers(route: RouteView, response: Any) -> None:
     Clients cope badly with an id that vanishes. librdkafka fails the transaction that uses it, and can hang in the abort.
     Java's admin client waits for it (KAFKA-20673), so Kafka Streams stands still. franz-go interrupts its join.
     """
-    missing = set(route.orders.broker_ports) - {broker.node_id for broker in response.brokers}
+    missing = set(route.desired.broker_ports) - {broker.node_id for broker in response.brokers}
     response.brokers = [
         *response.brokers,
         *(MetadataResponse.MetadataResponseBroker(node_id=node, rack=None) for node in sorted(missing)),
@@ -99,7 +99,7 @@ def describe_cluster(request: Request, route: RouteView, _: Client) -> Exchange:
     """Translate DescribeCluster."""
     response = request.decode_response(DescribeClusterResponse, (yield Send(request.frame)))
     response.brokers = [broker for broker in response.brokers if _shown(route, broker.broker_id, broker)]
-    response.cluster_id = route.orders.cluster_id
+    response.cluster_id = route.desired.cluster_id
     return request.response(response)
 
 

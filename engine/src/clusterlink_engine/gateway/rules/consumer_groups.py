@@ -55,14 +55,14 @@ def _forward(request: Request, route: RouteView, client: Client, message: Any) -
         client.uses_group(message.group_id, response.member_id or message.member_id)
         if response.assignment is not None:
             client.has_partitions = any(topic.partitions for topic in response.assignment.topic_partitions)
-        if _may_hurry(client):
+        if _tolerates_short_interval(client):
             _set_interval(route, response)
     for topic in response.assignment.topic_partitions if response.assignment is not None else ():
         topic.topic_id = route.virtual_ids.get(topic.topic_id, topic.topic_id)
     return request.response(response)
 
 
-def _may_hurry(client: Client) -> bool:
+def _tolerates_short_interval(client: Client) -> bool:
     """Return whether a short interval is safe for a client.
 
     librdkafka takes the interval as the time limit of a heartbeat, and closes the connection when it passes. Behind a slow
@@ -76,14 +76,14 @@ def _without_partitions(message: Any, client: Client) -> Any:
     return kind(
         member_id=message.member_id,
         member_epoch=message.member_epoch,
-        heartbeat_interval_ms=_SHORT_INTERVAL_MS if _may_hurry(client) else _USUAL_INTERVAL_MS,
+        heartbeat_interval_ms=_SHORT_INTERVAL_MS if _tolerates_short_interval(client) else _USUAL_INTERVAL_MS,
         assignment=kind.Assignment(topic_partitions=[]) if message.member_epoch > _JOINING else None,
     )
 
 
 def _set_interval(route: RouteView, response: Any) -> None:
     """Shorten the interval around a switchover, because all members of a group wait for the slowest."""
-    if route.hurries:
+    if route.has_short_heartbeats:
         response.heartbeat_interval_ms = min(response.heartbeat_interval_ms, _SHORT_INTERVAL_MS)
     else:
         due = route.clock() + response.heartbeat_interval_ms / 1000

@@ -64,7 +64,7 @@ def _add(route: RouteView, name: str, frame: Frame) -> Generator[Send | None, Fr
     return (yield Send(frame, kind))
 
 
-def _has_begun(route: RouteView, client: Client, name: str) -> None:
+def _open_transaction(route: RouteView, client: Client, name: str) -> None:
     route.open_transactions.add(name)
     client.transactional_ids.add(name)
 
@@ -78,7 +78,7 @@ def add_partitions(request: Request, route: RouteView, client: Client) -> Exchan
     frame = yield from _add(route, name, request.with_body(message))
     topics = request.decode_response(AddPartitionsToTxnResponse, frame).results_by_topic_v3_and_below
     if any(not result.partition_error_code for topic in topics for result in topic.results_by_partition):
-        _has_begun(route, client, name)
+        _open_transaction(route, client, name)
     return frame
 
 
@@ -92,7 +92,7 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     _translate(route, message)
     frame = yield from _add(route, message.transactional_id, request.with_body(message))
     if not request.decode_response(AddOffsetsToTxnResponse, frame).error_code:
-        _has_begun(route, client, message.transactional_id)
+        _open_transaction(route, client, message.transactional_id)
         if client.may_be_librdkafka and not client.has_added_offsets:
             client.has_added_offsets = client.may_be_stuck = True
     return frame

@@ -42,7 +42,7 @@ class Evidence:
     ) -> int:
         """Process a look at a mirror topic, and return the time at which it last worked, or did not have to.
 
-        Under a limit of its link, or while it gives way to clients, a mirror topic can wait long for its turn. It
+        Under a limit of its link, or while it is throttled for clients, a mirror topic can wait long for its turn. It
         becomes late then.
         """
         position = sum(copy.position for copy in copies)
