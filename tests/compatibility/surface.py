@@ -317,9 +317,10 @@ def limits():
         for field in message.fields:
             name = f"{message.name}.{field.name}"
             if field.type == field.TYPE_STRING:
-                yield f"characters of {name} {UP_TO} {request_limits._TEXTS.get(name, request_limits._TEXT)}"
+                limit = request_limits._TEXT if field.is_repeated else request_limits.limit_of(field)
+                yield f"characters of {name} {UP_TO} {limit}"
             if field.is_repeated:
-                yield f"entries of {name} {UP_TO} {request_limits._LISTS.get(name, request_limits._ENTRIES)}"
+                yield f"entries of {name} {UP_TO} {request_limits.limit_of(field)}"
 
 
 UP_TO, DOWN_TO = "can be up to", "can be down to"

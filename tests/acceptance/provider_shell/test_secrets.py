@@ -123,8 +123,8 @@ def test_no_secret_is_in_a_trace_a_diagnostic_or_a_crash_message(
     script = (
         "import runpy, sys\n"
         "from clusterlink_provider.resources.link import convert\n"
-        "def broken(remote, config):\n    raise RuntimeError(f'cannot write {remote} of {config}')\n"
-        "convert._sasl_to_message = broken\n"
+        "def broken(fields, remote, config):\n    raise RuntimeError(f'cannot write {remote} of {config}')\n"
+        "convert._to_values = broken\n"
         "sys.argv = ['clusterlink_provider']\n"
         "runpy.run_module('clusterlink_provider', run_name='__main__')\n"
     )

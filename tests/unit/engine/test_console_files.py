@@ -10,8 +10,9 @@ import pytest
 
 import clusterlink_engine.web
 from clusterlink_engine.model.routes import IRREVERSIBLE, RoutePhase
+from clusterlink_engine.web import link_fields
 
-_CONSOLE = Path(clusterlink_engine.web.__file__).parent / "console"
+_CONSOLE = Path(clusterlink_engine.web.__file__).resolve().parent / "console"
 _MODULES = sorted(_CONSOLE.rglob("*.js"))
 _STYLES = sorted(_CONSOLE.rglob("*.css"))
 
@@ -34,7 +35,8 @@ def _name(path: Path) -> str:
 def test_imports_exist_and_are_used(module: Path) -> None:
     text = module.read_text()
     for names, source in _IMPORT.findall(text):
-        exported = set(_EXPORT.findall((module.parent / source).read_text()))
+        path = (module.parent / source).resolve()
+        exported = set(_EXPORT.findall(link_fields.module() if _name(path) == link_fields.PATH else path.read_text()))
         for name in (entry.strip() for entry in names.split(",") if entry.strip()):
             assert name in exported, f"{source} does not export {name}"
             assert len(re.findall(rf"\b{name}\b", text)) > 1, f"{name} is imported and not used"

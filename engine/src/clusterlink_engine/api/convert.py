@@ -1,45 +1,31 @@
 """Conversions between messages about the engine and its links and the engine's model."""
 
-from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Any, TypeVar
+from collections.abc import Collection, Iterable, Sequence
+from operator import attrgetter
+from typing import Any, TypeVar, get_args
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 
 from clusterlink_engine import __version__
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.checks.finding import Severity
 from clusterlink_engine.checks.link_check import DEFAULT_SECONDS, Results
 from clusterlink_engine.errors import InvalidArgumentError, Side
-from clusterlink_engine.model.acls import AclFilter, make_acl_filter
-from clusterlink_engine.model.filters import Filter, make_filter
-from clusterlink_engine.model.links import (
-    DEFAULT_ACL_SYNC_MS,
-    DEFAULT_CONSUMER_OFFSET_SYNC_MS,
-    DEFAULT_TOPIC_CONFIG_SYNC_MS,
-    EARLIEST,
-    AclSync,
-    AutoCreateMirrorTopics,
-    ConsumerOffsetSync,
-    Link,
-    LinkMode,
-    LinkSpec,
-    RemoteCluster,
-    TopicConfigSync,
-)
+from clusterlink_engine.model.acls import make_acl_filter
+from clusterlink_engine.model.filters import make_filter
+from clusterlink_engine.model.links import Link, LinkMode, LinkSpec, stored_path
 from clusterlink_engine.model.shards import Worker
-from clusterlink_engine.model.specs import check_security_protocol
 from clusterlink_engine.model.states import Entered, LinkState, WriteGuardMethod
 from clusterlink_engine.model.topic_settings import CONFIGURABLE
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
 from clusterlink_engine.runtime.link import LinkRuntime
-from clusterlink_engine.security.connection import Tls
-from clusterlink_engine.security.proxy import Proxy
-from clusterlink_engine.security.sasl import OAuth, Sasl
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.sync.task import SyncTask
 from clusterlink_proto import v1
+from clusterlink_proto.link.field import Field, Kind
+from clusterlink_proto.link.table import ACL_FILTER, LINK, REMOTE_CLUSTER
 
-M = TypeVar("M")
+M = TypeVar("M", bound=BaseModel)
 
 _MODES = {
     v1.LINK_MODE_UNSPECIFIED: LinkMode.DESTINATION,
@@ -68,44 +54,59 @@ def link_spec(message: v1.Link) -> LinkSpec:
     """Convert a link message to the wanted settings of the link.
 
     Raises:
-        InvalidArgumentError: The link mode is not supported.
+        InvalidArgumentError: A value is invalid. The error contains no values, because they may be secret.
     """
-    if message.mode not in _MODES:
+    return _model(LinkSpec, LINK, message, "link")
+
+
+def _model(model: type[M], fields: Iterable[Field], message: Any, at: str) -> M:
+    """Convert a message to the model of the same group of fields.
+
+    An exception that refers to itself keeps the request in memory until the next garbage collection. So this uses no
+    context manager, whose frames do that since Python 3.12, and does not ask for the context of the error.
+    """
+    values = {}
+    for field in fields:
+        name, value, here = stored_path(field.name), getattr(message, field.name), f"{at}.{field.name}"
+        if not field.is_group:
+            values[name] = _wanted(field, value, here)
+        elif field.kind is Kind.FEATURE or field.required or message.HasField(field.name):
+            annotation: Any = model.model_fields[name].annotation
+            values[name] = _model((get_args(annotation) or [annotation])[0], field.fields, value, here)
+    try:
+        return model.model_validate(values)
+    except ValidationError as error:
+        first = error.errors(include_url=False, include_input=False, include_context=False)[0]
         raise InvalidArgumentError(
-            "This link mode is not supported; use DESTINATION or BIDIRECTIONAL.", field="link.mode"
+            f"{at.removeprefix('link.remote_cluster.')} is invalid: {first['msg'].removeprefix('Value error, ')}.",
+            field=".".join([at, *map(str, first["loc"])]),
+        ) from None
+
+
+def _wanted(field: Field, value: Any, at: str) -> Any:
+    """Return the value of a field in a request as the model has it."""
+    if field.kind is Kind.MODE:
+        if value not in _MODES:
+            raise InvalidArgumentError("This link mode is not supported; use DESTINATION or BIDIRECTIONAL.", field=at)
+        return _MODES[value]
+    if field.fields is ACL_FILTER:
+        parts = ({part.name: getattr(entry, part.name) for part in ACL_FILTER} for entry in value)
+        return sorted({make_acl_filter(entry, at) for entry in parts}, key=str)
+    if field.kind is Kind.FILTERS:
+        of_topics = at == "link.auto_create_mirror_topics.filters"
+        found = {
+            make_filter(entry.name, entry.pattern_type, entry.filter_type, at, of_topics=of_topics) for entry in value
+        }
+        return sorted(found, key=attrgetter("name", "pattern_type", "filter_type"))
+    if field.kind is Kind.TEXTS:
+        return sorted(value)
+    if field.kind is Kind.MAP:
+        return dict(value)
+    if value and field.choices and not field.required and value not in field.choices:
+        raise InvalidArgumentError(
+            f'The {field.name.replace("_", " ")} "{value}" is unknown; use one of {", ".join(field.choices)}.', field=at
         )
-    remote = message.remote_cluster
-    protocol = remote.security_protocol or "PLAINTEXT"
-    check_security_protocol(protocol)
-    return LinkSpec(
-        name=message.name,
-        mode=_MODES[message.mode],
-        remote=RemoteCluster(
-            bootstrap_servers=tuple(sorted(remote.bootstrap_servers)),
-            cluster_id=remote.cluster_id,
-            security_protocol=protocol,  # type: ignore[arg-type] # checked
-            sasl=_sasl(remote.sasl) if remote.HasField("sasl") else None,
-            tls=_tls(remote.tls) if remote.HasField("tls") else None,
-            proxy=_proxy(remote.proxy) if remote.HasField("proxy") else None,
-        ),
-        topic_prefix=message.topic_prefix,
-        paused=message.paused,
-        mirror_start_offset=message.mirror_start_offset or EARLIEST,
-        topic_config_sync=TopicConfigSync(
-            interval_ms=message.topic_config_sync.interval_ms or DEFAULT_TOPIC_CONFIG_SYNC_MS,
-            include=tuple(sorted(message.topic_config_sync.include)),
-        ),
-        consumer_offset_sync=_consumer_offset_sync(message.consumer_offset_sync),
-        acl_sync=_acl_sync(message.acl_sync),
-        auto_create_mirror_topics=AutoCreateMirrorTopics(
-            enable=message.auto_create_mirror_topics.enable,
-            filters=_filters(
-                message.auto_create_mirror_topics.filters, "link.auto_create_mirror_topics.filters", of_topics=True
-            ),
-        ),
-        config=dict(message.config),
-        property_texts=dict(message.property_texts),
-    )
+    return value if value or field.default is None else field.default
 
 
 def check_seconds(timeout_ms: int) -> float:
@@ -150,99 +151,10 @@ def changed_link_spec(message: v1.Link, fields: Collection[str]) -> LinkSpec:
     """
     wanted = v1.Link()
     wanted.CopyFrom(message)
-    for name in ("sasl", "tls", "proxy"):
-        if f"remote_cluster.{name}" not in fields:
-            wanted.remote_cluster.ClearField(name)
+    for field in REMOTE_CLUSTER:
+        if field.is_group and f"remote_cluster.{field.name}" not in fields:
+            wanted.remote_cluster.ClearField(field.name)  # type: ignore[arg-type]
     return link_spec(wanted)
-
-
-def _sasl(message: v1.Sasl) -> Sasl:
-    return _checked(
-        "sasl",
-        Sasl,
-        mechanism=message.mechanism,
-        username=message.username,
-        password=message.password,
-        oauth=_oauth(message.oauth) if message.HasField("oauth") else None,
-        aws_region=message.aws_region,
-        aws_role_arn=message.aws_role_arn,
-        keytab=message.keytab,
-        kerberos_service_name=message.kerberos_service_name,
-    )
-
-
-def _proxy(message: v1.Proxy) -> Proxy:
-    return _checked("proxy", Proxy, url=message.url, username=message.username, password=message.password)
-
-
-def _oauth(message: v1.OAuth) -> OAuth:
-    return _checked(
-        "sasl.oauth",
-        OAuth,
-        token_endpoint_url=message.token_endpoint_url,
-        client_id=message.client_id,
-        client_secret=message.client_secret,
-        scope=message.scope,
-        parameters=dict(message.parameters),
-        extensions=dict(message.extensions),
-        ca_pem=message.ca_pem,
-    )
-
-
-def _tls(message: v1.Tls) -> Tls:
-    return _checked(
-        "tls",
-        Tls,
-        ca_pem=message.ca_pem,
-        certificate_pem=message.certificate_pem,
-        key_pem=message.key_pem,
-        accept_any_server_name=message.accept_any_server_name,
-    )
-
-
-def _checked(group: str, model: Callable[..., M], **values: Any) -> M:
-    """Create a group of fields, and convert its validation error into an API error that contains no values.
-
-    An exception that refers to itself keeps the request in memory until the next garbage collection. So this is not a
-    context manager, whose frames do that since Python 3.12, and does not ask for the context of the error.
-    """
-    try:
-        return model(**values)
-    except ValidationError as error:
-        first = error.errors(include_url=False, include_input=False, include_context=False)[0]
-        field = ".".join(["link.remote_cluster", group, *map(str, first["loc"])])
-        raise InvalidArgumentError(
-            f"{group} is invalid: {first['msg'].removeprefix('Value error, ')}.", field=field
-        ) from None
-
-
-def _consumer_offset_sync(message: v1.ConsumerOffsetSync) -> ConsumerOffsetSync:
-    return ConsumerOffsetSync(
-        enable=message.enable,
-        interval_ms=message.interval_ms or DEFAULT_CONSUMER_OFFSET_SYNC_MS,
-        group_prefix=message.group_prefix,
-        group_filters=_filters(message.group_filters, "link.consumer_offset_sync.group_filters"),
-    )
-
-
-def _acl_sync(message: v1.AclSync) -> AclSync:
-    filters = {
-        make_acl_filter({name: getattr(entry, name) for name in AclFilter.model_fields}, "link.acl_sync.filters")
-        for entry in message.filters
-    }
-    return AclSync(
-        enable=message.enable,
-        interval_ms=message.interval_ms or DEFAULT_ACL_SYNC_MS,
-        filters=tuple(sorted(filters, key=str)),
-    )
-
-
-def _filters(messages: Iterable[v1.Filter], at: str, *, of_topics: bool = False) -> tuple[Filter, ...]:
-    found = {
-        make_filter(message.name, message.pattern_type, message.filter_type, at, of_topics=of_topics)
-        for message in messages
-    }
-    return tuple(sorted(found, key=lambda entry: (entry.name, entry.pattern_type, entry.filter_type)))
 
 
 def engine(
@@ -272,54 +184,10 @@ def link(
     write_guard: WriteGuardMethod | None,
 ) -> v1.Link:
     """Describe a link. Without a runtime, the link was only validated and has no state."""
-    message = v1.Link(
-        name=stored.name,
-        link_id=stored.link_id,
-        mode=v1.LinkMode.Value(f"LINK_MODE_{stored.mode}"),
-        remote_cluster=v1.RemoteCluster(
-            bootstrap_servers=stored.remote.bootstrap_servers,
-            cluster_id=stored.remote.cluster_id,
-            security_protocol=stored.remote.security_protocol,
-        ),
-        topic_prefix=stored.topic_prefix,
-        paused=stored.paused,
-        mirror_start_offset=stored.mirror_start_offset,
-        topic_config_sync=v1.TopicConfigSync(
-            interval_ms=stored.topic_config_sync.interval_ms,
-            include=stored.topic_config_sync.include or sorted(CONFIGURABLE),
-            include_is_default=not stored.topic_config_sync.include,
-        ),
-        consumer_offset_sync=v1.ConsumerOffsetSync(
-            enable=stored.consumer_offset_sync.enable,
-            interval_ms=stored.consumer_offset_sync.interval_ms,
-            group_prefix=stored.consumer_offset_sync.group_prefix,
-            group_filters=[v1.Filter(**entry.model_dump()) for entry in stored.consumer_offset_sync.group_filters],
-        ),
-        acl_sync=v1.AclSync(
-            enable=stored.acl_sync.enable,
-            interval_ms=stored.acl_sync.interval_ms,
-            filters=[v1.AclFilter(**entry.model_dump()) for entry in stored.acl_sync.filters],
-        ),
-        auto_create_mirror_topics=v1.AutoCreateMirrorTopics(
-            enable=stored.auto_create_mirror_topics.enable,
-            filters=[v1.Filter(**entry.model_dump()) for entry in stored.auto_create_mirror_topics.filters],
-        ),
-        config=stored.config,
-        property_texts=stored.property_texts,
-        mirror_topic_count=mirror_topics,
-    )
-    if stored.remote.sasl is not None:
-        message.remote_cluster.sasl.CopyFrom(_shown_sasl(stored.remote.sasl))
-    if (proxy := stored.remote.proxy) is not None:
-        message.remote_cluster.proxy.CopyFrom(v1.Proxy(url=proxy.url, username=proxy.username))
-    tls = stored.remote.tls
-    if tls is not None:
-        shown = v1.Tls(
-            ca_pem=tls.ca_pem,
-            certificate_pem=tls.certificate_pem,
-            accept_any_server_name=tls.accept_any_server_name,
-        )
-        message.remote_cluster.tls.CopyFrom(shown)
+    message = v1.Link(link_id=stored.link_id, mirror_topic_count=mirror_topics, **_shown(LINK, stored))
+    if not stored.topic_config_sync.include:
+        message.topic_config_sync.include.extend(sorted(CONFIGURABLE))
+        message.topic_config_sync.include_is_default = True
     if runtime is not None and entered is not None:
         message.gap_filling = _GAP_FILLING[runtime.gap_filling]
         message.write_guard = _WRITE_GUARD[write_guard]
@@ -332,26 +200,19 @@ def link(
     return message
 
 
-def _shown_sasl(sasl: Sasl) -> v1.Sasl:
-    """Describe the authentication of a link without its secrets."""
-    message = v1.Sasl(
-        mechanism=sasl.mechanism,
-        username=sasl.username,
-        aws_region=sasl.aws_region,
-        aws_role_arn=sasl.aws_role_arn,
-        kerberos_service_name=sasl.kerberos_service_name,
-    )
-    if sasl.oauth is not None:
-        oauth = v1.OAuth(
-            token_endpoint_url=sasl.oauth.token_endpoint_url,
-            client_id=sasl.oauth.client_id,
-            scope=sasl.oauth.scope,
-            parameters=sasl.oauth.parameters,
-            extensions=sasl.oauth.extensions,
-            ca_pem=sasl.oauth.ca_pem,
-        )
-        message.oauth.CopyFrom(oauth)
-    return message
+def _shown(fields: Iterable[Field], model: BaseModel) -> dict[str, Any]:
+    """Return the values for the message of a model, without its secrets."""
+    values = {}
+    for field in fields:
+        value = getattr(model, stored_path(field.name))
+        if field.secret or value is None:
+            continue
+        if field.is_group:
+            value = _shown(field.fields, value)
+        elif field.kind is Kind.FILTERS:
+            value = [_shown(field.fields, entry) for entry in value]
+        values[field.name] = f"LINK_MODE_{value}" if field.kind is Kind.MODE else value
+    return values
 
 
 def _task(name: str, tasks: Sequence[SyncTask], link_state: LinkState) -> v1.LinkTask:

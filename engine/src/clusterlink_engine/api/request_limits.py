@@ -4,7 +4,7 @@ Every field has a limit. The tables contain the exceptions, and all other fields
 ones, have the default limit. So the work for one request is bounded.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -14,13 +14,12 @@ from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.route_rules import MAX_TOPICS
 from clusterlink_proto import v1
+from clusterlink_proto.link.field import Field
+from clusterlink_proto.link.table import LINK
 
 _TEXT = 1024
 _ENTRIES = 100
 _MAX_STORED_ENTRIES = 5000
-
-# Users bring the whole bundle of their system: Debian's has 220 KB, and that of certifi 290 KB with its comments.
-_CA_BUNDLE = 400 * 1024
 
 # Clients of a gateway choose these names. One with a long name must not make the reports of its gateway invalid.
 _KAFKA_TEXT = 32_767
@@ -29,24 +28,21 @@ _CLIENT_LISTS = (
     *("RouteClient.transactional_ids", "GatewayReport.arrived_guests"),
 )
 
+
+def _of_link(fields: Iterable[Field], message: Any) -> Iterator[tuple[str, int]]:
+    for field in fields:
+        if field.max_size is not None:
+            yield f"{message.name}.{field.name}", field.max_size
+        yield from _of_link(field.fields, message.fields_by_name[field.name].message_type)
+
+
+_OF_LINK: Mapping[str, int] = dict(_of_link(LINK, v1.Link.DESCRIPTOR))
+
 # Maximum number of characters, by message and field of the .proto file.
-_TEXTS: Mapping[str, int] = {
-    "Tls.ca_pem": _CA_BUNDLE,
-    "Tls.certificate_pem": 64 * 1024,
-    "Tls.key_pem": 16 * 1024,
-    "OAuth.ca_pem": _CA_BUNDLE,
-    "OAuth.client_secret": 16 * 1024,
-    "OAuth.scope": 4 * 1024,
-    "Sasl.keytab": 64 * 1024,
-    "Sasl.password": 16 * 1024,
-    **dict.fromkeys(("RouteClient.client_id", "RouteClient.software"), _KAFKA_TEXT),
-}
+_TEXTS: Mapping[str, int] = dict.fromkeys(("RouteClient.client_id", "RouteClient.software"), _KAFKA_TEXT)
 
 # Maximum number of entries of lists and maps.
 _LISTS: Mapping[str, int] = {
-    "AutoCreateMirrorTopics.filters": 500,
-    "ConsumerOffsetSync.group_filters": 500,
-    "AclSync.filters": 500,
     "CheckLinkRequest.source_topics": 1000,
     "CheckNewLinkRequest.source_topics": 1000,
     "ChangeMirrorTopicsRequest.names": 10_000,
@@ -131,7 +127,7 @@ def check_link_update(wanted: v1.Link, stored: v1.Link) -> None:
 def limit_of(field: FieldDescriptor) -> int:
     """Return the maximum size of a field: characters of a text, or entries of a list or map."""
     name = _name(field)
-    return _LISTS.get(name, _ENTRIES) if field.is_repeated else _TEXTS.get(name, _TEXT)
+    return _OF_LINK.get(name) or (_LISTS.get(name, _ENTRIES) if field.is_repeated else _TEXTS.get(name, _TEXT))
 
 
 def _check(sizes: Iterator[_Size], allowed: Mapping[tuple[str, str], int]) -> None:

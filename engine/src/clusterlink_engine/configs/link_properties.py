@@ -8,8 +8,10 @@ from typing import Any, NamedTuple
 from google.protobuf.message import Message
 
 from clusterlink_engine.configs.errors import ConfigError
-from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
+from clusterlink_engine.model.properties import PROPERTIES
 from clusterlink_proto import v1
+from clusterlink_proto.link.field import Field, Kind, used
+from clusterlink_proto.link.table import FIELDS, SASL, mask_of
 
 GROUP_FILTERS = "consumer.offset.group.filters"
 TOPIC_FILTERS = "auto.create.mirror.topics.filters"
@@ -18,12 +20,10 @@ SERVER_NAME, _CHECKED, UNCHECKED = "ssl.endpoint.identification.algorithm", "htt
 CAS, CERTIFICATE, KEY = "ssl.truststore.certificates", "ssl.keystore.certificate.chain", "ssl.keystore.key"
 CLIENT_SECRET = "sasl.oauthbearer.client.credentials.client.secret"  # noqa: S105 - the name of the property
 USERNAME, PASSWORD, KEYTAB = "sasl.username", "sasl.password", "sasl.kerberos.keytab.base64"
-SECRETS = frozenset({PASSWORD, CLIENT_SECRET, KEYTAB, KEY})
 
-# `logins` translates `sasl.jaas.config` into its parts, which are not listed when a link is read.
-_OF_LOGIN = {USERNAME: "username", PASSWORD: "password", KEYTAB: "keytab"}
-_PATHS = {name: path for name, path in ATTRIBUTES.items() if name != "sasl.jaas.config"}
-_PATHS |= {name: f"remote_cluster.sasl.{field}" for name, field in _OF_LOGIN.items()}
+# Paths of the fields that have a property. `logins` translates `sasl.jaas.config` into its parts.
+_PATHS = {field.kafka_name: path for path, field in FIELDS.items() if field.kafka_name and not field.is_group}
+SECRETS = frozenset(name for name, path in _PATHS.items() if FIELDS[path].secret)
 NAMES = frozenset({*_PATHS, *PROPERTIES})
 
 # Key of the list in the JSON value of each property.
@@ -45,13 +45,8 @@ _ACL_FILTER = {
 }
 # Names that Kafka defines. The JSON may contain them in lower case.
 _NAMES = frozenset({"resource_type", "pattern_type", "filter_type", "operation", "permission_type"})
-_MAPS = frozenset({"sasl.oauthbearer.parameters", "sasl.oauthbearer.extensions"})
-_IN_UPPER_CASE = frozenset({"security.protocol", "sasl.mechanism", "link.mode"})
-_WITH_LINES = frozenset({CAS, CERTIFICATE, KEY, "https.ca.pem"})
-_MODE = "link.mode"
 _REGEX = "regex:"
 _INCLUDE = "topic.config.sync.include"
-_READ_ONLY = frozenset({"cluster.link.prefix", "mirror.start.offset.spec"})
 _MODE_PREFIX = "LINK_MODE_"
 _WHOLE_NUMBER = re.compile(r"-?[0-9]{1,18}")
 
@@ -87,8 +82,7 @@ def put(link: v1.Link, properties: Mapping[str, str]) -> list[str]:
         except ValueError as error:
             # The value can be a secret, for example the content of a file that was named by mistake.
             raise ConfigError(name, f"the value is invalid: {error}") from error
-        group, _, rest = path.partition(".")
-        fields.append(f"{group}.{rest.partition('.')[0]}" if group == "remote_cluster" else group)
+        fields.append(mask_of(path))
     if link.topic_config_sync.include_is_default and _INCLUDE not in properties:
         # If the engine's default list were sent back, it would be stored and miss later additions.
         del link.topic_config_sync.include[:]
@@ -97,9 +91,20 @@ def put(link: v1.Link, properties: Mapping[str, str]) -> list[str]:
 
 def read(link: v1.Link) -> list[Property]:
     """Return all properties of a link by name, including those with default values but no secrets."""
-    values = {name: link.config.get(name, str(entry.default)) for name, entry in PROPERTIES.items()}
-    values |= {name: _read(link, name, path) for name, path in _PATHS.items() if name not in {*SECRETS, *_OF_LOGIN}}
-    return [Property(name, value, name in _READ_ONLY) for name, value in sorted(values.items())]
+    found = [Property(name, link.config.get(name, str(entry.default)), False) for name, entry in PROPERTIES.items()]
+    for name, path in _PATHS.items():
+        if not FIELDS[path].secret and not FIELDS[path].in_jaas:
+            found.append(Property(name, _read(link, name, path), not FIELDS[path].mutable))
+    return sorted(found)
+
+
+def clear_unused(sasl: v1.Sasl) -> dict[str, Field]:
+    """Clear the fields that a login does not use, and return the others. Secrets stay, so the engine can refuse them."""
+    usable = used(SASL, sasl.mechanism, [field.name for field, _ in sasl.ListFields()])
+    for field in SASL:
+        if field.name not in usable and not field.secret:
+            sasl.ClearField(field.name)  # type: ignore[arg-type]
+    return usable
 
 
 def is_of_connection(name: str) -> bool:
@@ -150,59 +155,55 @@ def _place(link: v1.Link, path: str) -> tuple[Any, str]:
 
 def _put(link: v1.Link, name: str, path: str, text: str) -> None:
     message, field = _place(link, path)
-    before = getattr(message, field)
     message.ClearField(field)
     if not text:
         return
-    text = _in_usual_case(name, text, is_boolean=isinstance(before, bool))
-    if name in _LISTS:
-        getattr(message, field).extend(_filters(name, text))
-    elif name in _MAPS:
-        getattr(message, field).update(_pairs(text))
-    elif name == _MODE:
-        link.mode = _mode(text)
-    elif name == SERVER_NAME:
-        if text not in (_CHECKED, UNCHECKED):
-            raise ValueError(f"expected {_CHECKED} or {UNCHECKED}")
-        setattr(message, field, text == UNCHECKED)
-    elif isinstance(before, bool):
-        if text not in ("true", "false"):
-            raise ValueError("expected true or false")
-        setattr(message, field, text == "true")
-    elif isinstance(before, int):
+    kind, value = FIELDS[path].kind, _parsed(name, FIELDS[path], text)
+    if kind is Kind.MAP:
+        getattr(message, field).update(value)
+    elif kind in (Kind.TEXTS, Kind.FILTERS):
+        getattr(message, field).extend(value)
+    else:
+        setattr(message, field, value)
+
+
+def _parsed(name: str, field: Field, text: str) -> Any:
+    """Return the value for a text. Its letter case is free where it is in Kafka."""
+    if field.kind is Kind.FLAG:
+        words = {_CHECKED: False, UNCHECKED: True} if name == SERVER_NAME else {"true": True, "false": False}
+        if text.lower() not in words:
+            raise ValueError(f"expected {' or '.join(words)}")
+        return words[text.lower()]
+    if field.kind is Kind.NUMBER:
         if not _WHOLE_NUMBER.fullmatch(text):
             raise ValueError("expected a whole number")
-        setattr(message, field, int(text))
-    elif isinstance(before, str):
-        setattr(message, field, text.replace("\\n", "\n") if name in _WITH_LINES else text)  # As `read` writes them.
-    else:
-        getattr(message, field).extend(part.strip() for part in text.split(","))
-
-
-def _in_usual_case(name: str, text: str, *, is_boolean: bool) -> str:
-    """Return a value whose letter case is free in Kafka as the API spells it."""
-    if name in _IN_UPPER_CASE:
-        return text.upper()
-    is_start = name == "mirror.start.offset.spec" and text.isalpha()
-    return text.lower() if is_boolean or is_start else text
-
-
-def _mode(text: str) -> v1.LinkMode.ValueType:
-    if text not in ("DESTINATION", "BIDIRECTIONAL"):
-        raise ValueError("expected DESTINATION or BIDIRECTIONAL; SOURCE is not supported")
-    return v1.LinkMode.Value(_MODE_PREFIX + text)
+        return int(text)
+    if field.kind is Kind.MODE:
+        if text.upper() not in field.choices:
+            raise ValueError(f"expected {' or '.join(field.choices)}; SOURCE is not supported")
+        return v1.LinkMode.Value(_MODE_PREFIX + text.upper())
+    if field.kind is Kind.FILTERS:
+        return _filters(name, text)
+    if field.kind is Kind.MAP:
+        return _pairs(text)
+    if field.kind is Kind.TEXTS:
+        return [part.strip() for part in text.split(",")]
+    if field.name.endswith("_pem"):
+        return text.replace("\\n", "\n")  # As `read` writes line breaks.
+    is_start = field.name == "mirror_start_offset" and text.isalpha()
+    return text.upper() if field.choices else text.lower() if is_start else text
 
 
 def _read(link: v1.Link, name: str, path: str) -> str:
     message, field = _place(link, path)
-    value = getattr(message, field)
-    if name in _LISTS:
+    kind, value = FIELDS[path].kind, getattr(message, field)
+    if kind is Kind.FILTERS:
         return _filters_text(name, value)
-    if name == _MODE:
+    if kind is Kind.MODE:
         return v1.LinkMode.Name(link.mode).removeprefix(_MODE_PREFIX)
     if name == SERVER_NAME:
         return UNCHECKED if value else _CHECKED
-    if name in _MAPS:
+    if kind is Kind.MAP:
         return ",".join(f"{key}={entry}" for key, entry in sorted(value.items()))
     if isinstance(value, bool | int | str):
         return str(value).lower() if isinstance(value, bool) else str(value).replace("\n", "\\n")

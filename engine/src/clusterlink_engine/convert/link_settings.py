@@ -6,32 +6,32 @@ from clusterlink_engine.configs import client, jaas, link_properties
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.convert.draft import REFERENCE, ConvertError, Draft, Settings
 from clusterlink_engine.model import topic_settings
-from clusterlink_engine.model.secret_fields import SECRET_FIELDS
 from clusterlink_proto import v1
 from clusterlink_proto.link.addresses import bootstrap_addresses
-from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER, PASSWORD_MECHANISMS, SECURITY_PROTOCOLS
+from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER, SASL_MECHANISMS, SECURITY_PROTOCOLS
+from clusterlink_proto.link.table import FIELDS
 
 # Paths of attributes.
 SERVERS = "remote_cluster.bootstrap_servers"
 _SASL, _TLS = "remote_cluster.sasl", "remote_cluster.tls"
 USERNAME, PASSWORD, CLIENT_SECRET = f"{_SASL}.username", f"{_SASL}.password", f"{_SASL}.oauth.client_secret"
 CA, CERTIFICATE, KEY = f"{_TLS}.ca_pem", f"{_TLS}.certificate_pem", f"{_TLS}.key_pem"
-SECRETS = frozenset(entry.request.removeprefix("link.") for fields in SECRET_FIELDS.values() for entry in fields)
+SECRETS = frozenset(path for path, field in FIELDS.items() if field.secret)
 
 _PROTOCOL, _MECHANISM = "security.protocol", "sasl.mechanism"
-_USER = {"username": "Name of the user.", "password": "Password of the user."}
-# Attributes of `sasl` that each mechanism requires, with their descriptions, and those that it allows besides.
-_REQUIRED: Mapping[str, Mapping[str, str]] = {
-    **dict.fromkeys(PASSWORD_MECHANISMS, _USER),
-    OAUTHBEARER: {
-        "oauth.token_endpoint_url": "URL of the token endpoint.",
-        "oauth.client_id": "Client id for the token endpoint.",
-        "oauth.client_secret": "Client secret for the token endpoint.",
-    },
-    AWS_MSK_IAM: {"username": "Access key id.", "password": "Secret access key.", "aws_region": "AWS region."},
-    GSSAPI: {"username": "Kerberos principal.", "keytab": "Keytab of the principal, in base64."},
+# Descriptions of variables, by mechanism and field, or by field alone. Other fields have the meaning from their table.
+_DESCRIPTIONS = {
+    "username": "Name of the user.",
+    "password": "Password of the user.",
+    "token_endpoint_url": "URL of the token endpoint.",
+    "client_id": "Client id for the token endpoint.",
+    "client_secret": "Client secret for the token endpoint.",
+    "aws_region": "AWS region.",
+    "keytab": "Keytab of the principal, in base64.",
+    (AWS_MSK_IAM, "username"): "Access key id.",
+    (AWS_MSK_IAM, "password"): "Secret access key.",
+    (GSSAPI, "username"): "Kerberos principal.",
 }
-_ALLOWED = {OAUTHBEARER: "oauth", AWS_MSK_IAM: "aws_role_arn", GSSAPI: "kerberos_service_name"}
 
 
 def is_connection(key: str) -> bool:
@@ -71,9 +71,9 @@ def apply(draft: Draft, settings: Settings, defaults: Mapping[str, str]) -> list
 def _check_protocol(remote: v1.RemoteCluster) -> None:
     if remote.security_protocol not in SECURITY_PROTOCOLS:
         raise ConfigError(_PROTOCOL, f"the value is invalid; use one of {', '.join(SECURITY_PROTOCOLS)}")
-    if remote.security_protocol.startswith("SASL_") and remote.sasl.mechanism not in _REQUIRED:
+    if remote.security_protocol.startswith("SASL_") and remote.sasl.mechanism not in SASL_MECHANISMS:
         key = _MECHANISM if remote.sasl.mechanism else _PROTOCOL
-        raise ConfigError(key, f"set {_MECHANISM} to one of {', '.join(_REQUIRED)}")
+        raise ConfigError(key, f"set {_MECHANISM} to one of {', '.join(SASL_MECHANISMS)}")
 
 
 def _complete_servers(draft: Draft) -> None:
@@ -96,22 +96,21 @@ def _complete_sasl(draft: Draft) -> None:
         _drop_inputs(draft, _SASL)
         return
     sasl = remote.sasl
-    required = dict(_REQUIRED[sasl.mechanism])
     if sasl.mechanism == AWS_MSK_IAM and sasl.aws_role_arn:
-        del required["username"], required["password"]
         draft.notes.append("Add aws_role_arn to limits.aws_role_arns in the settings of the engine.")
     elif sasl.mechanism == AWS_MSK_IAM:
         draft.notes.append(
             "A link does not use the AWS credentials of its machine. Set an access key, or aws_role_arn."
         )
-    for field, _ in sasl.ListFields():
-        if field.name not in ("mechanism", *required, _ALLOWED.get(sasl.mechanism)):
-            sasl.ClearField(field.name)  # type: ignore[arg-type]
     described = _drop_inputs(draft, _SASL)
-    for name, description in required.items():
-        group, _, last = name.rpartition(".")
-        if not getattr(sasl.oauth if group else sasl, last):
-            draft.inputs[f"{_SASL}.{name}"] = described.get(f"{_SASL}.{name}", description)
+    for field in link_properties.clear_unused(sasl).values():
+        if sasl.mechanism not in field.needed_by:
+            continue
+        holder, at = (getattr(sasl, field.name), f"{_SASL}.{field.name}") if field.is_group else (sasl, _SASL)
+        for part in [inner for inner in field.fields if inner.required] or [field]:
+            if not getattr(holder, part.name):
+                text = _DESCRIPTIONS.get((sasl.mechanism, part.name)) or _DESCRIPTIONS.get(part.name, part.meaning)
+                draft.inputs[f"{at}.{part.name}"] = described.get(f"{at}.{part.name}", text)
     if sasl.mechanism == OAUTHBEARER:
         draft.inputs |= {path: text for path, text in described.items() if path.startswith(f"{_SASL}.oauth.")}
 

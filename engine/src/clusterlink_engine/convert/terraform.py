@@ -10,6 +10,7 @@ from clusterlink_engine.convert import hcl
 from clusterlink_engine.convert.draft import REFERENCE, Draft
 from clusterlink_engine.convert.link_settings import SECRETS, SERVERS
 from clusterlink_proto import v1
+from clusterlink_proto.link.table import ACL_FILTER, NAME_FILTER
 
 _HEADER = """\
 terraform {
@@ -23,16 +24,8 @@ terraform {
 
 # The API has defaults for the fields of a filter, but the provider requires all of them.
 _FILTER_DEFAULTS: Mapping[type, Mapping[str, str]] = {
-    v1.Filter: {"name": "", "pattern_type": "LITERAL", "filter_type": "INCLUDE"},
-    v1.AclFilter: {
-        "resource_type": "ANY",
-        "resource_name": "",
-        "pattern_type": "ANY",
-        "principal": "",
-        "host": "",
-        "operation": "ANY",
-        "permission_type": "ANY",
-    },
+    v1.Filter: {part.name: part.default or "" for part in NAME_FILTER},
+    v1.AclFilter: {part.name: part.default or "" for part in ACL_FILTER},
 }
 
 

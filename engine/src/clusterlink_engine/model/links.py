@@ -1,9 +1,9 @@
 """Stored record of a link."""
 
 from enum import StrEnum
-from typing import Any, Literal
+from typing import Literal
 
-from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
+from pydantic import Field
 
 from clusterlink_engine.model.acls import AclFilter
 from clusterlink_engine.model.filters import Filter
@@ -11,10 +11,7 @@ from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
 from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import Sasl
-
-DEFAULT_TOPIC_CONFIG_SYNC_MS = 5000
-DEFAULT_CONSUMER_OFFSET_SYNC_MS = 30_000
-DEFAULT_ACL_SYNC_MS = 5000
+from clusterlink_proto.link.table import FIELDS
 
 EARLIEST, LATEST = "earliest", "latest"
 
@@ -54,11 +51,6 @@ class RemoteCluster(Stored):
     tls: Tls | None = None
     proxy: Proxy | None = None
 
-    @model_serializer(mode="wrap")
-    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Leave out a missing proxy, for the reasons of `sasl.LATER_FIELDS`."""
-        return {name: value for name, value in dump(self).items() if value or name != "proxy"}
-
     @property
     def security(self) -> Security:
         """Security settings for connections."""
@@ -70,7 +62,7 @@ class RemoteCluster(Stored):
 class TopicConfigSync(Stored):
     """Synchronization of topic settings from the source topics."""
 
-    interval_ms: int = DEFAULT_TOPIC_CONFIG_SYNC_MS
+    interval_ms: int = FIELDS["topic_config_sync.interval_ms"].default
     include: tuple[str, ...] = ()
     """Sorted names of the synchronized settings. Empty means the default list."""
 
@@ -79,7 +71,7 @@ class ConsumerOffsetSync(Stored):
     """Synchronization of the committed offsets of consumer groups."""
 
     enable: bool = False
-    interval_ms: int = DEFAULT_CONSUMER_OFFSET_SYNC_MS
+    interval_ms: int = FIELDS["consumer_offset_sync.interval_ms"].default
     group_prefix: bool = False
     """Whether the names of groups get the link's topic prefix on the local cluster. Requires a prefix."""
     group_filters: tuple[Filter, ...] = ()
@@ -90,7 +82,7 @@ class AclSync(Stored):
     """Synchronization of ACLs from the source cluster. Mirror topics must have the names of their sources."""
 
     enable: bool = False
-    interval_ms: int = DEFAULT_ACL_SYNC_MS
+    interval_ms: int = FIELDS["acl_sync.interval_ms"].default
     filters: tuple[AclFilter, ...] = ()
     """Sorted filters, at least one if the synchronization is enabled."""
 
@@ -106,8 +98,7 @@ class AutoCreateMirrorTopics(Stored):
 class LinkSpec(Named):
     """Attributes of a link that its user chooses.
 
-    `model.specs` checks the values. "Where to change what" in docs/contributing/design.md lists
-    everything that a new attribute needs.
+    They are the fields of `clusterlink_proto.link.table`, and `model.specs` checks their values.
     """
 
     mode: LinkMode = LinkMode.DESTINATION
@@ -125,6 +116,11 @@ class LinkSpec(Named):
     config: dict[str, str] = Field(default_factory=dict)
     property_texts: dict[str, str] = Field(default_factory=dict)
     """Properties as a client of Kafka REST v3 has written them. They have no effect, and may be stale."""
+
+
+def stored_path(path: str) -> str:
+    """Return the path in a `LinkSpec` for the path of a field in the API."""
+    return path.replace("remote_cluster", "remote")
 
 
 class Link(LinkSpec):

@@ -10,13 +10,15 @@ from difflib import get_close_matches
 
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.security import pem
+from clusterlink_proto.link.table import FIELDS
 
 
 @dataclass(frozen=True, slots=True)
 class Property:
     """Integer property with its default, its inclusive range and its meaning.
 
-    A property with `is_live` takes effect without restarting the link.
+    A property with `is_live` takes effect without restarting the link. `since` is the version of the stored
+    state that added it, as for the fields of a link.
     """
 
     name: str
@@ -25,6 +27,7 @@ class Property:
     maximum: int
     meaning: str
     is_live: bool = False
+    since: int = 0
 
 
 # Cluster Linking does not have these properties.
@@ -102,6 +105,7 @@ PROPERTIES: Mapping[str, Property] = {
             "1 slows a backlog down while other clients write to a destination broker and its response times rise; "
             "0 always copies at full speed",
             is_live=True,
+            since=10,
         ),
         Property(
             REPLICATION_FACTOR,
@@ -111,6 +115,7 @@ PROPERTIES: Mapping[str, Property] = {
             "replicas of new mirror topics that have no number of their own, such as automatic ones; 0 means the default "
             "of the local cluster, but at least as many as the source has, up to three and the number of brokers",
             is_live=True,
+            since=10,
         ),
         Property(
             GROUP_WAIT_MS,
@@ -120,6 +125,7 @@ PROPERTIES: Mapping[str, Property] = {
             "milliseconds that a promote waits for a consumer group that has members and unprocessed records, but "
             "commits no offsets; set it above the longest commit interval of your applications",
             is_live=True,
+            since=10,
         ),
         Property(
             OFFSET_WAIT_MS,
@@ -129,47 +135,14 @@ PROPERTIES: Mapping[str, Property] = {
             "milliseconds that offsets of consumer groups wait until the mirror topics have everything that was written "
             "before them; then they are copied anyway, and the task reports that a failover may skip records",
             is_live=True,
+            since=10,
         ),
     )
 }
 
 # Properties of Cluster Linking that are attributes of a link here, with the path of the attribute.
 ATTRIBUTES: Mapping[str, str] = {
-    "bootstrap.servers": "remote_cluster.bootstrap_servers",
-    "security.protocol": "remote_cluster.security_protocol",
-    "sasl.mechanism": "remote_cluster.sasl.mechanism",
-    "sasl.jaas.config": "remote_cluster.sasl",
-    "sasl.oauthbearer.token.endpoint.url": "remote_cluster.sasl.oauth.token_endpoint_url",
-    "sasl.oauthbearer.client.credentials.client.id": "remote_cluster.sasl.oauth.client_id",
-    "sasl.oauthbearer.client.credentials.client.secret": "remote_cluster.sasl.oauth.client_secret",
-    "sasl.oauthbearer.scope": "remote_cluster.sasl.oauth.scope",
-    "sasl.oauthbearer.parameters": "remote_cluster.sasl.oauth.parameters",
-    "sasl.oauthbearer.extensions": "remote_cluster.sasl.oauth.extensions",
-    "https.ca.pem": "remote_cluster.sasl.oauth.ca_pem",
-    "aws.region": "remote_cluster.sasl.aws_region",
-    "aws.role.arn": "remote_cluster.sasl.aws_role_arn",
-    "sasl.kerberos.service.name": "remote_cluster.sasl.kerberos_service_name",
-    "proxy.url": "remote_cluster.proxy.url",
-    "proxy.username": "remote_cluster.proxy.username",
-    "ssl.truststore.certificates": "remote_cluster.tls.ca_pem",
-    "ssl.keystore.certificate.chain": "remote_cluster.tls.certificate_pem",
-    "ssl.keystore.key": "remote_cluster.tls.key_pem",
-    "ssl.endpoint.identification.algorithm": "remote_cluster.tls.accept_any_server_name",
-    "mirror.start.offset.spec": "mirror_start_offset",
-    "cluster.link.prefix": "topic_prefix",
-    "cluster.link.paused": "paused",
-    "link.mode": "mode",
-    "acl.sync.enable": "acl_sync.enable",
-    "acl.sync.ms": "acl_sync.interval_ms",
-    "acl.filters": "acl_sync.filters",
-    "auto.create.mirror.topics.enable": "auto_create_mirror_topics.enable",
-    "auto.create.mirror.topics.filters": "auto_create_mirror_topics.filters",
-    "consumer.offset.sync.enable": "consumer_offset_sync.enable",
-    "consumer.offset.sync.ms": "consumer_offset_sync.interval_ms",
-    "consumer.offset.group.filters": "consumer_offset_sync.group_filters",
-    "consumer.group.prefix.enable": "consumer_offset_sync.group_prefix",
-    "topic.config.sync.ms": "topic_config_sync.interval_ms",
-    "topic.config.sync.include": "topic_config_sync.include",
+    field.kafka_name: path for path, field in FIELDS.items() if field.kafka_name and not field.in_jaas
 }
 
 

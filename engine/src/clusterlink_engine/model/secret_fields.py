@@ -3,8 +3,9 @@
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.links import Link, stored_path
 from clusterlink_engine.model.stored import Stored
+from clusterlink_proto.link.table import FIELDS
 
 
 class SecretField(NamedTuple):
@@ -17,13 +18,7 @@ class SecretField(NamedTuple):
 
 
 SECRET_FIELDS: Mapping[type[Stored], tuple[SecretField, ...]] = {
-    Link: (
-        SecretField("remote.sasl.password", "link.remote_cluster.sasl.password"),
-        SecretField("remote.sasl.oauth.client_secret", "link.remote_cluster.sasl.oauth.client_secret"),
-        SecretField("remote.sasl.keytab", "link.remote_cluster.sasl.keytab"),
-        SecretField("remote.tls.key_pem", "link.remote_cluster.tls.key_pem"),
-        SecretField("remote.proxy.password", "link.remote_cluster.proxy.password"),
-    ),
+    Link: tuple(SecretField(stored_path(path), f"link.{path}") for path, field in FIELDS.items() if field.secret)
 }
 
 
@@ -42,9 +37,14 @@ def replace_secrets(kind: type[Stored], content: Any, how: Callable[[SecretField
 def _places(kind: type[Stored], content: Any) -> Iterator[tuple[SecretField, dict[str, Any], str]]:
     """Yield each secret with its field, its containing object and its key. Malformed content has no secrets."""
     for field in SECRET_FIELDS.get(kind, ()):
-        holder = content
-        *levels, name = field.path.split(".")
-        for level in levels:
-            holder = holder.get(level) if isinstance(holder, dict) else None
-        if isinstance(holder, dict) and holder.get(name):
+        holder, name = place_of(content, field.path)
+        if holder.get(name):
             yield field, holder, name
+
+
+def place_of(content: Any, path: str) -> tuple[dict[str, Any], str]:
+    """Return the object of a JSON content that has the last key of a path, or an empty one, and that key."""
+    *levels, name = path.split(".")
+    for level in levels:
+        content = content.get(level) if isinstance(content, dict) else None
+    return content if isinstance(content, dict) else {}, name

@@ -13,8 +13,6 @@ from clusterlink_engine.model.acls import check_acl_filters
 from clusterlink_engine.model.filters import check_filters, patterns_of
 from clusterlink_engine.model.limits import Limits
 from clusterlink_engine.model.links import (
-    DEFAULT_ACL_SYNC_MS,
-    DEFAULT_CONSUMER_OFFSET_SYNC_MS,
     EARLIEST,
     LATEST,
     AutoCreateMirrorTopics,
@@ -27,7 +25,7 @@ from clusterlink_engine.model.patterns import check_patterns
 from clusterlink_engine.security import pem
 from clusterlink_proto.link.addresses import bootstrap_addresses
 from clusterlink_proto.link.filters import inclusion_of_internal_topics
-from clusterlink_proto.link.security import SECURITY_PROTOCOLS
+from clusterlink_proto.link.table import FIELDS, REMOTE_CLUSTER
 
 # Topics of Kafka itself. Their records are meaningful only in their own cluster.
 _INTERNAL_TOPICS = frozenset({names.OFFSETS_TOPIC, "__transaction_state", "__share_group_state", "__cluster_metadata"})
@@ -82,13 +80,12 @@ def _errors(spec: LinkSpec, limits: Limits) -> Iterator[_Invalid]:
 
 def _intervals(spec: LinkSpec) -> dict[str, int]:
     """Return the intervals by field. That of a disabled sync is left out if it is the default, which no caller chose."""
-    found = {"link.topic_config_sync.interval_ms": spec.topic_config_sync.interval_ms}
-    for name, sync, default in (
-        ("consumer_offset_sync", spec.consumer_offset_sync, DEFAULT_CONSUMER_OFFSET_SYNC_MS),
-        ("acl_sync", spec.acl_sync, DEFAULT_ACL_SYNC_MS),
-    ):
-        if sync.enable or sync.interval_ms != default:
-            found[f"link.{name}.interval_ms"] = sync.interval_ms
+    found = {}
+    for path, entry in FIELDS.items():
+        if entry.name == "interval_ms":
+            sync = getattr(spec, path.partition(".")[0])
+            if getattr(sync, "enable", True) or sync.interval_ms != entry.default:
+                found[f"link.{path}"] = sync.interval_ms
     return found
 
 
@@ -119,15 +116,6 @@ def check_certificates(spec: LinkSpec) -> None:
         raise InvalidArgumentError(f"`tls` is invalid: {error}.", field="link.remote_cluster.tls") from error
 
 
-def check_security_protocol(protocol: str) -> None:
-    """Raise InvalidArgumentError unless Kafka knows the security protocol."""
-    if protocol not in SECURITY_PROTOCOLS:
-        raise InvalidArgumentError(
-            f'The security protocol "{protocol}" is unknown; use one of {", ".join(SECURITY_PROTOCOLS)}.',
-            field="link.remote_cluster.security_protocol",
-        )
-
-
 def _check_remote(remote: RemoteCluster) -> None:
     at = "link.remote_cluster.bootstrap_servers"
     if not remote.bootstrap_servers:
@@ -139,18 +127,17 @@ def _check_remote(remote: RemoteCluster) -> None:
     except ValueError as error:
         raise InvalidArgumentError(f"A bootstrap server is invalid: {error}.", field=at) from error
     protocol = remote.security_protocol
-    if remote.tls is not None and not protocol.endswith("SSL"):
-        raise InvalidArgumentError(
-            f"`tls` cannot be combined with the security protocol {protocol}; use SSL or SASL_SSL.",
-            field="link.remote_cluster.tls",
-        )
-    if (remote.sasl is not None) != protocol.startswith("SASL_"):
-        raise InvalidArgumentError(
-            f"`sasl` cannot be combined with the security protocol {protocol}; use SASL_SSL or SASL_PLAINTEXT."
-            if remote.sasl is not None
-            else f"The security protocol {protocol} requires credentials; set `sasl`.",
-            field="link.remote_cluster.sasl",
-        )
+    for part in REMOTE_CLUSTER:
+        at, is_set = f"link.remote_cluster.{part.name}", getattr(remote, part.name) is not None
+        if is_set and not part.fits(protocol):
+            raise InvalidArgumentError(
+                f"`{part.name}` cannot be combined with the security protocol {protocol}; use {' or '.join(part.used_with)}.",
+                field=at,
+            )
+        if not is_set and protocol in part.needed_by:
+            raise InvalidArgumentError(
+                f"The security protocol {protocol} requires credentials; set `{part.name}`.", field=at
+            )
 
 
 def _check_role(remote: RemoteCluster, limits: Limits) -> None:

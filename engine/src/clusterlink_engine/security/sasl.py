@@ -5,21 +5,15 @@ from base64 import b64decode
 from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Self
+from typing import Self
 from urllib.parse import urlsplit
 
-from pydantic import (
-    Field,
-    SerializerFunctionWrapHandler,
-    ValidationInfo,
-    field_validator,
-    model_serializer,
-    model_validator,
-)
+from pydantic import ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.section import Section
-from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER, PASSWORD_MECHANISMS, SASL_MECHANISMS
+from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER, SASL_MECHANISMS
+from clusterlink_proto.link.table import FIELDS, SASL
 
 # Characters that may be sent to a token endpoint. Control characters are not allowed, so a secret
 # is a single line.
@@ -33,10 +27,6 @@ ROLE_ARN = re.compile(r"arn:aws[a-z-]*:iam::[0-9]{12}:role/[A-Za-z0-9+=,.@_/-]{1
 # The region is part of the host name of the token service, which gets a request in the name of the engine.
 _REGION = re.compile(r"[a-z]+(-[a-z]+)+-[0-9]+")
 _KEYTAB_VERSIONS = (b"\x05\x01", b"\x05\x02")
-
-# Fields that older engines do not know. They are left out while they are empty, so that those engines can read the
-# record, and stored secrets, which are authenticated together with the fields next to them, can still be decrypted.
-LATER_FIELDS = frozenset({"aws_role_arn", "keytab", "kerberos_service_name"})
 
 
 class OAuth(Section):
@@ -199,6 +189,8 @@ class OAuthFiles(OAuth):
 class Sasl(Section):
     """SASL mechanism and credentials."""
 
+    model_config = ConfigDict(validate_default=True)  # A missing field can be an error.
+
     mechanism: str
     """PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, AWS_MSK_IAM or GSSAPI (Kerberos). PLAIN sends
     the password, and OAUTHBEARER the token, in clear text, so use them only with TLS."""
@@ -207,19 +199,19 @@ class Sasl(Section):
     """For AWS_MSK_IAM, a role that the AWS identity of the engine's machine assumes. It replaces
     `username` and `password`. Default: none."""
 
-    username: str = Field(default="", validate_default=True)
+    username: str = ""
     """User name for PLAIN and SCRAM, the id of an access key for AWS_MSK_IAM, or the principal for GSSAPI."""
 
-    password: str = Field(default="", repr=False, validate_default=True)
+    password: str = Field(default="", repr=False)
     """Password of the user, or the secret of the access key for AWS_MSK_IAM. It is never printed."""
 
-    oauth: OAuth | None = Field(default=None, validate_default=True)
+    oauth: OAuth | None = None
     """Source of the tokens for OAUTHBEARER."""
 
-    aws_region: str = Field(default="", validate_default=True, pattern=r"^([a-z0-9-]{1,40})?$")
+    aws_region: str = Field(default="", pattern=r"^([a-z0-9-]{1,40})?$")
     """AWS region of the cluster for AWS_MSK_IAM, such as eu-central-1."""
 
-    keytab: str = Field(default="", repr=False, validate_default=True)
+    keytab: str = Field(default="", repr=False)
     """Content of the principal's keytab for GSSAPI, in base64. It is never printed."""
 
     kerberos_service_name: str = Field(default="", pattern=r"^[A-Za-z0-9._-]{0,100}$")
@@ -232,15 +224,21 @@ class Sasl(Section):
             raise ValueError(f'the SASL mechanism "{value[:40]}" is unknown; use one of {", ".join(SASL_MECHANISMS)}')
         return value
 
-    @field_validator("aws_role_arn", "username", "password", "oauth", "aws_region", "keytab", "kerberos_service_name")
+    @field_validator(*(field.name for field in SASL if field.used_with))
     @classmethod
-    def _is_needed(cls, value: object, info: ValidationInfo) -> object:
+    def _fits_mechanism(cls, value: object, info: ValidationInfo) -> object:
+        """Check a field against the mechanism, and against the fields before it that could replace it."""
         name, mechanism = str(info.field_name), info.data.get("mechanism", "")
-        if name in ("username", "password") and info.data.get("aws_role_arn"):
+        other = next((field.name for field in SASL if name in field.replaces and info.data.get(field.name)), None)
+        if other is not None:
             if value:
-                raise ValueError(f"{name} cannot be used with aws_role_arn; remove one of them")
+                raise ValueError(f"{name} cannot be used with {other}; remove one of them")
         elif mechanism:
-            cls._check(name, mechanism, bool(value))
+            field = FIELDS[f"remote_cluster.sasl.{name}"]
+            if value and not field.fits(mechanism):
+                raise ValueError(f"{name} cannot be used with {mechanism}; remove it")
+            if not value and mechanism in field.needed_by and not cls._may_lack(name, mechanism):
+                raise ValueError(f"{name} is required for {mechanism}")
         return value
 
     @field_validator("aws_role_arn")
@@ -271,31 +269,10 @@ class Sasl(Section):
             _decoded_keytab(value)
         return value
 
-    @model_serializer(mode="wrap")
-    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        return {name: value for name, value in dump(self).items() if value or name not in LATER_FIELDS}
-
     @classmethod
-    def _check(cls, name: str, mechanism: str, is_given: bool) -> None:
-        """Raise ValueError if a required field is missing, or a field does not belong to the mechanism."""
-        needed = name in cls._needs(mechanism)
-        if needed and not is_given:
-            raise ValueError(f"{name} is required for {mechanism}")
-        if is_given and not needed and name not in cls._accepts(mechanism):
-            raise ValueError(f"{name} cannot be used with {mechanism}; remove it")
-
-    @classmethod
-    def _needs(cls, mechanism: str) -> frozenset[str]:
-        if mechanism == OAUTHBEARER:
-            return frozenset({"oauth"})
-        if mechanism == GSSAPI:
-            return frozenset({"username", "keytab"})
-        user = frozenset({"username", "password"})
-        return user if mechanism in PASSWORD_MECHANISMS else user | {"aws_region"}
-
-    @classmethod
-    def _accepts(cls, mechanism: str) -> frozenset[str]:
-        return frozenset({AWS_MSK_IAM: ["aws_role_arn"], GSSAPI: ["kerberos_service_name"]}.get(mechanism, []))
+    def _may_lack(cls, name: str, mechanism: str) -> bool:  # noqa: ARG003 - for subclasses
+        """Return whether a field that the mechanism needs can come from elsewhere."""
+        return False
 
     @property
     def uses_tokens(self) -> bool:
@@ -336,20 +313,14 @@ class LocalSasl(Sasl):
     keytab_file: Path | None = None
     """File that replaces `keytab`. It is read again for each new connection and each re-authentication."""
 
-    oauth: OAuthFiles | None = Field(default=None, validate_default=True)
+    oauth: OAuthFiles | None = None
     """Source of the tokens for OAUTHBEARER."""
 
     @classmethod
-    def _needs(cls, mechanism: str) -> frozenset[str]:
-        needed = super()._needs(mechanism) - {"password", "keytab"}
+    def _may_lack(cls, name: str, mechanism: str) -> bool:
         # Only the operator may use the AWS identity of the machine, so links need an access key or
         # an allowed role.
-        return needed - {"username"} if mechanism == AWS_MSK_IAM else needed
-
-    @classmethod
-    def _accepts(cls, mechanism: str) -> frozenset[str]:
-        own = {OAUTHBEARER: [], GSSAPI: ["keytab"]}.get(mechanism, ["username", "password"])
-        return super()._accepts(mechanism) | frozenset(own)
+        return name in ("password", "keytab") or (name, mechanism) == ("username", AWS_MSK_IAM)
 
     @model_validator(mode="after")
     def _has_one_keytab(self) -> Self:

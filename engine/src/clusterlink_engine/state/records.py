@@ -10,7 +10,7 @@ was written by a version below 5, or by an engine without a key.
 
 import copy
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from itertools import pairwise
 from typing import Any
 
@@ -18,7 +18,8 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 
 from clusterlink_engine.errors import StateError, StateTooNewError
 from clusterlink_engine.model.active_side import OlderTopics
-from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.filters import patterns_of
+from clusterlink_engine.model.links import Link, stored_path
 from clusterlink_engine.model.mirrors import (
     DetachedMirror,
     FormerMirror,
@@ -30,15 +31,15 @@ from clusterlink_engine.model.mirrors import (
     StopOptions,
     Stopping,
 )
-from clusterlink_engine.model.properties import CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR
+from clusterlink_engine.model.properties import PROPERTIES
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, replace_secrets
+from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, place_of, replace_secrets
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, SyncedGroup
-from clusterlink_engine.security.sasl import LATER_FIELDS
 from clusterlink_engine.state.keyring import Keyring, key_id_of
+from clusterlink_proto.link.table import FIELDS
 
 VERSION = 11
 
@@ -48,19 +49,19 @@ PLAIN_VERSION = 9
 # Groups of fields of a mirror topic. They are stored next to the other fields.
 _GROUPS: Mapping[str, type[Stored]] = {"origin": Origin, "seed": Seed, "stopping": Stopping, "replacement": Replacement}
 
-# What version 10 has added: fields of mirror topics with their defaults, warnings, and properties of a link.
-_NEW_FIELDS = {
-    "terms": StopOptions().model_dump(),
-    "cohort": None,  # words: stored name
-    "saved_ends": {},
-    "retention_ms": 0,
-    "acknowledged_ends": {},
-    "renamed": False,
-    "renamed_on": "",
+# Later fields of mirror topics, with the version that added them and their default. Those of links are in their table.
+_LATER_FIELDS: Mapping[str, tuple[int, object]] = {
+    "terms": (10, StopOptions().model_dump()),
+    "cohort": (10, None),  # words: stored name
+    "saved_ends": (10, {}),
+    "retention_ms": (10, 0),
+    "acknowledged_ends": (10, {}),
+    "renamed": (10, False),
+    "renamed_on": (10, ""),
+    "kept_retention": (11, {}),
+    "seals": (11, []),
 }
-_FIELDS_OF_11: Mapping[str, object] = {"kept_retention": {}, "seals": []}
-_NEW_WARNINGS = {MirrorWarning.GROUPS_STILL_ACTIVE}
-_NEW_PROPERTIES = {CLIENTS_FIRST, GROUP_WAIT_MS, OFFSET_WAIT_MS, REPLICATION_FACTOR}
+_LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11}
 
 # Longest topic prefix before version 10, which also added filters of the type REGEX.
 _MAX_PLAIN_PREFIX = 12
@@ -144,12 +145,8 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
         content = _flat(content)
     elif isinstance(value, DetachedMirror):
         content = _without_unused(content)
-    elif isinstance(value, Link) and not value.property_texts:
-        del content["property_texts"]
-    if isinstance(value, OlderTopics) or _needs_11(content):
-        version = 11
-    else:
-        version = 10 if isinstance(value, Route) or _needs_10(content) else PLAIN_VERSION
+    versions = _shorten_link(value, content) if isinstance(value, Link) else _versions_in(content)
+    version = max([_LATER_KINDS.get(type(value), PLAIN_VERSION), *versions])
     if keyring.current:
         use = _use(type(value), content)
         replace_secrets(type(value), content, lambda field, secret: keyring.encrypt(secret, _place(key, field), use))
@@ -202,9 +199,10 @@ def _flat(mirror: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _without_unused(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Leave out the new fields that have their defaults."""
-    defaults = {**_NEW_FIELDS, **_FIELDS_OF_11}
-    return {name: value for name, value in fields.items() if name not in defaults or value != defaults[name]}
+    """Leave out the later fields of a mirror topic that have their defaults."""
+    return {
+        name: value for name, value in fields.items() if name not in _LATER_FIELDS or value != _LATER_FIELDS[name][1]
+    }
 
 
 def grouped(stored: Any) -> Any:
@@ -218,36 +216,35 @@ def grouped(stored: Any) -> Any:
     return fields
 
 
-def _needs_11(content: Mapping[str, Any]) -> bool:
-    """Return whether a record uses something that version 11 has added."""
-    return bool(
-        _FIELDS_OF_11.keys() & content.keys()
-        or "exact_below" in (content.get("failure") or ())
-        or (content.get("before") and _needs_11(content["before"]))
-    )
+def _versions_in(content: Mapping[str, Any]) -> Iterator[int]:
+    """Yield the versions that added what a record other than a link uses."""
+    yield from (_LATER_FIELDS[name][0] for name in _LATER_FIELDS.keys() & content.keys())
+    if MirrorWarning.GROUPS_STILL_ACTIVE in content.get("warnings", ()):
+        yield 10
+    if "exact_below" in (content.get("failure") or ()):
+        yield 11
+    if content.get("before"):
+        yield from _versions_in(content["before"])
 
 
-def _needs_10(content: Mapping[str, Any]) -> bool:
-    """Return whether a record uses something that version 10 has added."""
-    return bool(
-        _NEW_FIELDS.keys() & content.keys()
-        or _NEW_WARNINGS.intersection(content.get("warnings", ()))
-        or _NEW_PROPERTIES.intersection(content.get("config", ()))
-        or "property_texts" in content
-        or "proxy" in content.get("remote", ())
-        or LATER_FIELDS.intersection(content.get("remote", {}).get("sasl") or ())
-        or len(content.get("topic_prefix", "")) > _MAX_PLAIN_PREFIX
-        or any(entry["pattern_type"] == "REGEX" for entry in _name_filters(content))
-        or (content.get("before") and _needs_10(content["before"]))
-    )
+def _shorten_link(link: Link, content: dict[str, Any]) -> list[int]:
+    """Remove the later fields that have their defaults, and return the versions that added what the link uses.
 
-
-def _name_filters(content: Mapping[str, Any]) -> list[Mapping[str, str]]:
-    """Return the filters for topics and groups if the record is a link."""
-    return [
-        *content.get("auto_create_mirror_topics", {}).get("filters", ()),
-        *content.get("consumer_offset_sync", {}).get("group_filters", ()),
-    ]
+    So older engines can read the record. Stored secrets, which are authenticated together with the fields next to
+    them, can still be decrypted.
+    """
+    versions = [PROPERTIES[name].since for name in link.config.keys() & PROPERTIES.keys()]
+    chosen = link.model_dump(exclude_defaults=True)
+    for path, field in FIELDS.items():
+        holder, name = place_of(chosen, stored_path(path))
+        if name in holder:
+            versions.append(field.since)
+        elif field.since:
+            place_of(content, stored_path(path))[0].pop(name, None)
+    filters = (*link.auto_create_mirror_topics.filters, *link.consumer_offset_sync.group_filters)
+    if len(link.topic_prefix) > _MAX_PLAIN_PREFIX or patterns_of(filters):
+        versions.append(10)
+    return versions
 
 
 def key_ids(key: str, data: bytes) -> set[str]:

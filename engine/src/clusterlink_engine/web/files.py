@@ -9,6 +9,8 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
+from clusterlink_engine.web import link_fields
+
 # Not taken from the system, because browsers refuse scripts with a wrong type.
 _TYPES = {".css": "text/css", ".html": "text/html", ".js": "text/javascript", ".svg": "image/svg+xml"}
 
@@ -27,10 +29,13 @@ class Files:
     """
 
     def __init__(self, folder: Path) -> None:
-        """Read the files of the types that a console consists of."""
+        """Read the files of the types that a console consists of, and add the one that the engine makes."""
         self._files = {
-            path.relative_to(folder).as_posix(): _read(path) for path in folder.rglob("*") if path.suffix in _TYPES
+            path.relative_to(folder).as_posix(): _file(path.read_bytes(), path.suffix)
+            for path in folder.rglob("*")
+            if path.suffix in _TYPES
         }
+        self._files[link_fields.PATH] = _file(link_fields.module().encode(), ".js")
         self._files[""] = self._files["index.html"]
 
     async def get(self, request: Request) -> Response:
@@ -44,6 +49,5 @@ class Files:
         return Response(found.content, headers=headers, media_type=found.media_type)
 
 
-def _read(path: Path) -> _File:
-    content = path.read_bytes()
-    return _File(content, _TYPES[path.suffix], f'W/"{hashlib.sha256(content).hexdigest()[:32]}"')
+def _file(content: bytes, suffix: str) -> _File:
+    return _File(content, _TYPES[suffix], f'W/"{hashlib.sha256(content).hexdigest()[:32]}"')

@@ -32,7 +32,7 @@ _SELECTIONS = {
 }
 
 # Ends of the names of properties that can have a secret.
-_SECRET_ENDS = (jaas.KEY, ".password", ".secret", KEY, KEYTAB)
+_SECRET_ENDS = (jaas.KEY, ".password", ".secret", *link_properties.SECRETS)
 
 
 def add_connection(parser: argparse.ArgumentParser) -> None:
@@ -247,25 +247,18 @@ def _put_proxy(remote: v1.RemoteCluster, wanted: dict[str, str], options: argpar
 
 def _put_secret(sasl: v1.Sasl, wanted: dict[str, str], options: argparse.Namespace) -> None:
     """Set the user name and the secret of the mechanism, and clear the fields of other mechanisms."""
-    if sasl.mechanism != GSSAPI:
-        sasl.ClearField("kerberos_service_name")
-    if sasl.mechanism != AWS_MSK_IAM:
-        sasl.ClearField("aws_region")
-        sasl.ClearField("aws_role_arn")
+    link_properties.clear_unused(sasl)
     if sasl.mechanism == OAUTHBEARER:
         if options.username is not None:
             raise UsageError(
                 "--username cannot be used with OAUTHBEARER; set sasl.oauthbearer.client.credentials.client.id"
             )
-        for name in ("username", "password"):
-            sasl.ClearField(name)
+        sasl.ClearField("password")
         sasl.oauth.client_secret = _password(options, sasl.oauth.client_id, wanted.get(CLIENT_SECRET))
         return
-    sasl.ClearField("oauth")
     if sasl.aws_role_arn:
         if options.username is not None or options.password_file is not None:
             raise UsageError("an access key cannot be used with a role; remove it, or add --config aws.role.arn=")
-        sasl.ClearField("username")
         return
     sasl.username = sasl.username if options.username is None else options.username
     if sasl.mechanism == GSSAPI:

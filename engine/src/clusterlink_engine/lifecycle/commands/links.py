@@ -30,6 +30,7 @@ from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_proto.link.table import CHANGEABLE
 
 log = logging.getLogger(__name__)
 
@@ -40,22 +41,6 @@ _NOT_CONTACTED = (
 _NOT_REACHED = "The remote cluster could not be reached, so credentials and permissions were not checked."
 
 _SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_cluster.proxy"
-_CHANGEABLE = (
-    "remote_cluster.bootstrap_servers",
-    "remote_cluster.cluster_id",
-    "remote_cluster.security_protocol",
-    _SASL,
-    _TLS,
-    _PROXY,
-    "mode",
-    "paused",
-    "topic_config_sync",
-    "consumer_offset_sync",
-    "acl_sync",
-    "auto_create_mirror_topics",
-    "config",
-    "property_texts",
-)
 
 
 class Links:
@@ -129,7 +114,7 @@ class Links:
         Args:
             spec: Name of the link and the new values. Fields that are not listed in `fields` are
                 ignored.
-            fields: Names from `_CHANGEABLE`.
+            fields: Names from `CHANGEABLE`.
             validate_only: Only check the request.
 
         Raises:
@@ -374,9 +359,9 @@ def _merged(link: Link, spec: LinkSpec, fields: Collection[str]) -> Link:
     changes: dict[str, object] = {}
     remote: dict[str, object] = {}
     for field in fields:
-        if field not in _CHANGEABLE:
+        if field not in CHANGEABLE:
             raise InvalidArgumentError(
-                f'The field "{field}" of a link cannot be changed. These fields can: {", ".join(_CHANGEABLE)}.',
+                f'The field "{field}" of a link cannot be changed. These fields can: {", ".join(CHANGEABLE)}.',
                 field=f"link.{field}",
                 reason="IMMUTABLE_FIELD",
             )

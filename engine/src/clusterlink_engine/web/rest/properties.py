@@ -18,6 +18,7 @@ from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_engine.web.rest.errors import MALFORMED
 from clusterlink_proto import v1
+from clusterlink_proto.link.table import REMOTE_CLUSTER
 
 # Properties whose text is stored. Those of the connection can contain secrets.
 _REMEMBERED = frozenset(
@@ -25,9 +26,9 @@ _REMEMBERED = frozenset(
 )
 
 _NEW_LINK = Link(name="", remote=RemoteCluster(bootstrap_servers=()), link_id="", producer_id=-1)
-_DEFAULTS = {one.name: one.value for one in link_properties.read(convert.link(_NEW_LINK, None, None, 0, None))}
+_DEFAULTS = {entry.name: entry.value for entry in link_properties.read(convert.link(_NEW_LINK, None, None, 0, None))}
 
-_PARTS = ("sasl", "tls", "proxy")
+_PARTS = [field.name for field in REMOTE_CLUSTER if field.is_group]
 _KEY_PASSWORD = "ssl.key.password"  # noqa: S105 - the name of the setting
 
 
@@ -126,7 +127,6 @@ def _remove_unused(remote: v1.RemoteCluster, wanted: Mapping[str, str]) -> None:
     if wanted.get("sasl.mechanism", remote.sasl.mechanism).upper() != remote.sasl.mechanism:
         remote.ClearField("sasl")
     protocol = wanted.get("security.protocol", remote.security_protocol).upper()
-    if not protocol.startswith("SASL_"):
-        remote.ClearField("sasl")
-    if not protocol.endswith("SSL"):
-        remote.ClearField("tls")
+    for field in REMOTE_CLUSTER:
+        if not field.fits(protocol):
+            remote.ClearField(field.name)  # type: ignore[arg-type]

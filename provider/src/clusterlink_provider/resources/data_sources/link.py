@@ -3,6 +3,7 @@
 from typing import Final
 
 from clusterlink_proto import v1
+from clusterlink_proto.link.table import LINK
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import SetValue, Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError
@@ -11,15 +12,9 @@ from clusterlink_provider.framework.provider import Context
 from clusterlink_provider.framework.schema import Attribute, Schema, as_computed, computed, computed_objects
 from clusterlink_provider.resources.enums import name_of
 from clusterlink_provider.resources.link import convert
-from clusterlink_provider.resources.link import schema as link_schema
+from clusterlink_provider.resources.link.attributes import attributes_of
 from clusterlink_provider.resources.session import Session, require
 
-# Settings of the resource that the data source of one link contains too.
-_SETTINGS: Final = {
-    name: attribute
-    for name, attribute in as_computed(link_schema.SCHEMA.attributes).items()
-    if name in {"remote_cluster", "mirror_start_offset", "config"} or name in convert.SYNCS
-}
 _ERROR: Final = {
     "code": computed("Error code.", cty.STRING),
     "message": computed("Explanation of the error.", cty.STRING),
@@ -44,6 +39,8 @@ _SUMMARY: Final = {
         "Number of live mirror topics, without those that were detached or stopped.", cty.NUMBER
     ),
 }
+# Further settings of the resource, which only the data source of one link contains.
+_SETTINGS: Final = as_computed(attributes_of(field for field in LINK if field.name not in ("name", *_SUMMARY)))
 
 
 class LinkDataSource:

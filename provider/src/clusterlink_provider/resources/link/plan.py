@@ -5,6 +5,7 @@ The engine has the same rules, but reports errors only during apply.
 
 import grpc
 
+from clusterlink_proto.link.table import FIELDS
 from clusterlink_provider.engine_client import READ_SECONDS, EngineError
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Unknown, Value
@@ -82,7 +83,7 @@ def _plan_mode(context: PlanContext[Session], planned: Object) -> None:
 
 def _check_intervals(context: PlanContext[Session], session: Session, planned: Object) -> None:
     minimum = session.engine.limits.min_sync_interval_ms
-    for sync in ("topic_config_sync", "consumer_offset_sync", "acl_sync"):
+    for sync in (path.partition(".")[0] for path in FIELDS if path.endswith(".interval_ms")):
         interval = _attribute(planned, sync, "interval_ms")
         if _attribute(planned, sync, "enable") is False and _attribute(context.config, sync, "interval_ms") is None:
             continue  # the default of a disabled sync

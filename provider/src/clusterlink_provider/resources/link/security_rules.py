@@ -1,44 +1,24 @@
 """Rules between the security attributes of a link. Parts of a configuration may be unknown."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Final
 
-from clusterlink_provider.framework.cty import Unknown, Value
+from clusterlink_proto.link.field import Field, used
+from clusterlink_proto.link.security import AWS_MSK_IAM, OAUTHBEARER, SASL_MECHANISMS
+from clusterlink_proto.link.table import FIELDS, REMOTE_CLUSTER, SASL, mask_of
+from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources.link.remote_cluster_schema import (
-    AWS_MSK_IAM,
-    GSSAPI,
-    OAUTHBEARER,
-    PASSWORD_MECHANISMS,
-    secret_attributes,
-)
+from clusterlink_provider.resources.link.attributes import names_of
 from clusterlink_provider.resources.session import Session
-from clusterlink_provider.resources.validators import check_address
+from clusterlink_provider.resources.validators import any_of, check_address
 
 _SERVERS: Final = ("remote_cluster", "bootstrap_servers")
 _PROTOCOL: Final = ("remote_cluster", "security_protocol")
 _SASL: Final = ("remote_cluster", "sasl")
-_OAUTH: Final = (*_SASL, "oauth")
 _TLS: Final = ("remote_cluster", "tls")
 _PROXY: Final = ("remote_cluster", "proxy")
-
-# Attributes that each mechanism requires, in addition to a secret in `password`, `keytab` or `oauth`.
-_FIELDS: Final = {
-    **dict.fromkeys(PASSWORD_MECHANISMS, ("username",)),
-    OAUTHBEARER: ("oauth",),
-    AWS_MSK_IAM: ("username", "aws_region"),
-    GSSAPI: ("username",),
-}
-_PASSWORD: Final = secret_attributes("password")
-# Further attributes that each mechanism allows.
-_OPTIONAL: Final[dict[str, tuple[str, ...]]] = {
-    **dict.fromkeys(PASSWORD_MECHANISMS, _PASSWORD),
-    OAUTHBEARER: (),
-    AWS_MSK_IAM: (*_PASSWORD, "aws_role_arn"),
-    GSSAPI: (*secret_attributes("keytab"), "kerberos_service_name"),
-}
 
 
 def validate(config: Object, diagnostics: Diagnostics) -> None:
@@ -48,9 +28,23 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
         return
     protocol = remote.get("security_protocol") or "PLAINTEXT"
     _check_servers(protocol, remote.get("bootstrap_servers"), diagnostics)
-    _check_sasl(protocol, remote.get("sasl"), diagnostics)
-    _check_tls(protocol, remote.get("tls"), diagnostics)
-    _check_proxy(remote.get("proxy"), diagnostics)
+    if isinstance(protocol, str):
+        _check_protocol(protocol, remote, diagnostics)
+    sasl, tls, proxy = (remote.get(name) for name in ("sasl", "tls", "proxy"))
+    if isinstance(sasl, dict) and sasl.get("mechanism") in SASL_MECHANISMS:
+        _check_login(sasl["mechanism"], sasl, diagnostics)
+    if isinstance(tls, dict) and {"key_pem", "key_pem_wo"} & _given(tls) and tls.get("certificate_pem") is None:
+        text = "The private key in `remote_cluster.tls` needs its certificate. Set `certificate_pem`."
+        diagnostics.error("Missing certificate", text, _TLS)
+    password = names_of(FIELDS["remote_cluster.proxy.password"])
+    if (
+        isinstance(proxy, dict)
+        and proxy.get("username") is None
+        and any(is_known(proxy.get(name)) for name in password)
+    ):
+        diagnostics.error("Missing username", "The password in `remote_cluster.proxy` needs `username`.", _PROXY)
+    for field, group, at in _secrets(config):
+        _check_secret(field, group, at, diagnostics)
 
 
 def _check_servers(protocol: Value, servers: Value, diagnostics: Diagnostics) -> None:
@@ -63,65 +57,61 @@ def _check_servers(protocol: Value, servers: Value, diagnostics: Diagnostics) ->
             check_address(server, protocol, _SERVERS, diagnostics)
 
 
-def _check_sasl(protocol: Value, sasl: Value, diagnostics: Diagnostics) -> None:
-    if isinstance(sasl, Unknown):
-        return
-    if sasl is None:
-        if isinstance(protocol, str) and protocol.startswith("SASL_"):
+def _check_protocol(protocol: str, remote: Object, diagnostics: Diagnostics) -> None:
+    for field in REMOTE_CLUSTER:
+        name = field.name
+        if protocol in field.needed_by and remote.get(name) is None:
+            text = f"The security protocol {protocol} needs `{name}` in `remote_cluster`. Set a mechanism and its credentials."
+            diagnostics.error(f"Missing {name}", text, _PROTOCOL)
+        elif not field.fits(protocol) and is_known(remote.get(name)):
             diagnostics.error(
-                "Missing sasl",
-                f"The security protocol {protocol} needs `sasl` in `remote_cluster`. Set a mechanism and its credentials.",
-                _PROTOCOL,
+                f"Unexpected {name}",
+                f"The security protocol {protocol} does not use `{name}`. Set `security_protocol` in `remote_cluster` to "
+                f"{any_of(field.used_with)}, or remove `{name}`.",
+                ("remote_cluster", name),
             )
-        return
-    if isinstance(protocol, str) and not protocol.startswith("SASL_"):
-        diagnostics.error(
-            "Unexpected sasl",
-            f"The security protocol {protocol} does not use `sasl`. Set `security_protocol` in `remote_cluster` to "
-            '"SASL_SSL" or "SASL_PLAINTEXT", or remove `sasl`.',
-            _SASL,
-        )
-    mechanism = sasl.get("mechanism")
-    if isinstance(mechanism, str) and mechanism in _FIELDS:
-        _check_fields(mechanism, sasl, diagnostics)
-    oauth = sasl.get("oauth")
-    if isinstance(oauth, dict):
-        _check_secret(oauth, "client_secret", _OAUTH, diagnostics)
-    _check_secret(sasl, "password", _SASL, diagnostics)
-    _check_secret(sasl, "keytab", _SASL, diagnostics)
 
 
-def _check_fields(mechanism: str, sasl: Object, diagnostics: Diagnostics) -> None:
-    """Check that all attributes of the mechanism are set, and none of another mechanism."""
-    wanted = _FIELDS[mechanism]
-    role = sasl.get("aws_role_arn") if mechanism == AWS_MSK_IAM else None
-    for name in ("username", "oauth", "aws_region"):
-        if name in wanted and sasl.get(name) is None and (role is None or name != "username"):
-            diagnostics.error(
-                f"Missing {name}", f"The mechanism {mechanism} needs `{name}` in `remote_cluster.sasl`.", _SASL
+def _check_login(mechanism: str, sasl: Object, diagnostics: Diagnostics) -> None:
+    """Check that all attributes of the mechanism are set, and none of another mechanism. See also `require_secrets`."""
+    needed = _needed(sasl)
+    usable = used(SASL, mechanism, [name for name, value in sasl.items() if is_known(value)])
+    for field in SASL:
+        if field.name in needed and not field.secret and sasl.get(field.name) is None:
+            text = f"The mechanism {mechanism} needs `{field.name}` in `remote_cluster.sasl`."
+            diagnostics.error(f"Missing {field.name}", text, _SASL)
+        for name in names_of(field):
+            if field.name in usable or not is_known(sasl.get(name)):
+                continue
+            text = (
+                f"A role replaces the access key. Remove `{name}` or `aws_role_arn` from `remote_cluster.sasl`."
+                if field.fits(mechanism)
+                else f"The mechanism {mechanism} does not use `{name}`. Remove it from `remote_cluster.sasl`, or use another "
+                "mechanism."
             )
-        elif name not in wanted and is_known(sasl.get(name)):
-            _report_unexpected(mechanism, name, diagnostics)
-    for name in dict.fromkeys(name for names in _OPTIONAL.values() for name in names):
-        if name not in _OPTIONAL[mechanism] and is_known(sasl.get(name)):
-            _report_unexpected(mechanism, name, diagnostics)
-    for name in ("username", *_PASSWORD):
-        if is_known(role) and is_known(sasl.get(name)):
-            text = f"A role replaces the access key. Remove `{name}` or `aws_role_arn` from `remote_cluster.sasl`."
             diagnostics.error(f"Unexpected {name}", text, (*_SASL, name))
 
 
-def _check_proxy(proxy: Value, diagnostics: Diagnostics) -> None:
-    if not isinstance(proxy, dict):
-        return
-    if proxy.get("username") is None and any(is_known(proxy.get(name)) for name in _PASSWORD):
-        diagnostics.error("Missing username", "The password in `remote_cluster.proxy` needs `username`.", _PROXY)
-    _check_secret(proxy, "password", _PROXY, diagnostics)
+def _given(group: Object) -> set[str]:
+    """Return the attributes that are set, or may be set because they are unknown."""
+    return {name for name, value in group.items() if value is not None}
 
 
-def _report_unexpected(mechanism: str, name: str, diagnostics: Diagnostics) -> None:
-    text = f"The mechanism {mechanism} does not use `{name}`. Remove it from `remote_cluster.sasl`, or use another mechanism."
-    diagnostics.error(f"Unexpected {name}", text, (*_SASL, name))
+def _needed(sasl: Object) -> list[str]:
+    """Return the fields that the mechanism certainly needs."""
+    mechanism = sasl.get("mechanism", "")
+    return [name for name, field in used(SASL, mechanism, _given(sasl)).items() if mechanism in field.needed_by]
+
+
+def _secrets(config: Object) -> Iterator[tuple[Field, Object, tuple[str, ...]]]:
+    """Yield each secret field whose group is configured, with that group and its path."""
+    for path, field in FIELDS.items():
+        group: Value = config
+        at = tuple(path.split(".")[:-1])
+        for name in at:
+            group = group.get(name) if isinstance(group, dict) else None
+        if field.secret and isinstance(group, dict):
+            yield field, group, at
 
 
 def require_secrets(config: Object, fields: Collection[str], diagnostics: Diagnostics) -> None:
@@ -135,60 +125,20 @@ def require_secrets(config: Object, fields: Collection[str], diagnostics: Diagno
         fields: Fields that the plan sends to the engine.
         diagnostics: Receives the errors.
     """
-    remote = config.get("remote_cluster")
-    sasl, tls, proxy = (remote.get(name) if isinstance(remote, dict) else None for name in ("sasl", "tls", "proxy"))
-    if "remote_cluster.sasl" in fields and isinstance(sasl, dict):
-        oauth = sasl.get("oauth")
-        if isinstance(oauth, dict):
-            _require_secret(oauth, "client_secret", _OAUTH, diagnostics)
-        elif sasl.get("mechanism") == GSSAPI:
-            _require_secret(sasl, "keytab", _SASL, diagnostics)
-        elif (
-            sasl.get("mechanism") != OAUTHBEARER
-            and is_known(sasl.get("mechanism"))
-            and sasl.get("aws_role_arn") is None
-        ):
-            _require_secret(sasl, "password", _SASL, diagnostics)
-    if "remote_cluster.tls" in fields and isinstance(tls, dict) and tls.get("certificate_pem") is not None:
-        _require_secret(tls, "key_pem", _TLS, diagnostics)
-    if "remote_cluster.proxy" in fields and isinstance(proxy, dict) and proxy.get("username") is not None:
-        _require_secret(proxy, "password", _PROXY, diagnostics)
+    for field, group, at in _secrets(config):
+        (name, only, number), where, given = names_of(field), ".".join(at), _given(group)
+        is_needed = field.required or field.goes_with in given or name in _needed(group)
+        if is_needed and mask_of(f"{where}.{name}") in fields and not {name, only} & given:
+            text = (
+                f"A new link, and every change of `{where}`, needs a value for `{name}`. Set `{only}` with `{number}`, which "
+                f"Terraform does not store, or `{name}`, which it stores in its state."
+            )
+            diagnostics.error(f"Missing {name}", text, at)
 
 
-def _require_secret(group: Object, name: str, at: tuple[str, ...], diagnostics: Diagnostics) -> None:
-    value, only, number = secret_attributes(name)
-    if group.get(value) is None and group.get(only) is None:
-        where = ".".join(at)
-        text = (
-            f"A new link, and every change of `{where}`, needs a value for `{name}`. Set `{only}` with `{number}`, which "
-            f"Terraform does not store, or `{name}`, which it stores in its state."
-        )
-        diagnostics.error(f"Missing {name}", text, at)
-
-
-def _check_tls(protocol: Value, tls: Value, diagnostics: Diagnostics) -> None:
-    if tls is None or isinstance(tls, Unknown):
-        return
-    if isinstance(protocol, str) and not protocol.endswith("SSL"):
-        diagnostics.error(
-            "Unexpected tls",
-            f"The security protocol {protocol} does not use `tls`. Set `security_protocol` in `remote_cluster` to "
-            '"SSL" or "SASL_SSL", or remove `tls`.',
-            _TLS,
-        )
-    has_key = tls.get("key_pem") is not None or tls.get("key_pem_wo") is not None
-    if has_key and tls.get("certificate_pem") is None:
-        diagnostics.error(
-            "Missing certificate",
-            "The private key in `remote_cluster.tls` needs its certificate. Set `certificate_pem`.",
-            _TLS,
-        )
-    _check_secret(tls, "key_pem", _TLS, diagnostics)
-
-
-def _check_secret(group: Object, name: str, at: tuple[str, ...], diagnostics: Diagnostics) -> None:
+def _check_secret(field: Field, group: Object, at: tuple[str, ...], diagnostics: Diagnostics) -> None:
     """Check that a secret is set in only one way, and that a write-only secret has a version."""
-    where, (_, only, number) = ".".join(at), secret_attributes(name)
+    where, (name, only, number) = ".".join(at), names_of(field)
     value, written, version = (group.get(key) for key in (name, only, number))
     if is_known(value) and is_known(written):
         diagnostics.error(

@@ -4,6 +4,7 @@ import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { checkResults } from "./link.js";
+import { LINK_FIELDS } from "./link_fields.js"; // Made by web/link_fields.py.
 import { fromFilterLines, lines, toFilterLines } from "./properties.js";
 
 const SERVICE = "LinkService";
@@ -14,150 +15,41 @@ const FILTERS =
 // Fields that users change as JSON.
 const FURTHER = ["config", "topic_config_sync", "acl_sync"];
 
-const uses = (mechanism) => (values) => /SASL/.test(values.security_protocol) && values.mechanism === mechanism;
-const usesOAuth = uses("OAUTHBEARER");
-const usesAws = uses("AWS_MSK_IAM");
-const usesKerberos = uses("GSSAPI");
-const usesRole = (values) => usesAws(values) && Boolean(values.aws_role_arn);
-const usesName = (values) => /SASL/.test(values.security_protocol) && !usesOAuth(values) && !usesRole(values);
-const usesPassword = (values) => usesName(values) && !usesKerberos(values);
-const usesProxy = (values) => Boolean(values.proxy_url?.trim());
-const usesTls = (values) => /SSL/.test(values.security_protocol);
-const same = (value) => [value, value];
+const PROTOCOL = "remote_cluster.security_protocol";
+const MECHANISM = "remote_cluster.sasl.mechanism";
+const PROXY = "remote_cluster.proxy";
+const PROXY_URL = `${PROXY}.url`;
+const DEFAULTS = { mode: "DESTINATION", [PROTOCOL]: "PLAINTEXT", [MECHANISM]: "SCRAM-SHA-512" };
 
-// Fields that only a new link has.
-const NEW = [
-  { name: "name", label: "Name of the link", path: "link.name" },
-  {
-    name: "mode",
-    label: "Mode",
-    kind: "select",
+// What the form shows differently from the table of fields.
+const OWN = {
+  mode: {
     options: [
       ["DESTINATION", "Copy to this cluster"],
       ["BIDIRECTIONAL", "Copy to this cluster, and allow a failback"],
     ],
-    path: "link.mode",
+    mask: null, // Only the preparation of a failback changes it.
   },
-  {
-    name: "topic_prefix",
-    label: "Prefix of the mirror topics",
-    help: "Leave it empty to keep the names.",
-    path: "link.topic_prefix",
-  },
-];
+  name: { isTrimmed: true },
+  topic_prefix: { isTrimmed: true },
+  [PROXY_URL]: { path: `link.${PROXY}`, isTrimmed: true },
+};
 
-const CONNECTION = [
-  {
-    name: "bootstrap_servers",
-    label: "Bootstrap servers of the remote cluster",
-    help: "HOST:PORT, separated by commas.",
-    path: "link.remote_cluster.bootstrap_servers",
-  },
-  {
-    name: "security_protocol",
-    label: "Security protocol",
-    kind: "select",
-    options: ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].map(same),
-    path: "link.remote_cluster.security_protocol",
-  },
-  {
-    name: "proxy_url",
-    label: "Proxy",
-    help: "socks5://HOST:PORT or http://HOST:PORT. Leave it empty to connect directly.",
-    path: "link.remote_cluster.proxy",
-  },
-  {
-    name: "proxy_username",
-    label: "Login for the proxy",
-    isShown: usesProxy,
-    path: "link.remote_cluster.proxy.username",
-  },
-  {
-    name: "proxy_password",
-    label: "Password for the proxy",
-    kind: "password",
-    isShown: usesProxy,
-    path: "link.remote_cluster.proxy.password",
-  },
-];
+function isShown({ name, when, unless }, values) {
+  const isSet = (other) => other.isShown(values) && Boolean(values[other.name]);
+  if (name.startsWith(PROXY) && name !== PROXY_URL && !values[PROXY_URL]?.trim()) return false;
+  const isChosen = when.every(([choice, allowed]) => allowed.includes(values[choice]));
+  return isChosen && !FIELDS.some((other) => unless.includes(other.name) && isSet(other));
+}
 
-const CREDENTIALS = [
-  {
-    name: "mechanism",
-    label: "Mechanism",
-    kind: "select",
-    options: ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER", "AWS_MSK_IAM", "GSSAPI"].map(same),
-    isShown: (values) => /SASL/.test(values.security_protocol),
-    path: "link.remote_cluster.sasl.mechanism",
-  },
-  { name: "username", label: "User name", isShown: usesName, path: "link.remote_cluster.sasl.username" },
-  {
-    name: "password",
-    label: "Password",
-    kind: "password",
-    isShown: usesPassword,
-    path: "link.remote_cluster.sasl.password",
-  },
-  {
-    name: "aws_region",
-    label: "AWS region",
-    isShown: usesAws,
-    path: "link.remote_cluster.sasl.aws_region",
-  },
-  {
-    name: "aws_role_arn",
-    label: "AWS role (ARN)",
-    help: "Instead of an access key. The settings of the engine must allow it.",
-    isShown: usesAws,
-    path: "link.remote_cluster.sasl.aws_role_arn",
-  },
-  {
-    name: "keytab",
-    label: "Keytab (base64)",
-    kind: "password",
-    help: "The output of: base64 FILE",
-    isShown: usesKerberos,
-    path: "link.remote_cluster.sasl.keytab",
-  },
-  {
-    name: "kerberos_service_name",
-    label: "Kerberos service of the brokers",
-    help: "Leave it empty for kafka.",
-    isShown: usesKerberos,
-    path: "link.remote_cluster.sasl.kerberos_service_name",
-  },
-  {
-    name: "token_endpoint_url",
-    label: "Token endpoint",
-    isShown: usesOAuth,
-    path: "link.remote_cluster.sasl.oauth.token",
-  },
-  { name: "client_id", label: "Client id", isShown: usesOAuth, path: "link.remote_cluster.sasl.oauth.client_id" },
-  {
-    name: "client_secret",
-    label: "Client secret",
-    kind: "password",
-    isShown: usesOAuth,
-    path: "link.remote_cluster.sasl.oauth.client_s",
-  },
-  { name: "scope", label: "Scope", isShown: usesOAuth, path: "link.remote_cluster.sasl.oauth.scope" },
-  {
-    name: "ca_pem",
-    label: "Trusted CAs (PEM)",
-    kind: "lines",
-    help: "Leave it empty to trust those of the engine's machine.",
-    isShown: usesTls,
-    path: "link.remote_cluster.tls.ca_pem",
-  },
-  {
-    name: "certificate_pem",
-    label: "Client certificate (PEM)",
-    kind: "lines",
-    isShown: usesTls,
-    path: "link.remote_cluster.tls.cert",
-  },
-  { name: "key_pem", label: "Private key (PEM)", kind: "lines", isShown: usesTls, path: "link.remote_cluster.tls.key" },
-];
+// The link itself comes first, then the way to the remote cluster, then the credentials.
+const rank = ({ name, when }) => Number(name.includes(".")) + Number(when.length > 0);
+const FIELDS = LINK_FIELDS.map((field) => ({
+  ...field,
+  ...OWN[field.name],
+  isShown: (values) => isShown(field, values),
+})).sort((first, second) => rank(first) - rank(second));
+const CHANGEABLE = FIELDS.filter((field) => field.mask);
 
 const SYNCS = [
   {
@@ -166,6 +58,7 @@ const SYNCS = [
     kind: "lines",
     help: FILTERS,
     path: "link.consumer_offset_sync",
+    mask: "consumer_offset_sync",
   },
   {
     name: "topics",
@@ -173,6 +66,7 @@ const SYNCS = [
     kind: "lines",
     help: FILTERS,
     path: "link.auto_create_mirror_topics",
+    mask: "auto_create_mirror_topics",
   },
   {
     name: "further",
@@ -185,26 +79,20 @@ const SYNCS = [
 
 /** Ask for a new link. The preview checks both clusters. */
 export function createLink(done) {
-  const asked = (values) => ({
-    ...linkOf(values),
-    name: (values.name ?? "").trim(),
-    mode: values.mode,
-    topic_prefix: (values.topic_prefix ?? "").trim(),
-  });
   openDialog({
     title: "Create a link",
     isForm: true,
-    fields: [...NEW, ...CONNECTION, ...CREDENTIALS, ...SYNCS],
-    values: { mode: "DESTINATION", security_protocol: "PLAINTEXT", mechanism: "SCRAM-SHA-512" },
+    fields: [...FIELDS, ...SYNCS],
+    values: DEFAULTS,
     preview: async (values, signal) => {
-      const link = asked(values);
+      const link = linkOf(FIELDS, values);
       await call(`${SERVICE}/CreateLink`, { link, validate_only: true }, signal);
       const { checks } = await call(`${SERVICE}/CheckNewLink`, { link }, signal);
       const isRefused = checks.some((check) => check.required && check.status === "MISSING");
       return { body: checkResults(checks), confirm: isRefused ? "" : "Create the link", isFinal: true };
     },
     run: async (values) => {
-      const link = await call(`${SERVICE}/CreateLink`, { link: asked(values) });
+      const link = await call(`${SERVICE}/CreateLink`, { link: linkOf(FIELDS, values) });
       done(link);
       return `The link ${link.name} is created.`;
     },
@@ -213,35 +101,25 @@ export function createLink(done) {
 
 /** Ask for changes of a link. Credentials that are not entered stay as they are. */
 export function changeLink(link, done) {
-  const remote = link.remote_cluster;
+  const stored = ({ name, isList }) => {
+    const value = name.split(".").reduce((group, key) => group?.[key], link);
+    return [name, (isList ? value?.join(", ") : value) || DEFAULTS[name]];
+  };
   const before = {
-    bootstrap_servers: remote.bootstrap_servers.join(", "),
-    security_protocol: remote.security_protocol || "PLAINTEXT",
-    mechanism: remote.sasl?.mechanism || "SCRAM-SHA-512",
-    username: remote.sasl?.username,
-    aws_region: remote.sasl?.aws_region,
-    aws_role_arn: remote.sasl?.aws_role_arn,
-    kerberos_service_name: remote.sasl?.kerberos_service_name,
-    proxy_url: remote.proxy?.url,
-    proxy_username: remote.proxy?.username,
-    token_endpoint_url: remote.sasl?.oauth?.token_endpoint_url,
-    client_id: remote.sasl?.oauth?.client_id,
-    scope: remote.sasl?.oauth?.scope,
-    ca_pem: remote.tls?.ca_pem,
-    certificate_pem: remote.tls?.certificate_pem,
+    ...Object.fromEntries(CHANGEABLE.map(stored)),
     groups: toFilterLines(link.consumer_offset_sync?.group_filters),
     topics: toFilterLines(link.auto_create_mirror_topics?.filters),
     further: JSON.stringify(Object.fromEntries(FURTHER.map((name) => [name, link[name]])), null, 1),
   };
   const request = (values, isPreview) => ({
-    link: merged(link, linkOf(values)),
+    link: merged(link, linkOf(CHANGEABLE, values)),
     update_mask: maskOf(before, values).join(","),
     validate_only: isPreview,
   });
   openDialog({
     title: `Change the link ${link.name}`,
     isForm: true,
-    fields: [...CONNECTION, ...CREDENTIALS, ...SYNCS],
+    fields: [...CHANGEABLE, ...SYNCS],
     values: before,
     preview: async (values, signal) => {
       const fields = maskOf(before, values);
@@ -267,38 +145,21 @@ export function changeLink(link, done) {
   });
 }
 
-/** Return the parts of a link that both forms have. */
-function linkOf(values) {
-  const remote = {
-    bootstrap_servers: lines((values.bootstrap_servers ?? "").replaceAll(",", "\n")),
-    security_protocol: values.security_protocol,
-  };
-  if (usesOAuth(values)) {
-    const oauth = Object.fromEntries(
-      ["token_endpoint_url", "client_id", "client_secret", "scope"].map((name) => [name, values[name] ?? ""]),
-    );
-    remote.sasl = { mechanism: values.mechanism, oauth };
-  } else if (/SASL/.test(values.security_protocol)) {
-    const shown = CREDENTIALS.filter((field) => field.path.includes(".sasl.") && field.isShown(values));
-    remote.sasl = Object.fromEntries(shown.map(({ name }) => [name, values[name] ?? ""]));
-  }
-  if (usesProxy(values)) {
-    remote.proxy = {
-      url: values.proxy_url.trim(),
-      username: values.proxy_username ?? "",
-      password: values.proxy_password ?? "",
-    };
-  }
-  if (usesTls(values) && (values.ca_pem || values.certificate_pem || values.key_pem)) {
-    remote.tls = Object.fromEntries(["ca_pem", "certificate_pem", "key_pem"].map((name) => [name, values[name] ?? ""]));
-  }
+/** Return the link with the values of the fields that are shown. */
+function linkOf(fields, values) {
   const groups = fromFilterLines(values.groups);
   const topics = fromFilterLines(values.topics);
-  const link = {
-    remote_cluster: remote,
+  let link = {
     consumer_offset_sync: { enable: groups.length > 0, group_filters: groups },
     auto_create_mirror_topics: { enable: topics.length > 0, filters: topics },
   };
+  for (const { name, isList, isTrimmed } of fields.filter((field) => field.isShown(values))) {
+    const typed = values[name] ?? "";
+    const value = isList ? lines(typed.replaceAll(",", "\n")) : isTrimmed ? typed.trim() : typed;
+    // An empty proxy or certificate is left out. Of an empty login, the engine says what is missing.
+    if (value === "" && !name.includes(".sasl.")) continue;
+    link = combined(link, name.split(".").reduceRight((inner, key) => ({ [key]: inner }), value));
+  }
   return combined(link, furtherOf(values));
 }
 
@@ -326,39 +187,15 @@ function merged(link, changed) {
   return { ...changed, name: link.name, consumer_offset_sync: sync };
 }
 
-const MASK = {
-  bootstrap_servers: "remote_cluster.bootstrap_servers",
-  security_protocol: "remote_cluster.security_protocol",
-  groups: "consumer_offset_sync",
-  topics: "auto_create_mirror_topics",
-  ...Object.fromEntries(
-    [
-      "mechanism",
-      "username",
-      "password",
-      "aws_region",
-      "aws_role_arn",
-      "keytab",
-      "kerberos_service_name",
-      "token_endpoint_url",
-      "client_id",
-      "client_secret",
-      "scope",
-    ].map((name) => [name, "remote_cluster.sasl"]),
-  ),
-  ...Object.fromEntries(["url", "username", "password"].map((name) => [`proxy_${name}`, "remote_cluster.proxy"])),
-  ...Object.fromEntries(["ca_pem", "certificate_pem", "key_pem"].map((name) => [name, "remote_cluster.tls"])),
-};
-
 /** Return the fields that the user has changed. */
 function maskOf(before, values) {
-  const changed = Object.keys(MASK).filter((name) => (values[name] ?? "") !== (before[name] ?? ""));
-  const fields = new Set(changed.map((name) => MASK[name]));
+  const isChanged = ({ name, mask }) => mask && (values[name] || "") !== (before[name] || "");
+  const fields = new Set([...CHANGEABLE, ...SYNCS].filter(isChanged).map((field) => field.mask));
   const [old, wanted] = [furtherOf(before), furtherOf(values)];
   for (const name of new Set([...Object.keys(old), ...Object.keys(wanted)])) {
     if (JSON.stringify(old[name]) !== JSON.stringify(wanted[name])) fields.add(name);
   }
-  if (fields.has("remote_cluster.security_protocol")) {
+  if (fields.has(PROTOCOL)) {
     fields.add("remote_cluster.sasl");
     fields.add("remote_cluster.tls");
   }

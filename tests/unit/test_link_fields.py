@@ -1,0 +1,136 @@
+"""The table of a link's fields agrees with the messages of the API and with the engine's models."""
+
+import json
+from collections.abc import Iterator
+from typing import Any, get_args
+
+import pytest
+from google.protobuf.descriptor import FieldDescriptor
+from pydantic import BaseModel
+
+from clusterlink_engine.api import convert
+from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.model.limits import Limits
+from clusterlink_engine.model.links import Link, LinkSpec, stored_path
+from clusterlink_engine.model.properties import PROPERTIES
+from clusterlink_engine.model.secret_fields import place_of
+from clusterlink_engine.model.specs import check_link
+from clusterlink_engine.state import records
+from clusterlink_proto import v1
+from clusterlink_proto.link.field import Field, Kind
+from clusterlink_proto.link.security import SASL_MECHANISMS, SECURITY_PROTOCOLS
+from clusterlink_proto.link.table import FIELDS, LINK, REMOTE_CLUSTER, SASL
+
+# Fields of the messages that only the engine fills.
+_REPORTED = {
+    "Link": {
+        *("link_id", "state", "state_since", "error", "error_message", "mirror_topic_count", "tasks"),
+        *("gap_filling", "write_guard", "validation_note"),
+    },
+    "TopicConfigSync": {"include_is_default"},
+}
+
+# Type in the API, and whether it is repeated.
+_TYPES = {
+    Kind.TEXT: (FieldDescriptor.TYPE_STRING, False),
+    Kind.FLAG: (FieldDescriptor.TYPE_BOOL, False),
+    Kind.NUMBER: (FieldDescriptor.TYPE_INT64, False),
+    Kind.MODE: (FieldDescriptor.TYPE_ENUM, False),
+    Kind.TEXTS: (FieldDescriptor.TYPE_STRING, True),
+    Kind.MAP: (FieldDescriptor.TYPE_MESSAGE, True),
+    Kind.GROUP: (FieldDescriptor.TYPE_MESSAGE, False),
+    Kind.FEATURE: (FieldDescriptor.TYPE_MESSAGE, False),
+    Kind.FILTERS: (FieldDescriptor.TYPE_MESSAGE, True),
+}
+
+# Fields that every engine of `records.PLAIN_VERSION` knows. This list never grows, because they reject other fields.
+_PLAIN = """
+    name mode topic_prefix mirror_start_offset paused config remote_cluster bootstrap_servers cluster_id security_protocol
+    sasl mechanism username password aws_region oauth token_endpoint_url client_id client_secret scope parameters
+    extensions ca_pem tls ca_pem certificate_pem key_pem accept_any_server_name topic_config_sync interval_ms include
+    consumer_offset_sync enable interval_ms group_prefix group_filters acl_sync enable interval_ms filters
+    auto_create_mirror_topics enable filters
+"""
+
+
+def _groups(fields: tuple[Field, ...], message: Any, model: type[BaseModel]) -> Iterator[Any]:
+    yield pytest.param(fields, message, model, id=message.name)
+    for field in fields:
+        if field.fields:
+            annotation = model.model_fields[stored_path(field.name)].annotation
+            inner = (get_args(annotation) or [annotation])[0]
+            yield from _groups(field.fields, message.fields_by_name[field.name].message_type, inner)
+
+
+_for_each_group = pytest.mark.parametrize(
+    ("fields", "message", "model"), list(_groups(LINK, v1.Link.DESCRIPTOR, LinkSpec))
+)
+
+
+@_for_each_group
+def test_the_message_has_the_fields_of_the_table(
+    fields: tuple[Field, ...], message: Any, model: type[BaseModel]
+) -> None:
+    chosen = (field for field in message.fields if field.name not in _REPORTED.get(message.name, ()))
+    found = {field.name: (field.type, field.is_repeated) for field in chosen}
+    assert found == {field.name: _TYPES[field.kind] for field in fields}
+
+
+@_for_each_group
+def test_the_model_has_the_fields_of_the_table(fields: tuple[Field, ...], message: Any, model: type[BaseModel]) -> None:
+    assert model.model_fields.keys() == {stored_path(field.name) for field in fields}
+    for field in fields:
+        declared = model.model_fields[stored_path(field.name)]
+        assert declared.repr != field.secret, field.name
+        if field.choices and get_args(declared.annotation):
+            assert get_args(declared.annotation) == field.choices
+        if field.kind is Kind.FLAG:
+            assert field.default is False, "the API cannot tell false from unset"
+        if not field.required and field.kind is not Kind.FEATURE:
+            assert (declared.get_default(call_default_factory=True) or None) == (field.default or None), field.name
+
+
+def test_fields_refer_only_to_what_exists() -> None:
+    for path, field in FIELDS.items():
+        group = path.rpartition(".")[0]
+        choices = SASL_MECHANISMS if field in SASL else SECURITY_PROTOCOLS if field in REMOTE_CLUSTER else ()
+        assert set(field.used_with) <= set(choices), path
+        assert all(f"{group}.{name}" in FIELDS for name in filter(None, (*field.replaces, field.goes_with))), path
+        assert field.mutable or not group, "an update replaces a group as a whole"
+        assert field.since <= records.VERSION, path
+    names = [*PROPERTIES, *(field.kafka_name for field in FIELDS.values() if field.kafka_name)]
+    assert len(names) == len(set(names))
+
+
+def test_a_new_field_names_the_version_of_the_state_that_added_it() -> None:
+    later = tuple(f"{path}." for path, field in FIELDS.items() if field.since > records.PLAIN_VERSION)
+    plain = [field.name for path, field in FIELDS.items() if not f"{path}.".startswith(later)]
+    assert sorted(plain) == sorted(_PLAIN.split())
+
+
+def _spec(path: str = "name", value: object = "l") -> LinkSpec:
+    values: dict[str, Any] = {"name": "l", "remote_cluster": {"bootstrap_servers": ["b:1"]}}
+    *groups, name = path.split(".")
+    holder = values
+    for group in groups:
+        holder = holder.setdefault(group, {})
+    holder[name] = value
+    return convert.link_spec(v1.Link(**values))
+
+
+@pytest.mark.parametrize("path", [path for path, field in FIELDS.items() if field.minimum is not None])
+def test_the_engine_has_the_minimum_of_the_table(path: str) -> None:
+    minimum = FIELDS[path].minimum
+    check_link(_spec(path, minimum), Limits())
+    with pytest.raises(InvalidArgumentError) as refusal:
+        check_link(_spec(path, minimum - 1 or -1), Limits())  # 0 stands for the default.
+    assert refusal.value.field == f"link.{path}"
+
+
+def test_a_link_with_defaults_is_stored_without_later_fields() -> None:
+    spec = _spec("remote_cluster.sasl", {"mechanism": "PLAIN", "username": "u", "password": "p"})
+    record = json.loads(records.encode("link/l", Link(**dict(spec), link_id="i", producer_id=1)))
+    assert record["version"] == records.PLAIN_VERSION
+    for path, field in FIELDS.items():
+        holder, name = place_of(record["value"], stored_path(path))
+        assert not holder or (name in holder) == (not field.since), path
