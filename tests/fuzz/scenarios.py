@@ -15,10 +15,13 @@ from clusterlink_engine.admin import (
     group_settings,
     log_dirs,
     open_transactions,
+    own_producer,
     partitions,
     permission_probe,
     reassignments,
     share_offsets,
+    single_batches,
+    topic_creation,
     transactions,
 )
 from clusterlink_engine.admin.group_membership import GROUP, GroupConnection
@@ -57,21 +60,21 @@ async def _ends(cluster: AskedCluster) -> None:
 
 
 async def _producers(cluster: AskedCluster) -> None:
-    await partitions.producer_states(cluster, NODE, dict.fromkeys(_PARTITIONS, 7))
-    await partitions.init_producer_id(cluster)
+    await own_producer.producer_states(cluster, NODE, dict.fromkeys(_PARTITIONS, 7))
+    await own_producer.init_producer_id(cluster)
 
 
 async def _topics(cluster: AskedCluster) -> None:
-    made = (await partitions.create_topics(cluster, {"made": partitions.NewTopic(1, 1, {})}))["made"]
+    made = (await topic_creation.create_topics(cluster, {"made": topic_creation.NewTopic(1, 1, {})}))["made"]
     if isinstance(made, KafkaError):
         raise made  # As callers do. The damage can be in the error code.
     await destruction.delete_topic(cluster, UUID(made).hex, destruction.NeverWritten(UUID(made).hex, {}))
 
 
 async def _records(cluster: AskedCluster) -> None:
-    at = partitions.LogOffset(TOPIC, cluster.topic_id, 0, 1)
-    await partitions.batches_at(cluster, NODE, [at])
-    await partitions.find_key(cluster, NODE, at._replace(offset=0), 2, KEY)
+    at = single_batches.LogOffset(TOPIC, cluster.topic_id, 0, 1)
+    await single_batches.batches_at(cluster, NODE, [at])
+    await single_batches.find_key(cluster, NODE, at._replace(offset=0), 2, KEY)
     await destruction.delete_records(cluster, NODE, {(TOPIC, 1): (1, destruction.Fillers(1))})
 
 
