@@ -52,7 +52,7 @@ async def test_settings_are_read_and_those_of_the_topic_itself_told_apart(
 ) -> None:
     broker.handlers[_DESCRIBE_CONFIGS] = described(TOPIC)  # type: ignore[assignment]
     assert await admin.settings([TOPIC]) == {TOPIC: {"segment.bytes": _VALUE.decode(), "cleanup.policy": "delete"}}
-    assert await admin.own_settings(TOPIC) == {"segment.bytes": _VALUE.decode()}
+    assert (await admin.settings_and_own(TOPIC)).own == {"segment.bytes": _VALUE.decode()}
     assert await admin.settings([]) == {}
 
 

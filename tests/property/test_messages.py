@@ -17,10 +17,7 @@ from kio.serial import entity_reader
 
 from clusterlink_engine.wire.protocol import fetch, list_offsets, produce, write_txn_markers
 from clusterlink_engine.wire.protocol.primitives import (
-    compact_string,
     read_varint,
-    skip_compact_bytes,
-    skip_tags,
     varint,
 )
 
@@ -84,16 +81,6 @@ def test_a_varint_of_more_than_five_bytes_is_refused(data: bytes) -> None:
 def test_a_varint_that_is_cut_off_is_an_index_error(data: bytes) -> None:
     with pytest.raises(IndexError):
         read_varint(memoryview(data), 0)
-
-
-@given(st.dictionaries(st.integers(0, 300), st.binary(max_size=200), max_size=5), st.text(max_size=200))
-def test_tagged_fields_and_strings_are_skipped_to_their_end(tags: dict[int, bytes], text: str) -> None:
-    section = varint(len(tags)) + b"".join(varint(tag) + varint(len(value)) + value for tag, value in tags.items())
-    data = memoryview(section + compact_string(text) + b"\0rest")
-    after = skip_tags(data, 0)
-    assert after == len(section)
-    assert skip_compact_bytes(data, after) == len(data) - len("\0rest")
-    assert skip_compact_bytes(data, len(data) - len("\0rest")) == len(data) - len("rest")  # null
 
 
 # Fetch.

@@ -109,7 +109,7 @@ async def test_a_journal_repeats_the_same_events_and_says_what_it_dropped() -> N
     topic.error = ClusterUnavailableError("The cluster is away.", side=Side.LOCAL)
     journal.add(event("first"))
     await journal.flush(1)
-    assert journal.problem == ""  # The leader of the topic may have moved.
+    assert journal.problem is None  # The leader of the topic may have moved.
     for _ in range(2):
         await journal.flush(1)
     assert "The cluster is away." in journal.problem
@@ -120,7 +120,7 @@ async def test_a_journal_repeats_the_same_events_and_says_what_it_dropped() -> N
     topic.error = None
     await journal.flush(10)
     assert topic.calls[0] == topic.calls[3] == (event("first"),)
-    assert journal.problem == ""
+    assert journal.problem is None
     assert topic.events[1].message == "3,000 earlier events are missing, because they could not be written."
     assert topic.events[-1] == event("t4999")
 

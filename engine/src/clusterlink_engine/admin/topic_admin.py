@@ -89,14 +89,6 @@ class TopicAdmin:
         """
         return await self._descriptions.ask(topic, None)
 
-    async def own_settings(self, topic: str) -> Settings:
-        """Return the settings of a topic itself, without defaults.
-
-        Raises:
-            KafkaError: See `settings`.
-        """
-        return (await self.settings_and_own(topic)).own
-
     async def own_settings_of_each(
         self, topics: Collection[str]
     ) -> tuple[dict[str, Settings], list[BrokerRefusedError]]:

@@ -65,7 +65,7 @@ class Coordinator:
     """Assigns shards to all engine processes with the same state topic.
 
     Attributes:
-        problem: Sentence about a problem that an operator must solve. Empty if there is none.
+        problem: Sentence about a problem that an operator must solve. None if there is none.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class Coordinator:
         self._cluster = cluster
         self._state_topic = state_topic
         self._initial = initial
-        self.problem = ""
+        self.problem: str | None = None
         self._self = ThisProcess(about, local_worker)
         self._members: dict[str, MemberProcess] = {self._self.member_id: self._self}
         # Both on the clock of the lease: when a disconnected member was last heard from, and until

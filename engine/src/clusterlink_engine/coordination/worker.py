@@ -1,7 +1,6 @@
 """Local worker: the links and partitions that this process mirrors, kept in line with the state and its grants."""
 
 import asyncio
-import logging
 from collections.abc import Callable, Iterator, Mapping
 
 from clusterlink_engine.aio import Tasks
@@ -21,8 +20,6 @@ from clusterlink_engine.replication.status import PartitionStatus, status_of
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.state.view import View
-
-log = logging.getLogger(__name__)
 
 # Pause before a link starts again after an unexpected error, which will probably occur again.
 _PAUSE_SECONDS = 10.0
@@ -321,16 +318,16 @@ class LocalWorker:
 
     # Status.
 
-    def doubt(self, topic: str, which: str, why: str) -> None:
-        """Set why the `source`, `mirror` or `partitions` of a mirror topic are in doubt now. An empty reason ends the doubt."""
+    def doubt(self, topic: str, which: str, why: str | None) -> None:
+        """Set why the `source`, `mirror` or `partitions` of a mirror topic are in doubt now. None ends the doubt."""
         if why:
             self._doubts.setdefault(topic, {})[which] = why
         elif topic in self._doubts:
             self._doubts[topic].pop(which, None)
 
-    def doubts(self, topic: str) -> str:
-        """Return why the topics of a mirror topic are in doubt now. Empty if they are not."""
-        return "; ".join(self._doubts.get(topic, {}).values())
+    def doubts(self, topic: str) -> str | None:
+        """Return why the topics of a mirror topic are in doubt now. None if they are not."""
+        return "; ".join(self._doubts.get(topic, {}).values()) or None
 
     def cursors(self, topic: str) -> list[Cursor]:
         """Return the cursors of a mirror topic, including those of links that are being stopped."""

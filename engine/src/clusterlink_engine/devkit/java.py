@@ -25,11 +25,6 @@ class Java:
     command: Path
     version: str
 
-    @property
-    def major(self) -> int:
-        """Major version."""
-        return _major(self.version)
-
 
 @cache
 def find() -> Java:

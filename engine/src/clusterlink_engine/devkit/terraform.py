@@ -104,8 +104,8 @@ def find() -> str | None:
     return shutil.which("terraform") or shutil.which("tofu")
 
 
-def obstacle() -> str:
-    """Return why Terraform cannot be used with the provider here, or an empty text."""
+def obstacle() -> str | None:
+    """Return why Terraform cannot be used with the provider here, or None."""
     if find() is None:
         return "neither terraform nor tofu is on the PATH"
-    return "" if importlib.util.find_spec("clusterlink_provider") else "the Terraform provider is not installed"
+    return None if importlib.util.find_spec("clusterlink_provider") else "the Terraform provider is not installed"

@@ -44,14 +44,14 @@ class Journal:
     """Events that wait to be written.
 
     Attributes:
-        problem: Why events cannot be written at the moment, as a sentence. Empty if they can.
+        problem: Why events cannot be written at the moment, as a sentence. None if they can.
         is_refused: Whether the cluster refuses to store events, for example because of a missing permission.
         changed: Set when events were written, or added while they cannot be written. It is replaced
             by a new one then.
     """
 
     def __init__(self) -> None:
-        self.problem = ""
+        self.problem: str | None = None
         self.is_refused = False
         self.changed = asyncio.Event()
         self._write: Write = _nowhere
@@ -159,7 +159,7 @@ class Journal:
         self._failures = 0
         if self.problem:
             log.info("events are written again")
-            self.problem, self.is_refused = "", False
+            self.problem, self.is_refused = None, False
         if self._waiting or self._dropped:
             self._added.set()
         self._notify()

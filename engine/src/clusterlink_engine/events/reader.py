@@ -168,8 +168,8 @@ class EventReader:
         self._is_closing = asyncio.Event()
 
     @property
-    def problem(self) -> str:
-        """Why events are not stored at the moment, as a sentence. Empty if they are."""
+    def problem(self) -> str | None:
+        """Why events are not stored at the moment, as a sentence. None if they are."""
         return self._journal.problem
 
     async def list(self, query: Query) -> Response:

@@ -41,20 +41,20 @@ class _UnusableError(Exception):
     """Clients could not work there. The message is a clause about one broker."""
 
 
-async def problem_of(endpoint: Endpoint) -> str:
-    """Return why clients could not work on a cluster. Empty if nothing speaks against it."""
+async def problem_of(endpoint: Endpoint) -> str | None:
+    """Return why clients could not work on a cluster. None if nothing speaks against it."""
     problems = await all_of(_problem_at(server, endpoint) for server in endpoint.servers)
-    return problems[0] if problems and all(problems) else ""
+    return problems[0] if problems and all(problems) else None
 
 
-async def _problem_at(server: Address, endpoint: Endpoint) -> str:
+async def _problem_at(server: Address, endpoint: Endpoint) -> str | None:
     try:
         await _try_logins(server, endpoint.tls, endpoint.mechanisms - {NO_LOGIN})
         if NO_LOGIN in endpoint.mechanisms:
             await all_of(_try_logins(broker, endpoint.tls, ()) for broker in await _brokers(server, endpoint))
     except _UnusableError as error:
         return printable(str(error))
-    return ""
+    return None
 
 
 async def _try_logins(broker: Address, tls: SSLContext | None, mechanisms: Collection[str]) -> None:

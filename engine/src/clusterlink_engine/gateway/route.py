@@ -68,7 +68,8 @@ class RouteView:
         self.handovers: dict[str, Handover] = {}
         self.arrived_members: set[str] = set()
         self.slow_heartbeats_until = 0.0
-        self.active_problem = self.target_problem = ""
+        self.active_problem: str | None = None
+        self.target_problem: str | None = None
         self.tried_attempt = 0
         self._short_heartbeats_until = 0.0
         self._left: set[str] = set()
@@ -80,7 +81,7 @@ class RouteView:
     def follow(self, desired: v1.GatewayOrders) -> None:
         """Apply a new desired state. If it switches the route, all connections must be closed before any rule continues."""
         if self.is_switched_by(desired):
-            self.active_problem = self.target_problem = ""
+            self.active_problem = self.target_problem = None
             self.continued, self.open_transactions = set(), set()
             self.arrived_members, self._left = self._left, set()
         if self.desired.phase == v1.ROUTE_PHASE_SETTLING or desired.generation != self.generation > 0:

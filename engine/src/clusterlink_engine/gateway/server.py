@@ -106,8 +106,8 @@ class Gateway:
             has_more_clients=has_more,
             arrived_guests=sorted(self.route.arrived_members),
             pause_ms=round(self.route.holds.pause_seconds * 1000),
-            active_problem=self.route.active_problem,
-            target_problem=self.route.target_problem,
+            active_problem=self.route.active_problem or "",
+            target_problem=self.route.target_problem or "",
         )
 
     def close(self) -> None:

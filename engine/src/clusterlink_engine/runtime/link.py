@@ -1,7 +1,6 @@
 """Runtime of one link: its remote cluster, replication flows and sync tasks."""
 
 import asyncio
-import logging
 import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
@@ -37,8 +36,6 @@ from clusterlink_engine.sync.task import SyncTask
 from clusterlink_engine.sync.topic_configs import MirrorAccess, TopicConfigSync
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.records.splitting import Splitter
-
-log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)

@@ -90,7 +90,7 @@ class StateStore(View):
         self._home = home
         self._kept_in = kept_in  # Id of the topic that contains the complete state. Empty if none does.
         self._on_fatal = on_fatal
-        self._refusal = ""  # Error of the last change, or an empty text if it was stored.
+        self._refusal: str | None = None  # Error of the last change, or None if it was stored.
         self._storing = asyncio.Lock()
         self._writing_since = inf
         self._waiting: list[_Request] = []
@@ -105,8 +105,8 @@ class StateStore(View):
         return self._store.can_encrypt
 
     @property
-    def problem(self) -> str:
-        """Reason why changes cannot be stored at the moment, as a sentence. Empty if no reason is known."""
+    def problem(self) -> str | None:
+        """Reason why changes cannot be stored at the moment, as a sentence. None if no reason is known."""
         if (seconds := time.monotonic() - self._writing_since) > STALL_SECONDS and self._home.has_leader:
             return (
                 f"Cannot write the state: the local cluster has not completed its transaction after {duration(seconds)} "
@@ -425,7 +425,7 @@ class StateStore(View):
             return error
         finally:
             self._writing_since = inf
-        self._refusal = ""
+        self._refusal = None
         try:
             self.apply(changes)
         except Exception as error:

@@ -37,10 +37,10 @@ class Job(BaseModel):
     """AWS roles that links may assume."""
 
 
-def obstacle(mirror: MirrorTopic) -> str:
-    """Return why a mirror topic cannot be compared at the moment. Empty if it can."""
+def obstacle(mirror: MirrorTopic) -> str | None:
+    """Return why a mirror topic cannot be compared at the moment. None if it can."""
     if mirror.phase in (Phase.ACTIVE, Phase.PROMOTING):
-        return ""
+        return None
     return PROMOTED if mirror.phase is Phase.STOPPED else NOT_YET
 
 

@@ -95,12 +95,12 @@ class Capabilities:
         """Use without which no link works."""
         return Use.SOURCE if self.side is Side.REMOTE else Use.DESTINATION
 
-    def refusal(self, use: Use) -> str:
-        """Return why the cluster cannot be used in this way, as sentences for users. Empty if it can."""
+    def refusal(self, use: Use) -> str | None:
+        """Return why the cluster cannot be used in this way, as sentences for users. None if it can."""
         needs: _Needs = use.value
         lacking = [text for name, wanted in needs.versions.items() if (text := self._lack(name, *wanted))]
         if not lacking:
-            return ""
+            return None
         more = f", and {len(lacking) - _MAX_NAMED} more" if len(lacking) > _MAX_NAMED else ""
         return (
             f"The {self.side} cluster cannot be {needs.purpose}, because it lacks these requests: "
@@ -117,13 +117,13 @@ class Capabilities:
         if self._lack("Metadata", *METADATA_VERSIONS):
             self.require(self.main_use)
 
-    def _lack(self, name: str, lowest: int, highest: int) -> str:
-        """Return the needed and the offered versions of a request if they have none in common. Otherwise empty."""
+    def _lack(self, name: str, lowest: int, highest: int) -> str | None:
+        """Return the needed and the offered versions of a request if they have none in common. Otherwise None."""
         offered = self.versions.get(_KEYS[name])
         if offered is None:
             return name
         if offered[1] >= lowest and offered[0] <= highest:
-            return ""
+            return None
         return f"{name} {_span(lowest, highest)} (it offers {_span(*offered)})"
 
 

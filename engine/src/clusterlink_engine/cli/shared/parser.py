@@ -85,17 +85,6 @@ class Parser(argparse.ArgumentParser):
         """Return the commands below this one with their help."""
         return [(name, parser.description or "") for name, parser in self.commands.items()]
 
-    def add_output(self) -> None:
-        """Add the option for the format of the output."""
-        self.add_argument(
-            *("-o", "--output"),
-            type=_form,
-            choices=FORMS,
-            default=argparse.SUPPRESS,
-            help="output format; default table",
-        )
-        self.accepted.add("output")
-
     def add_names(self, dest: str, metavar: str) -> None:
         """Add an argument for any number of names, which may also stand between and after options."""
         self.add_argument(dest, nargs="*", metavar=metavar)

@@ -292,8 +292,9 @@ class Verifications:
     async def _compare(self, verification: Verification, process: "_Process", name: str) -> bool:
         """Compare a mirror topic as it is now, and return whether it was readable."""
         mirror, link = self._state.mirrors.get(name), self._state.links.get(verification.wanted.link)
+        reason = None
         if mirror is None or link is None or (reason := obstacle(mirror)):
-            verification.uncompared[name] = reason if mirror is not None and link is not None else "was deleted"
+            verification.uncompared[name] = reason or "was deleted"
             return True
         wanted = verification.wanted
         limits = (self._settings.replication.max_bytes_per_second, value_of(link.config, MAX_BYTES_PER_SECOND))

@@ -76,19 +76,3 @@ def compact_string(value: str) -> bytes:
     """Encode a string, preceded by its length + 1."""
     data = value.encode()
     return varint(len(data) + 1) + data
-
-
-def skip_tags(view: memoryview, position: int) -> int:
-    """Return the position after a section of tagged fields."""
-    count, position = read_varint(view, position)
-    for _ in range(count):
-        _, position = read_varint(view, position)
-        size, position = read_varint(view, position)
-        position += size
-    return position
-
-
-def skip_compact_bytes(view: memoryview, position: int) -> int:
-    """Return the position after a compact, nullable string or byte string."""
-    size, position = read_varint(view, position)
-    return position + max(size - 1, 0)
