@@ -3,7 +3,7 @@
 import pytest
 
 from clusterlink_engine.core.events import LogState
-from clusterlink_engine.lifecycle.steps.promotion import missing_offsets
+from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.wire.error_codes import Code
 from tests.support.statuses import STATUS
@@ -17,7 +17,7 @@ _PROBED = _COPIED._replace(log_state=LogState.PROBING.value, log_end=-1)
 @pytest.mark.parametrize(
     ("statuses", "expected"),
     [
-        ([_COPIED, _COPIED], ("", 0)),
+        ([_COPIED, _COPIED], (None, 0)),
         ([_COPIED, _COPIED._replace(log_end=9)], ("1 offset is missing in 1 partition", 1)),
         (
             [_COPIED._replace(log_end=4, waits_for_transaction=True), _COPIED._replace(log_end=8)],

@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,9 +10,10 @@ from clusterlink_engine.aio import Tasks
 from clusterlink_engine.errors import ClusterlinkError, ClusterUnavailableError, NotLeadingError, Side
 from clusterlink_engine.lifecycle import reconciler as reconciling
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
-from clusterlink_engine.lifecycle.steps.table import Step, alone
+from clusterlink_engine.lifecycle.step import Step, alone
+from clusterlink_engine.lifecycle.steps.table import all_steps
 from clusterlink_engine.model.mirrors import Phase
-from tests.support.stored import mirror_topic, state_of, with_fields
+from tests.support.stored import mirror_topic, parts_of, state_of, with_fields
 from tests.support.waiting import PATIENCE, until
 
 _AWAY = ClusterUnavailableError("Away.", side=Side.LOCAL)
@@ -34,7 +36,6 @@ class _Scene:
 
     async def stop(self, mirror):
         await self.change(mirror.name, phase=Phase.STOPPED)
-        return ""
 
 
 @pytest.fixture
@@ -49,7 +50,7 @@ async def scene():
 class _Gate:
     """A step that waits for the test, and then does something."""
 
-    def __init__(self, then=lambda: ""):
+    def __init__(self, then=lambda: None):
         self.entered, self.opened = asyncio.Event(), asyncio.Event()
         self.attempts = 0
         self._then = then
@@ -103,7 +104,7 @@ async def test_a_failover_does_not_wait_for_a_round_whose_source_does_not_respon
         await asyncio.Event().wait()
 
     steps = (
-        Step(Phase.PROMOTING, ask, lambda mirror: mirror.link, is_cancellable=True),
+        Step(Phase.PROMOTING, ask, lambda mirror: mirror.link, cancel_seconds=0.1),
         alone(Phase.SEALING, scene.stop),
     )
     reconciler = scene.start([mirror_topic(name, phase="PROMOTING") for name in "tu"], *steps)
@@ -143,7 +144,7 @@ async def test_producers_are_not_blocked_again_before_they_are_released(scene):
 async def test_a_link_may_be_deleted_while_something_is_left_to_do_for_its_stopped_topics(scene, caplog):
     seal = _Gate(lambda: scene.state.links["l"])
     reconciler = scene.start(
-        [mirror_topic(phase="STOPPED", unsealed=(3,))], alone(lambda one: one.stopping.unsealed, seal)
+        [mirror_topic(phase="STOPPED", unsealed=(3,))], alone(lambda mirror: mirror.stopping.unsealed, seal)
     )
     await seal.entered.wait()
     assert "partition 3 has no leader" in reconciler.waits_for("t")
@@ -172,11 +173,13 @@ async def test_an_unexpected_error_of_a_step_is_told_and_the_step_is_repeated(sc
 
 async def test_partitions_without_a_leader_are_looked_at_ever_more_seldom(scene, monkeypatch):
     """A broker that is gone for days may leave thousands of stopped topics behind."""
-    for name, seconds in (("_LOOK_SECONDS", 0.0), ("_SHORTEST_SECONDS", 3600.0), ("_ERROR_SECONDS", 3600.0)):
-        monkeypatch.setattr(reconciling, name, seconds)
+    monkeypatch.setattr(reconciling, "_FIRST_SECONDS", 3600.0)
     seal = _Gate(lambda: "partition 0 has no leader")
     seal.opened.set()
-    scene.start([mirror_topic(phase="STOPPED", unsealed=(0,))], alone(lambda mirror: mirror.stopping.unsealed, seal))
+    mirror = mirror_topic(phase="STOPPED", unsealed=(0,))
+    (step,) = (step for step in all_steps(parts_of(Mock()), Mock(), Mock(), Mock()) if step.is_due(mirror))
+    assert step.look_seconds >= 5
+    scene.start([mirror], alone(step.when, seal, step.look_seconds))
     for _ in range(50):
         await asyncio.sleep(0)
     assert seal.attempts == 1
@@ -192,3 +195,20 @@ async def test_commands_learn_that_the_process_stops_and_no_step_begins_afterwar
     with pytest.raises(NotLeadingError):
         await waiting
     assert not reconciler._jobs
+
+
+async def test_the_first_error_after_a_long_wait_is_retried_soon(scene):
+    """The delays of a wait must not carry over, because clients of a route wait meanwhile."""
+    results = [_AWAY, *["a broker is slow"] * 12]
+
+    async def seal(mirror):
+        if not results:
+            return await scene.stop(mirror)
+        if isinstance(result := results.pop(), Exception):
+            raise result
+        return result
+
+    scene.start([mirror_topic(phase="SEALING")], alone(Phase.SEALING, seal, look_seconds=0.001))
+    await until(lambda: not results, "the error")
+    async with asyncio.timeout(2):
+        await until(lambda: scene.state.mirrors["t"].phase is Phase.STOPPED, "the next attempt")

@@ -64,7 +64,7 @@ async def test_a_refused_setting_is_forgotten_if_the_cluster_accepts_it_in_the_n
     assert not scene.mirror.warnings
     scene.admin.alter_what_is_allowed.return_value = {}
     scene.offset_sync.settle.side_effect = None
-    assert await scene.sealing.seal([scene.mirror]) == ""
+    assert await scene.sealing.seal([scene.mirror]) is None
     assert (scene.mirror.phase, scene.mirror.warnings) == (Phase.RELEASING, {})
     assert scene.mirror.end_offsets == {0: 5, 1: 7}
 
@@ -80,7 +80,7 @@ async def test_the_end_of_a_partition_stays_although_its_next_owner_seals_it_aga
         assert await scene.sealing.seal([scene.mirror]) == "the partitions are being sealed"
     assert scene.mirror.end_offsets == {0: 5}
     scene.statuses[1] = _status(8, is_sealed=True)
-    assert await scene.sealing.seal([scene.mirror]) == ""
+    assert await scene.sealing.seal([scene.mirror]) is None
     assert scene.mirror.end_offsets == {0: 5, 1: 7}
     assert len(scene.store.transactions) == 2
 

@@ -116,7 +116,7 @@ async def test_a_detach_waits_for_a_log_end_that_cannot_be_read_now():
     parts, state, flow = _make(transitions.remove(mirror_topic(phase="PROMOTING"), TopicDisposal.KEEP_TOPIC), _AWAY)
     assert "Away." in await Removal(parts, AsyncMock()).detach(state.mirrors["t"])
     flow.destination.topics.error = None
-    assert await Removal(parts, AsyncMock()).detach(state.mirrors["t"]) == ""
+    assert await Removal(parts, AsyncMock()).detach(state.mirrors["t"]) is None
     assert (state.detached["t"].log_ends, state.mirrors) == ({0: 5}, {})
 
 
@@ -180,7 +180,7 @@ async def test_a_reverse_that_waits_for_a_dead_cluster_holds_up_no_failover(monk
 class _Seedings:
     """Makes seedings that end at once, and counts them."""
 
-    waits_for = ""
+    waits_for = None
     is_overdue = False
 
     def __init__(self) -> None:
@@ -210,7 +210,7 @@ async def test_a_topic_that_takes_the_place_of_a_seeded_one_is_seeded_as_well(mo
     monkeypatch.setattr(creation, "_settings", settings)
     for topic_id in ("first", "second"):
         mirror = await state.change_mirror("t", topic_id=topic_id)
-        assert await creation.seed(mirror) == ""
+        assert await creation.seed(mirror) is None
         await asyncio.sleep(0)
         with pytest.raises(ClusterUnavailableError):
             await creation.seed(mirror)
@@ -347,7 +347,7 @@ async def test_a_rebuild_looks_again_for_a_source_topic_that_was_recreated() -> 
     source = parts[1].flow(None).source
     source.topics = SimpleNamespace(described=AsyncMock(return_value=SimpleNamespace(topic_id="new")))
     flow.destination.topics.known_settings = AsyncMock(return_value=())
-    assert await Creation(parts, None, AsyncMock()).create(state.mirrors["t"]) == ""
+    assert await Creation(parts, None, AsyncMock()).create(state.mirrors["t"]) is None
     assert state.mirrors["t"].phase is Phase.CLEARING
 
 

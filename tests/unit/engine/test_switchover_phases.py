@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from clusterlink_engine.aio import Tasks
+from clusterlink_engine.checks.switchover import stray_client
 from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
@@ -24,7 +25,7 @@ from clusterlink_engine.model.routes import (
     RoutePhase,
     SwitchoverResult,
 )
-from clusterlink_engine.routes import arrival, departure, groups, producers, step, switchover
+from clusterlink_engine.routes import arrival, departure, groups, producers, stage, switchover
 from clusterlink_engine.routes.gateways import Gateways
 from tests.support.stored import mirror_topic, state_of
 from tests.support.waiting import until
@@ -70,7 +71,10 @@ class _Scene:
         coordinator = SimpleNamespace(statuses=self._statuses, wait_until=self._wait_until)
         self.gateways, self.tasks = Gateways(self.state), Tasks(Mock(side_effect=AssertionError))
         self.switchovers = switchover.Switchovers(
-            self.state, worker, coordinator, self.gateways, self.tasks, lambda _: "a broker is slow"
+            stage.RouteParts(
+                self.state, worker, coordinator, self.gateways, lambda _: "a broker is slow", stray_client
+            ),
+            self.tasks,
         )
 
     def _flow(self):
@@ -155,11 +159,13 @@ class _Scene:
 @asynccontextmanager
 async def _leading(monkeypatch, transactions=()):
     scene = _Scene(monkeypatch, transactions)
-    for loop in (scene.switchovers.run(), scene.gateway(), scene.reconciler()):
+    scene.switchovers.reconciler.start()
+    for loop in (scene.gateway(), scene.reconciler()):
         scene.tasks.start("loop", loop)
     try:
         yield scene
     finally:
+        scene.switchovers.reconciler.stop()
         await scene.tasks.cancel()
 
 
@@ -260,7 +266,7 @@ async def test_groups_that_were_held_for_longer_than_a_session_are_a_warning(sce
     scene.unconfirmed = {RoutePhase.COPYING_GROUPS}
     await scene.start()
     await scene.reach(RoutePhase.COPYING_GROUPS)
-    monkeypatch.setattr(arrival, "now_ms", lambda: step.now_ms() + 11_000)
+    monkeypatch.setattr(arrival, "now_ms", lambda: stage.now_ms() + 11_000)
     scene.unconfirmed = set()
     assert ["The groups were held for 11 s" in warning for warning in (await scene.end()).warnings] == [True]
 
@@ -345,7 +351,7 @@ async def test_after_a_failover_it_goes_on_without_the_old_cluster(scene, monkey
     async def hang(*_):
         await asyncio.Event().wait()
 
-    monkeypatch.setattr(step, "_LOST_SECONDS", 0.05)
+    monkeypatch.setattr(stage, "_LOST_SECONDS", 0.05)
     scene.stuck = {Phase.RELEASING}
     await scene.start()
     await scene.reach(RoutePhase.REVERSING)
@@ -389,3 +395,32 @@ async def test_a_paused_topic_is_refused_by_name(scene) -> None:
 def test_options_without_a_hold_are_stored_as_before() -> None:
     assert StopOptions(quiet_ms=1).model_dump() == {"quiet_ms": 1, "blocks_producers": False, "ignores_groups": False}
     assert StopOptions.model_validate(StopOptions(is_held=True).model_dump()).is_held
+
+
+async def test_attempts_that_wait_do_not_prepare_the_target_again(scene) -> None:
+    scene.unconfirmed = {RoutePhase.PREPARING}
+    await scene.start()
+    await until(
+        lambda: any("not confirmed" in str(found) for found in scene.switchovers.reconciler.obstacles("r")), "a wait"
+    )
+    scene.unconfirmed = set()
+    await scene.end()
+    scene.kafka.find_groups.assert_awaited_once()
+
+
+async def test_a_request_without_a_response_is_named_and_cancelled_at_the_deadline(scene) -> None:
+    async def hang(*_):
+        await asyncio.Event().wait()
+
+    scene.kafka.read_tables.side_effect = hang
+    await scene.start(300)
+    assert "0.3 s: the producers are being read from the remote cluster." in (await scene.end()).message
+    _assert_aborted(scene)
+
+
+async def test_an_unexpected_error_aborts_and_is_logged(scene, caplog) -> None:
+    scene.kafka.read_tables.side_effect = KeyError("what no Kafka says")
+    await scene.start()
+    assert "Unexpected KeyError in the engine" in (await scene.end()).message
+    assert "what no Kafka says" in caplog.text
+    _assert_aborted(scene)

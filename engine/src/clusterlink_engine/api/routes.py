@@ -9,7 +9,7 @@ from clusterlink_engine.leader.launch import SwitchoverOptions
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.printable import printable
-from clusterlink_engine.routes.step import now_ms
+from clusterlink_engine.routes.stage import now_ms
 from clusterlink_proto import v1
 
 

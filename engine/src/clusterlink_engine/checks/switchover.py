@@ -48,7 +48,7 @@ from clusterlink_engine.model.routes import Route, other_side, source_side
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes import groups, producers
 from clusterlink_engine.routes.gateways import Gateways
-from clusterlink_engine.routes.step import now_ms
+from clusterlink_engine.routes.stage import now_ms
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster

@@ -46,6 +46,7 @@ from clusterlink_engine.routes.commands import Routes
 from clusterlink_engine.routes.enrollment import Enrollment
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.routes.history import RouteHistory
+from clusterlink_engine.routes.stage import RouteParts
 from clusterlink_engine.routes.switchover import Switchovers
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
@@ -101,13 +102,15 @@ class Routing:
         self.checks = RouteChecks(
             parts, self.gateways, status.lags, status.state_tracker, leader.settings.local_cluster
         )
-        self.switchovers = Switchovers(*parts, self.gateways, tasks, leader.reconciler.waits_for, stray_client)
+        self.switchovers = Switchovers(
+            RouteParts(*parts, self.gateways, leader.reconciler.waits_for, stray_client), tasks
+        )
         self.launch = Launch(state, self.enrollment, self._clusters, self.checks, self.switchovers)
 
     def start(self, tasks: Tasks) -> None:
         """Continue the unfinished switchovers, and start the loops."""
         tasks.start("watching the clusters of routes", self._clusters.run())
-        tasks.start("switchovers", self.switchovers.run())
+        self.switchovers.reconciler.start()
         tasks.start("watching the gateways", self._history.watch(self.gateways))
 
 
@@ -215,6 +218,7 @@ class Leader:
     async def close(self) -> None:
         """Stop the loops. The next leader continues the unfinished operations."""
         self.reconciler.stop()
+        self.routing.switchovers.reconciler.stop()
         await self._tasks.cancel()
         self._report("STOPPED", f"{self._process} stops leading.")
         await self.journal.flush(_EVENTS_SECONDS)

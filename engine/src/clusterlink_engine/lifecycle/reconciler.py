@@ -1,22 +1,20 @@
-"""Reconciler: drive each mirror topic from its stored phase to a stable one.
+"""Reconciler: drive mirror topics or routes from their stored phase to a stable one.
 
-A command of a user stores a new phase. `steps.table` has the step for each phase. A step stores the
-next phase before it does anything that depends on that phase. So if a process dies at any point, the
-next leader can continue from the stored record.
-
-An attempt of a step checks its condition once and returns what it waits for. It never blocks for long, so a
-command can change the phase at any time. Each change of the state wakes the steps that are due then.
+A command of a user stores a new phase, and a table has the steps for each phase. `step` has their contract. This is the
+only place that repeats steps, and that logs and reports their errors.
 """
 
 import asyncio
 import logging
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum
+from typing import Generic
 
 from clusterlink_engine.aio import Tasks, wait_for
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError
+from clusterlink_engine.lifecycle.step import Step, Subject, Waits
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
-from clusterlink_engine.lifecycle.steps.table import Step, Waits
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.retries import Delays, Trouble
@@ -24,69 +22,83 @@ from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
 
-# Pauses between two attempts: the first one, the longest one while a step waits, and the longest one after an error
-# or while partitions have no leader.
-_SHORTEST_SECONDS, _LOOK_SECONDS, _ERROR_SECONDS = 0.03, 0.3, 5.0
+# Delay after the first attempt. It doubles with each further one.
+_FIRST_SECONDS = 0.03
 
-# Time after which an attempt is cancelled that delays another step, if it may be.
-_CANCEL_SECONDS = 0.1
+# Longest delay after an error of a mirror topic.
+_ERROR_SECONDS = 5.0
 
 
 @dataclass(slots=True, eq=False)
-class _Job:
-    """One step for the mirror topics that take it together.
+class _Job(Generic[Subject]):
+    """One step for the subjects that take it together.
 
     Attributes:
         step: The step.
-        unit: What these mirror topics have in common. See `Step.unit`.
-        names: Mirror topics for which the step is due.
-        waits: Result of the last attempt, as sentences.
+        unit: What these subjects have in common. See `Step.unit`.
+        looks: Delays between attempts that wait.
+        retries: Delays between attempts that fail.
+        names: Subjects for which the step is due.
+        obstacles: Reasons and errors of the last attempt, by subject.
         attempt: Attempt that is running, or None.
-        attempted: Mirror topics with which that attempt began.
+        attempted: Subjects with which that attempt began.
         wake: Set when the next attempt is to begin at once.
-        troubles: Errors of the attempts, by mirror topic.
-        backoff: Pauses between attempts.
+        troubles: Errors of the attempts, by subject.
     """
 
-    step: Step
+    step: Step[Subject]
     unit: Hashable
+    looks: Delays
+    retries: Delays
     names: set[str] = field(default_factory=set)
-    waits: dict[str, str] = field(default_factory=dict)
+    obstacles: dict[str, str | ClusterlinkError | None] = field(default_factory=dict)
     attempt: "asyncio.Task[Waits] | None" = None
     attempted: frozenset[str] = frozenset()
     wake: asyncio.Event = field(default_factory=asyncio.Event)
     troubles: dict[str, Trouble] = field(default_factory=dict)
-    backoff: Delays = field(default_factory=lambda: Delays(_SHORTEST_SECONDS, _ERROR_SECONDS))
 
 
 @dataclass(frozen=True, slots=True)
-class _Caller:
-    """Command that waits while a condition holds for a mirror topic."""
+class _Caller(Generic[Subject]):
+    """Command that waits while a condition is true of a subject."""
 
-    holds: Callable[[MirrorTopic], bool]
+    condition: Callable[[Subject], bool]
     done: "asyncio.Future[None]"
 
 
-class MirrorTopicReconciler:
-    """Runs the steps of all mirror topics. It exists only in the process that leads."""
+class Reconciler(Generic[Subject]):
+    """Runs the steps of all subjects of one kind. It exists only in the process that leads."""
 
-    def __init__(self, state: StateStore, steps: Sequence[Step], tasks: Tasks) -> None:
-        """Set the steps. None runs before `start`."""
-        self._state = state
-        self._steps = steps
-        self._tasks = tasks
+    def __init__(
+        self,
+        kind: str,
+        subjects: Mapping[str, Subject],
+        steps: Sequence[Step[Subject]],
+        tasks: Tasks,
+        error_seconds: float,
+    ) -> None:
+        """Set the steps. None runs before `start`.
+
+        Args:
+            kind: What the subjects are called in the log.
+            subjects: Current subjects by name. Their owner calls `wake` after each change.
+            steps: Steps of all phases that are not stable, and the side steps.
+            tasks: Owner of the running steps.
+            error_seconds: Longest delay after an error.
+        """
+        self._kind, self._subjects, self._steps, self._tasks = kind, subjects, steps, tasks
+        self._error_seconds = error_seconds
         self._is_running = False
-        self._jobs: dict[tuple[Step, Hashable], _Job] = {}
-        # By mirror topic: the jobs that are due for it or still work on it, and the commands that wait for it.
-        self._jobs_of: dict[str, list[_Job]] = {}
-        self._callers: dict[str, list[_Caller]] = {}
-        state.listeners.append(self._changed)
+        self._jobs: dict[tuple[Step[Subject], Hashable], _Job[Subject]] = {}
+        # By subject: the jobs that are due for it or still work on it, and the commands that wait for it.
+        self._jobs_of: dict[str, list[_Job[Subject]]] = {}
+        self._callers: dict[str, list[_Caller[Subject]]] = {}
 
     def start(self) -> None:
-        """Continue the unfinished work of an earlier leader, and follow all changes of the state."""
+        """Continue the unfinished work of an earlier leader, and follow all changes."""
         self._is_running = True
-        for name in list(self._state.mirrors):
-            self._wake(name)
+        for name in list(self._subjects):
+            self.wake(name)
 
     def stop(self) -> None:
         """Begin no more steps, and end the wait of all commands. The owner of the tasks cancels running ones."""
@@ -94,85 +106,71 @@ class MirrorTopicReconciler:
         for name in list(self._callers):
             self._notify(name, NotLeadingError("This engine process is stopping."))
 
-    def waits_for(self, name: str) -> str:
-        """Return a sentence for users about what a mirror topic waits for. Empty if it does not wait."""
-        texts = [job.waits.get(name, "") for job in self._jobs_of.get(name, ()) if name in job.names]
-        mirror = self._state.mirrors.get(name)
-        # The side step that seals partitions may not have returned yet.
-        return "; ".join(filter(None, texts)) or (describe_unsealed(mirror.stopping.unsealed) if mirror else "")
+    def obstacles(self, name: str) -> list[str | ClusterlinkError]:
+        """Return the reasons and errors with which the last attempts for a subject have ended."""
+        return [obstacle for job in self._jobs_of.get(name, ()) if (obstacle := job.obstacles.get(name))]
 
-    async def wait_until_left(self, name: str, *phases: Phase) -> None:
-        """Wait until a mirror topic has left these phases. See `wait_while`."""
-        await self.wait_while(name, lambda mirror: mirror.phase in phases)
-
-    async def wait_while(self, name: str, holds: Callable[[MirrorTopic], bool]) -> None:
-        """Wait until steps have changed a mirror topic so that a condition does not hold any more, or have deleted it.
+    async def wait_while(self, name: str, condition: Callable[[Subject], bool]) -> None:
+        """Wait until steps have changed a subject so that a condition is false, or have deleted it.
 
         Raises:
-            ClusterlinkError: First error of a step that began while the condition held. The reconciler tries again,
-                unless the message says that the mirror topic was not changed.
+            ClusterlinkError: First error of a step that began while the condition was true. The reconciler tries again,
+                unless the message says that the subject was not changed.
         """
         if not self._is_running:
             raise NotLeadingError("This engine process is stopping.")
-        caller = _Caller(holds, asyncio.get_running_loop().create_future())
+        caller = _Caller(condition, asyncio.get_running_loop().create_future())
         self._callers.setdefault(name, []).append(caller)
-        self._wake(name)
+        self.wake(name)
         await caller.done
 
-    def _changed(self, changes: Mapping[str, Stored | None]) -> None:
-        for key in changes if self._is_running else ():
-            kind, _, name = key.partition("/")
-            if kind in ("mirror", "denial"):  # RELEASING waits for the end of the write guard.
-                self._wake(name)
-
-    def _wake(self, name: str) -> None:
-        """Assign a mirror topic to the jobs that are due for it, and let them make an attempt now."""
-        mirror = self._state.mirrors.get(name)
-        due = [self._job(step, step.unit(mirror)) for step in self._steps if mirror is not None and step.is_due(mirror)]
+    def wake(self, name: str) -> None:
+        """Assign a subject to the jobs that are due for it, and let them make an attempt now."""
+        if not self._is_running:
+            return
+        subject = self._subjects.get(name)
+        due = [self._job(step, subject) for step in self._steps if subject is not None and step.is_due(subject)]
         outdated = [job for job in self._jobs_of.pop(name, ()) if job not in due]
         for job in due:
             if name not in job.names:
                 job.names.add(name)
-                job.backoff.reset()
+                job.looks.reset()
+                job.retries.reset()
             job.wake.set()
         for job in outdated:
             job.names.discard(name)
-            job.waits.pop(name, None)
+            job.obstacles.pop(name, None)
             job.troubles.pop(name, None)
             job.wake.set()
         if jobs := [*due, *(job for job in outdated if name in job.attempted)]:
             self._jobs_of[name] = jobs
         # An attempt that has undone its work still has to tell why.
-        if not any(name in job.attempted and isinstance(job.step.when, Phase) for job in jobs):
+        if not any(name in job.attempted and isinstance(job.step.when, Enum) for job in jobs):
             self._notify(name)
 
-    def _job(self, step: Step, unit: Hashable) -> _Job:
+    def _job(self, step: Step[Subject], subject: Subject) -> _Job[Subject]:
+        unit = step.unit(subject)
         if (step, unit) not in self._jobs:
-            self._jobs[step, unit] = job = _Job(step, unit)
+            looks = Delays(min(_FIRST_SECONDS, step.look_seconds), step.look_seconds)
+            self._jobs[step, unit] = job = _Job(step, unit, looks, Delays(_FIRST_SECONDS, self._error_seconds))
             self._tasks.start(f"reconcile {unit}", self._repeat(job))
         return self._jobs[step, unit]
 
-    async def _repeat(self, job: _Job) -> None:
-        """Make attempts until the step is not due for any mirror topic."""
+    async def _repeat(self, job: _Job[Subject]) -> None:
+        """Make attempts until the step is not due for any subject."""
         try:
             while job.names:
                 if outdated := self._outdated(job.names):
                     await _finish(outdated)
                     continue
                 job.wake.clear()
-                mirrors = [self._state.mirrors[name] for name in sorted(job.names)]
-                errors = await self._attempt(job, mirrors)
-                # Partitions of thousands of topics may have no leader for days, so retry them less often.
-                is_slow = len(errors) == len(mirrors) or (
-                    not isinstance(job.step.when, Phase) and mirrors[0].stopping.unsealed
-                )
-                seconds = job.backoff.next()
-                await wait_for(job.wake, seconds if is_slow else min(seconds, _LOOK_SECONDS))
+                have_all_failed = await self._attempt(job, [self._subjects[name] for name in sorted(job.names)])
+                await wait_for(job.wake, (job.retries if have_all_failed else job.looks).next())
         finally:
             del self._jobs[job.step, job.unit]
 
-    def _outdated(self, names: Iterable[str]) -> _Job | None:
-        """Return a job that still works on one of these mirror topics, although it is not due any more.
+    def _outdated(self, names: Iterable[str]) -> _Job[Subject] | None:
+        """Return a job that still works on one of these subjects, although it is not due any more.
 
         Its effects must not come after those of the next step. For example, producers that are being released may
         have to be blocked again.
@@ -180,79 +178,104 @@ class MirrorTopicReconciler:
         jobs = ((name, job) for name in names for job in self._jobs_of[name])
         return next((job for name, job in jobs if name in job.attempted and name not in job.names), None)
 
-    async def _attempt(self, job: _Job, mirrors: Sequence[MirrorTopic]) -> dict[str, ClusterlinkError]:
-        """Make one attempt, tell the waiting commands its result, and return its errors."""
-        job.attempted = frozenset(mirror.name for mirror in mirrors)
-        job.attempt = attempt = asyncio.ensure_future(_run(job.step, mirrors))
+    async def _attempt(self, job: _Job[Subject], subjects: Sequence[Subject]) -> bool:
+        """Make one attempt, tell the waiting commands its result, and return whether it has failed for all subjects."""
+        job.attempted = frozenset(subject.name for subject in subjects)
+        job.attempt = attempt = asyncio.ensure_future(_run(job.step, subjects))
         try:
             await asyncio.wait({attempt})
         finally:
             attempt.cancel()
             job.attempt, job.attempted = None, frozenset()
         waits = {} if attempt.cancelled() else attempt.result()
-        errors: dict[str, ClusterlinkError] = {}
-        for mirror in mirrors:
-            name, result = mirror.name, waits.get(mirror.name, "")
-            if isinstance(result, Exception) and (error := self._explain(job, mirror, result)):
-                errors[name] = error
-                trouble = Trouble(_ERROR_SECONDS, topic=name, activity="its operation")
-                job.troubles.setdefault(name, trouble).failed(error)
-            else:
+        for subject in subjects:
+            name, result = subject.name, waits.get(subject.name)
+            obstacle = self._explain(job, subject, result) if isinstance(result, Exception) else result
+            error = obstacle if isinstance(obstacle, ClusterlinkError) else None
+            if error is None:
                 job.troubles.pop(name, None)
-            if name in job.names:
-                job.waits[name] = str(errors.get(name, result))
             else:
-                self._leave(job, name)
+                job.troubles.setdefault(name, self._trouble(job.step, subject)).failed(error)
+            if name in job.names:
+                job.obstacles[name] = obstacle
+            elif others := [other for other in self._jobs_of.pop(name, ()) if other is not job]:
+                self._jobs_of[name] = others
             if name in self._callers:
-                self._notify(name, errors.get(name), mirror)
-        return errors
+                self._notify(name, error, subject)
+        return all(subject.name in job.troubles for subject in subjects)
 
-    def _leave(self, job: _Job, name: str) -> None:
-        if jobs := [other for other in self._jobs_of.pop(name, ()) if other is not job]:
-            self._jobs_of[name] = jobs
+    def _trouble(self, step: Step[Subject], subject: Subject) -> Trouble:
+        topic = subject.name if isinstance(subject, MirrorTopic) else ""
+        return Trouble(self._error_seconds, topic=topic, activity=step.activity.format(subject.name))
 
-    def _explain(self, job: _Job, mirror: MirrorTopic, error: Exception) -> ClusterlinkError | None:
+    def _explain(self, job: _Job[Subject], subject: Subject, error: Exception) -> ClusterlinkError | None:
         """Log the error of an attempt once until it changes, and return it for users."""
+        last, where = str(job.obstacles.get(subject.name)), f"{subject.phase} of {self._kind} {subject.name}"
         if isinstance(error, ClusterlinkError):
-            if str(error) != job.waits.get(mirror.name):
-                log.warning("%s of mirror topic %s: %s", mirror.phase, mirror.name, error)
+            if str(error) != last:
+                log.warning("%s: %s", where, error)
             return error
-        if mirror.name not in self._state.mirrors:
-            return None  # The mirror topic and its link were deleted in the meantime.
+        if subject.name not in self._subjects:
+            return None  # The subject and its link were deleted in the meantime.
         text = f"Unexpected {type(error).__name__} in the engine, which tries again; see its log for details."
-        if text != job.waits.get(mirror.name):
-            log.error("unexpected error in the phase %s of mirror topic %s", mirror.phase, mirror.name, exc_info=error)
+        if text != last:
+            log.error("unexpected error in the phase %s", where, exc_info=error)
         return ClusterlinkError(text)
 
-    def _notify(self, name: str, error: ClusterlinkError | None = None, began: MirrorTopic | None = None) -> None:
-        """End the wait of the commands whose condition does not hold any more.
+    def _notify(self, name: str, error: ClusterlinkError | None = None, began: Subject | None = None) -> None:
+        """End the wait of the commands whose condition is false now.
 
-        The error of an attempt concerns only those whose condition held for the record with which it `began`.
+        The error of an attempt concerns only those whose condition was true of the subject with which it `began`.
         """
-        mirror = self._state.mirrors.get(name)
+        subject = self._subjects.get(name)
         for caller in self._callers.pop(name, ()):
             if caller.done.done():
                 continue  # The command was cancelled.
-            if error is not None and (began is None or caller.holds(began)):
+            if error is not None and (began is None or caller.condition(began)):
                 caller.done.set_exception(error)
-            elif mirror is None or not caller.holds(mirror):
+            elif subject is None or not caller.condition(subject):
                 caller.done.set_result(None)
             else:
                 self._callers.setdefault(name, []).append(caller)
 
 
-async def _run(step: Step, mirrors: Sequence[MirrorTopic]) -> Waits:
+class MirrorTopicReconciler(Reconciler[MirrorTopic]):
+    """Reconciler of the stored mirror topics."""
+
+    def __init__(self, state: StateStore, steps: Sequence[Step[MirrorTopic]], tasks: Tasks) -> None:
+        super().__init__("mirror topic", state.mirrors, steps, tasks, _ERROR_SECONDS)
+        state.listeners.append(self._changed)
+
+    def waits_for(self, name: str) -> str | None:
+        """Return a sentence for users about what a mirror topic waits for, or None."""
+        if obstacles := self.obstacles(name):
+            return "; ".join(map(str, obstacles))
+        # The side step that seals partitions may not have returned yet.
+        return describe_unsealed(self._subjects[name].stopping.unsealed) if name in self._subjects else None
+
+    async def wait_until_left(self, name: str, *phases: Phase) -> None:
+        """Wait until a mirror topic has left these phases. See `wait_while`."""
+        await self.wait_while(name, lambda mirror: mirror.phase in phases)
+
+    def _changed(self, changes: Mapping[str, Stored | None]) -> None:
+        for key in changes:
+            kind, _, name = key.partition("/")
+            if kind in ("mirror", "denial"):  # RELEASING waits for the end of the write guard.
+                self.wake(name)
+
+
+async def _run(step: Step[Subject], subjects: Sequence[Subject]) -> Waits:
     try:
-        return await step.run(mirrors)
+        return await step.run(subjects)
     except Exception as error:
         # A remote cluster may send data that no version of Kafka sends. The engine must not stop, because
-        # it has other mirror topics. Each step can be repeated, as after the end of a process.
-        return dict.fromkeys((mirror.name for mirror in mirrors), error)
+        # it has other work. Each step can be repeated, as after the end of a process.
+        return dict.fromkeys((subject.name for subject in subjects), error)
 
 
-async def _finish(job: _Job) -> None:
+async def _finish(job: _Job[Subject]) -> None:
     """Wait until the running attempt of a job has ended. Cancel it if it may be waiting for a cluster that is gone."""
     if (attempt := job.attempt) is not None:
-        if job.step.is_cancellable and not (await asyncio.wait({attempt}, timeout=_CANCEL_SECONDS))[0]:
+        if not (await asyncio.wait({attempt}, timeout=job.step.cancel_seconds))[0]:
             attempt.cancel()
         await asyncio.wait({attempt})

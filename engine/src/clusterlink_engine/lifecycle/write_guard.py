@@ -147,19 +147,19 @@ class WriteGuard:
 
     # Functions for the steps of mirror topics.
 
-    def lifting(self, name: str, *, give_up: bool) -> str:
-        """Remove the guard of a RELEASING mirror topic. Call this again until the result is empty.
+    def lifting(self, name: str, *, give_up: bool) -> str | None:
+        """Remove the guard of a RELEASING mirror topic. Call this again until the result is None.
 
         Args:
             name: Name of the mirror topic. No process may have its partitions any more.
             give_up: Whether to continue without waiting if the cluster refuses to delete the ACL.
 
         Returns:
-            Sentence about what the removal waits for. Empty if it is complete.
+            Sentence about what the removal waits for. None if it is complete.
         """
         if name not in self._state.denials or not self._has_authorizer or (give_up and self.is_stuck(name)):
             self._released.discard(name)
-            return ""
+            return None
         if name not in self._released:
             self._released.add(name)
             self._wake.set()

@@ -130,8 +130,8 @@ def started(route: Route, to: Side, max_pause_ms: int, mirrors: Mirrors, now: in
     return preparing
 
 
-def _unfit(route: Route, mirrors: Mirrors) -> str:
-    """Return why the mirror topics of a switchover cannot be reversed. Empty if they can."""
+def _unfit(route: Route, mirrors: Mirrors) -> str | None:
+    """Return why the mirror topics of a switchover cannot be reversed. None if they can."""
     switchover = switchover_of(route)
     covered = {mirror.name for mirror in route.mirrors_among(mirrors.values())}
     if not switchover.topics:
@@ -151,7 +151,7 @@ def _unfit(route: Route, mirrors: Mirrors) -> str:
             f"These are not ACTIVE mirror topics of the {route.active} cluster: {some_of(unfit)}. Check their state, or "
             "take them out of the route."
         )
-    return ""
+    return None
 
 
 def _is_turned(mirror: MirrorTopic, route: Route) -> bool:
@@ -174,13 +174,15 @@ def reversing(route: Route, mirrors: Mirrors, joint_stop_id: str) -> tuple[Route
     return updated(route, joint_stop_id=joint_stop_id), [mirror for mirror in found if isinstance(mirror, MirrorTopic)]
 
 
-def late_write(routes: Iterable[Route], mirror: MirrorTopic, ends: Mapping[int, int]) -> str:
+def late_write(routes: Iterable[Route], mirror: MirrorTopic, ends: Mapping[int, int]) -> str | None:
     """Return why a reverse under a hold must not go on, if its source has records that the tables do not know."""
     for route in routes:
         if route.phase is RoutePhase.COMMITTING and mirror.name in switchover_of(route).end_sums:
             is_late = sum(ends.values()) != switchover_of(route).end_sums[mirror.name]
-            return "its source has received records during the hold, from a client past the gateways" if is_late else ""
-    return ""
+            return (
+                "its source has received records during the hold, from a client past the gateways" if is_late else None
+            )
+    return None
 
 
 def has_passed(route: Route, mirrors: Mirrors) -> bool:
@@ -202,8 +204,8 @@ def can_abort(route: Route, mirrors: Mirrors) -> bool:
     return route.phase not in (RoutePhase.READY, RoutePhase.ROLLING_BACK) and not has_passed(route, mirrors)
 
 
-def reason_to_abort(route: Route, mirrors: Mirrors, abandoning: Collection[str], waits: str, now: int) -> str:
-    """Return why a switchover has to be aborted now. Empty if it goes on.
+def reason_to_abort(route: Route, mirrors: Mirrors, abandoning: Collection[str], waits: str, now: int) -> str | None:
+    """Return why a switchover has to be aborted now. None if it goes on.
 
     Args:
         route: The route.
@@ -213,19 +215,19 @@ def reason_to_abort(route: Route, mirrors: Mirrors, abandoning: Collection[str],
         now: Current time.
     """
     if not can_abort(route, mirrors):
-        return ""
+        return None
     switchover = switchover_of(route)
     if reason := switchover.abort_reason or _unfit(route, mirrors):
         return reason
     if route.phase is RoutePhase.PREPARING:
         is_late = now > switchover.started_at + PREPARATION_MS
-        return f"The preparation has not ended after {PREPARATION_MS // 1000} s: {waits}." if is_late else ""
+        return f"The preparation has not ended after {PREPARATION_MS // 1000} s: {waits}." if is_late else None
     if now > switchover.deadline:
         limit = f"{switchover.max_pause_ms / 1000:g} s"
         return f"The write stall has reached its limit of {limit}: {waits}. Remove the cause, or allow a longer write stall."
     if abandoning:
         return f"These gateways have released the writes at their time limit: {some_of(sorted(abandoning))}; {waits}."
-    return ""
+    return None
 
 
 def aborting(route: Route, mirrors: Mirrors, reason: str, now: int) -> tuple[Route, list[MirrorTopic]]:

@@ -3,11 +3,12 @@
 They need the old cluster, and wait for it. If a user fails the topics over, they go on without what they cannot read.
 """
 
-import asyncio
+import time
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 from functools import partial
 
-from clusterlink_engine.aio import both, run_all
+from clusterlink_engine.aio import both
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.routes import GroupHandover, Route, RoutePhase, other_side
@@ -16,7 +17,7 @@ from clusterlink_engine.printable import quoted_name, some_of
 from clusterlink_engine.routes import groups
 from clusterlink_engine.routes.departure import return_groups
 from clusterlink_engine.routes.gateways import SILENT_SECONDS
-from clusterlink_engine.routes.step import LOOK_SECONDS, Step, now_ms
+from clusterlink_engine.routes.stage import Stage, now_ms
 
 # Longest wait for a gateway that reports, but does not confirm. The clients of all others are waiting.
 _CONFIRM_SECONDS = 15.0
@@ -28,29 +29,35 @@ _ARRIVAL_SECONDS = 45.0
 _STATIC_SECONDS = 0.3
 
 
-async def reverse(step: Step) -> None:
+async def reverse(stage: Stage) -> str | None:
     """Wait until the topics of the target accept writes: the step of the phase REVERSING."""
-    await step.await_mirrors(
-        lambda: switchovers.unwritable(step.route, step.parts.state.mirrors), "it is being made writable"
-    )
-    names = tuple(sorted({*step.switchover.groups, *step.reported_groups}))
-    await step.store(
+    if reason := stage.late(
+        switchovers.unwritable(stage.route, stage.parts.state.mirrors), "it is being made writable"
+    ):
+        return reason
+    names = tuple(sorted({*stage.switchover.groups, *stage.reported_groups}))
+    await stage.store(
         lambda route: switchovers.advanced(route, RoutePhase.COPYING_GROUPS, groups=names, groups_held_at=now_ms())
     )
+    return None
 
 
-async def copy_groups(step: Step) -> None:
+async def copy_groups(stage: Stage) -> str | None:
     """Copy the offsets and read the members, while the gateways hold the groups: the step of the phase COPYING_GROUPS."""
-    warnings = await _await_most_gateways(step)
-    switchover, old = step.switchover, step.route.active
-    names = tuple(sorted({*switchover.groups, *step.reported_groups}))
-    step.waits = (
+    if _waits_for_gateways(stage):
+        return stage.unconfirmed()
+    warnings = _given_up_gateways(stage)
+    switchover, old = stage.switchover, stage.route.active
+    names = tuple(sorted({*switchover.groups, *stage.reported_groups}))
+    stage.doing = (
         f"the groups are being copied; if the {old} cluster is lost, go on with `clusterlink mirror failover` for the "
         "topics of the route"
     )
     refusals, migration = await both(
-        step.unless_lost(groups.copy_offsets(step.old, step.target, names, switchover.topics, switchover.placeholders)),
-        step.unless_lost(groups.read_members(step.old, names, switchover.placeholders)),
+        stage.unless_lost(
+            groups.copy_offsets(stage.old, stage.target, names, switchover.topics, switchover.placeholders)
+        ),
+        stage.unless_lost(groups.read_members(stage.old, names, switchover.placeholders)),
     )
     if refusals is None:
         refusals = [
@@ -73,119 +80,126 @@ async def copy_groups(step: Step) -> None:
         ]
 
     def switched(route: Route) -> Route:
-        mirrors = step.parts.state.mirrors
+        mirrors = stage.parts.state.mirrors
         return switchovers.switched(
             switchovers.updated(route, groups=names), mirrors, handovers, [*warnings, *refusals], now_ms()
         )
 
-    await step.store(switched)
+    await stage.store(switched)
+    return None
 
 
-async def settle(step: Step) -> None:
-    """Hand the groups over, and make the old cluster a mirror: the step of the phase SETTLING."""
-    warnings: list[str] = []
+async def hand_over(stage: Stage) -> str | None:
+    """End the barrier of each group when its migrating members have arrived, or are given up: a step of SETTLING.
 
-    async def leave_old() -> None:
-        warnings.extend(await _leave_old(step))
-
-    # Consumers wait for the first part, so the errors of the second one must not delay it.
-    await run_all([step.persist(_Handovers(step).complete), step.persist(leave_old)])
-    if seals := describe_seals({mirror.name: mirror.seals for mirror in step.mirrors}):
-        warnings.append(seals)
-    await step.store(
-        lambda route: switchovers.completed(route, warnings, step.parts.gateways.pause_ms(route), now_ms())
-    )
-
-
-async def _await_most_gateways(step: Step) -> list[str]:
-    """Wait until the gateways have confirmed the phase, and return a warning if some of them were given up."""
-    gateways, clock = step.parts.gateways, asyncio.get_running_loop().time
-    began = clock()
-    while late := gateways.unconfirmed(step.route):
-        are_silent = set(late).issubset(gateways.silent(step.route))
-        if clock() - began > (SILENT_SECONDS if are_silent else _CONFIRM_SECONDS):
-            return [
-                f"The switchover went on although these gateways had not confirmed the phase {step.route.phase}: "
-                f"{some_of(late)}. Their consumers may read records again."
-            ]
-        step.waits = step.unconfirmed()
-        await gateways.news(LOOK_SECONDS)
-    return []
+    Consumers wait for it, so it is separate from `settle`, which needs the old cluster.
+    """
+    arrivals, handovers = await stage.once(_arrivals), stage.route.handovers
+    if names := _placeholder_groups(stage, arrivals):
+        if warnings := await groups.remove_placeholders(stage.target, names):
+            await stage.store(partial(switchovers.updated, warnings=warnings))
+        arrivals.left |= names
+    arrivals.members |= stage.parts.gateways.arrived_members(stage.route)
+    waiting = [handover for handover in handovers if not handover.is_complete]
+    if due := list(filter(arrivals.is_due, waiting)):
+        names = {handover.group for handover in due}
+        await stage.store(partial(switchovers.handed_over, groups=names, warnings=arrivals.warnings(due)))
+        return None
+    late = [quoted_name(handover.group) for handover in waiting]
+    return f"members of these groups have not arrived: {some_of(late)}" if late else None
 
 
-async def _leave_old(step: Step) -> list[str]:
-    """Empty the groups on the old cluster, and wait until it has mirror topics. Return warnings."""
+async def settle(stage: Stage) -> str | None:
+    """Make the old cluster a mirror, and complete the switchover after `hand_over`: a step of the phase SETTLING."""
     # A member whose connection is still open would learn that it was removed, and drop its partitions without a commit.
-    warnings = await _await_most_gateways(step)
-
-    async def leave() -> bool:
-        warnings.extend(await groups.empty_groups(step.old, step.route.handovers))
-        await step.await_mirrors(
-            lambda: [one.name for one in step.mirrors if one.phase is Phase.REVERSING], "it is becoming a mirror"
-        )
-        await return_groups(step)
-        return True
-
-    await step.unless_lost(leave())
-    if switchovers.is_failed_over(step.route, step.parts.state.mirrors):
+    if _waits_for_gateways(stage):
+        return stage.unconfirmed()
+    warnings = list(await stage.once(_empty_old_groups))
+    if switchovers.is_failed_over(stage.route, stage.parts.state.mirrors):
         warnings.append(
-            f"Topics were failed over, so the {other_side(step.route.active)} cluster does not mirror them, and the "
+            f"Topics were failed over, so the {other_side(stage.route.active)} cluster does not mirror them, and the "
             "route cannot go back."
         )
-    return warnings
+    elif reversing := [mirror.name for mirror in stage.mirrors if mirror.phase is Phase.REVERSING]:
+        return stage.late(reversing, "it is becoming a mirror")
+    await stage.once(_return_groups)
+    arrivals = await stage.once(_arrivals)
+    if _placeholder_groups(stage, arrivals) or not all(handover.is_complete for handover in stage.route.handovers):
+        return None  # `hand_over` has the reason.
+    if seals := describe_seals({mirror.name: mirror.seals for mirror in stage.mirrors}):
+        warnings.append(seals)
+    await stage.store(
+        lambda route: switchovers.completed(route, warnings, stage.parts.gateways.pause_ms(route), now_ms())
+    )
+    return None
 
 
-class _Handovers:
-    """Barriers of the groups: no member gets partitions on the target before all migrating members have arrived."""
+async def _empty_old_groups(stage: Stage) -> list[str]:
+    warnings = _given_up_gateways(stage)
+    return warnings + (await stage.unless_lost(groups.empty_groups(stage.old, stage.route.handovers)) or [])
 
-    def __init__(self, step: Step) -> None:
-        self._step = step
-        self._clock = asyncio.get_running_loop().time
-        self._give_up_at = self._clock() + _ARRIVAL_SECONDS
-        # A gateway that starts again has forgotten its migrating members.
-        self._arrived = {member for one in step.route.handovers for member in one.idle_members}
-        self._full_at: dict[str, float] = {}
-        self._left: set[str] = set()
 
-    async def complete(self) -> None:
-        """End the barrier of each group when its migrating members have arrived, or are given up.
+async def _return_groups(stage: Stage) -> None:
+    await stage.unless_lost(return_groups(stage))
 
-        Raises:
-            ClusterlinkError: The state or a coordinator is unavailable.
-        """
-        step = self._step
-        while True:
-            await self._remove_placeholders()
-            if not (waiting := [one for one in step.route.handovers if not one.is_complete]):
-                return
-            self._arrived |= step.parts.gateways.arrived_members(step.route)
-            if due := list(filter(self._is_due, waiting)):
-                names = {one.group for one in due}
-                await step.store(partial(switchovers.handed_over, groups=names, warnings=self._warnings(due)))
-            else:
-                step.waits = (
-                    f"members of these groups have not arrived: {some_of([quoted_name(one.group) for one in waiting])}"
-                )
-                await step.parts.gateways.news(LOOK_SECONDS)
 
-    async def _remove_placeholders(self) -> None:
-        names = {one.group for one in self._step.route.handovers if one.is_complete and one.placeholder} - self._left
-        if names:
-            if warnings := await groups.remove_placeholders(self._step.target, names):
-                await self._step.store(partial(switchovers.updated, warnings=warnings))
-            self._left |= names
+def _waits_for_gateways(stage: Stage) -> bool:
+    """Return whether gateways have not confirmed the phase, and are not given up yet."""
+    late = stage.parts.gateways.unconfirmed(stage.route)
+    are_silent = set(late).issubset(stage.parts.gateways.silent(stage.route))
+    return bool(late) and time.monotonic() - stage.began_at <= (SILENT_SECONDS if are_silent else _CONFIRM_SECONDS)
 
-    def _is_due(self, handover: GroupHandover) -> bool:
-        now = self._clock()
-        if not self._arrived.issuperset(handover.members):
-            return now > self._give_up_at
+
+def _given_up_gateways(stage: Stage) -> list[str]:
+    """Return a warning if gateways have not confirmed the phase."""
+    if not (late := stage.parts.gateways.unconfirmed(stage.route)):
+        return []
+    return [
+        f"The switchover went on although these gateways had not confirmed the phase {stage.phase}: "
+        f"{some_of(late)}. Their consumers may read records again."
+    ]
+
+
+@dataclass(slots=True)
+class _Arrivals:
+    """Barriers of the groups: no member gets partitions on the target before all migrating members have arrived.
+
+    Attributes:
+        give_up_at: Time on the monotonic clock after which no member is waited for.
+        members: Members that have arrived. A gateway that starts again has forgotten them.
+        full_at: Time at which the last member has arrived, by group.
+        left: Groups whose placeholder is removed.
+    """
+
+    give_up_at: float
+    members: set[str]
+    full_at: dict[str, float] = field(default_factory=dict)
+    left: set[str] = field(default_factory=set)
+
+    def is_due(self, handover: GroupHandover) -> bool:
+        """Return whether the barrier of a group is to end."""
+        now = time.monotonic()
+        if not self.members.issuperset(handover.members):
+            return now > self.give_up_at
         is_delayed = handover.instances and not handover.uses_consumer_protocol
-        return now >= self._full_at.setdefault(handover.group, now) + (_STATIC_SECONDS if is_delayed else 0.0)
+        return now >= self.full_at.setdefault(handover.group, now) + (_STATIC_SECONDS if is_delayed else 0.0)
 
-    def _warnings(self, handovers: Sequence[GroupHandover]) -> list[str]:
+    def warnings(self, handovers: Sequence[GroupHandover]) -> list[str]:
+        """Return a warning for each group with members that have not arrived."""
         return [
-            f"These members of the group {quoted_name(one.group)} have not arrived within {_ARRIVAL_SECONDS:g} s: "
+            f"These members of the group {quoted_name(handover.group)} have not arrived within {_ARRIVAL_SECONDS:g} s: "
             f"{some_of(list(map(quoted_name, absent)), 3)}. What they had not committed is read again."
-            for one in handovers
-            if (absent := sorted(set(one.members) - self._arrived))
+            for handover in handovers
+            if (absent := sorted(set(handover.members) - self.members))
         ]
+
+
+async def _arrivals(stage: Stage) -> _Arrivals:
+    idle = {member for handover in stage.route.handovers for member in handover.idle_members}
+    return _Arrivals(stage.began_at + _ARRIVAL_SECONDS, idle)
+
+
+def _placeholder_groups(stage: Stage, arrivals: _Arrivals) -> set[str]:
+    """Return the groups whose barrier has ended, but whose placeholder is not removed yet."""
+    handovers = stage.route.handovers
+    return {handover.group for handover in handovers if handover.is_complete and handover.placeholder} - arrivals.left

@@ -20,9 +20,14 @@ _LEARNING_SECONDS = 8.0
 
 
 class Gateways:
-    """Reports of the gateways of all routes. Only those of the processes that a route has stored count."""
+    """Reports of the gateways of all routes. Only those of the processes that a route has stored count.
+
+    Attributes:
+        listeners: Called after each new report.
+    """
 
     def __init__(self, state: View, clock: Callable[[], float] = time.monotonic) -> None:
+        self.listeners: list[Callable[[], None]] = []
         self._state = state
         self._clock = clock
         self._began_at = clock()
@@ -41,6 +46,8 @@ class Gateways:
         if last.incarnation != report.incarnation or last.number <= report.number:
             self._latest[key] = report, self._clock()
             self._announce()
+            for listener in self.listeners:
+                listener()
 
     async def news(self, seconds: float) -> None:
         """Wait until a report arrives or a route changes, but not longer than `seconds`."""

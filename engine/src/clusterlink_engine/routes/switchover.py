@@ -1,71 +1,107 @@
-"""Switchovers: drive each route from its stored phase back to READY.
+"""Switchovers: their commands, and the table of steps with which the reconciler drives a route back to READY.
 
-Each phase has one step, which stores the next phase as its last action. So if a process dies at any point, the next
-leader repeats the step of the stored phase. A step may wait for as long as it likes. This loop watches it, and rolls
-the switchover back when `model.switchovers` has a reason.
+`lifecycle.step` has the contract of a step. A side step watches each switchover, and aborts it when
+`model.switchovers` has a reason.
 """
 
-import asyncio
 import logging
+import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 
-from clusterlink_engine.aio import Tasks, run_all
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import FailedPreconditionError, Side
+from clusterlink_engine.aio import Tasks
+from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, Side, is_retriable
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
+from clusterlink_engine.lifecycle.reconciler import Reconciler
+from clusterlink_engine.lifecycle.step import Step, alone
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Route, RoutePhase
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.routes import arrival, departure
-from clusterlink_engine.routes.gateways import Gateways
-from clusterlink_engine.routes.step import LOOK_SECONDS, Parts, Step, StrayClient, now_ms
-from clusterlink_engine.routes.table_upkeep import keep_tables
-from clusterlink_engine.state.store import StateStore
+from clusterlink_engine.routes.stage import LOOK_SECONDS, RouteParts, Stage, now_ms
+from clusterlink_engine.routes.table_upkeep import TABLES_SECONDS, keep_tables
 
 log = logging.getLogger(__name__)
 
-_STEPS: Mapping[RoutePhase, Callable[[Step], Awaitable[None]]] = {
-    RoutePhase.READY: departure.tidy_up,
-    RoutePhase.PREPARING: departure.prepare,
-    RoutePhase.DRAINING: departure.drain,
-    RoutePhase.HOLDING: departure.hold,
-    RoutePhase.COMMITTING: departure.commit,
-    RoutePhase.ROLLING_BACK: departure.unblock,
-    RoutePhase.REVERSING: arrival.reverse,
-    RoutePhase.COPYING_GROUPS: arrival.copy_groups,
-    RoutePhase.SETTLING: arrival.settle,
-}
+_Attempt = Callable[[Stage], Awaitable[str | None]]
+
+# Time between two looks at open transactions. Other transactional producers are waiting.
+_TRANSACTIONS_SECONDS = 0.02
+
+# Longest delay after an error. Clients may be waiting.
+_ERROR_SECONDS = 1.0
 
 # Time between two changes of the stored message. Shorter phases pay no write for it.
 _MESSAGE_SECONDS = 1.0
 
-# Longest wait of a route at rest. Any change of a route ends it.
-_IDLE_SECONDS = 1.0
+# Time between two attempts for a route at rest, which have nothing to do.
+_IDLE_SECONDS = 60.0
+
+
+def _step(
+    when: RoutePhase | Callable[[Stage], object],
+    attempt: _Attempt,
+    look_seconds: float = LOOK_SECONDS,
+    activity: str = 'the switchover of the route "{}"',
+) -> Step[Stage]:
+    """Return a step of a route. The end of a stage cancels it at once, because clients wait for the next one."""
+    return replace(alone(when, attempt, look_seconds), unit=lambda stage: stage, cancel_seconds=0.0, activity=activity)
+
+
+def _phase(phase: RoutePhase, attempt: _Attempt, look_seconds: float = LOOK_SECONDS) -> Step[Stage]:
+    """Return a step of a phase. Before the point of no return, its permanent errors abort the switchover."""
+
+    async def run(stage: Stage) -> str | None:
+        try:
+            reason = await attempt(stage)
+        except Exception as error:
+            is_expected = isinstance(error, ClusterlinkError)
+            if (is_expected and is_retriable(error)) or not switchovers.can_abort(
+                stage.route, stage.parts.state.mirrors
+            ):
+                raise
+            if not is_expected:
+                log.exception("unexpected error in the phase %s of route %s", phase, stage.name)
+            text = str(error) if is_expected else f"Unexpected {type(error).__name__} in the engine; see its log."
+            await stage.abort(text)
+            return None
+        stage.doing = None
+        return reason
+
+    return _step(phase, run, look_seconds)
+
+
+_STEPS = (
+    _phase(RoutePhase.READY, lambda stage: stage.once(departure.tidy_up), _IDLE_SECONDS),
+    _phase(RoutePhase.PREPARING, departure.prepare),
+    _phase(RoutePhase.DRAINING, departure.drain, _TRANSACTIONS_SECONDS),
+    _phase(RoutePhase.HOLDING, departure.hold, _TRANSACTIONS_SECONDS),
+    _phase(RoutePhase.COMMITTING, departure.commit),
+    _phase(RoutePhase.ROLLING_BACK, departure.unblock),
+    _phase(RoutePhase.REVERSING, arrival.reverse),
+    _phase(RoutePhase.COPYING_GROUPS, arrival.copy_groups),
+    _phase(RoutePhase.SETTLING, arrival.hand_over),
+    _phase(RoutePhase.SETTLING, arrival.settle),
+    _step(lambda stage: stage.phase in TABLES_SECONDS, keep_tables, activity='reading the producers of the route "{}"'),
+)
 
 
 class Switchovers:
-    """Starts, continues and cancels the switchovers of all routes. It exists only in the process that leads."""
+    """Starts, continues and cancels the switchovers of all routes. It exists only in the process that leads.
 
-    def __init__(
-        self,
-        state: StateStore,
-        local_worker: LocalWorker,
-        coordinator: Coordinator,
-        gateways: Gateways,
-        tasks: Tasks,
-        waits_for: Callable[[str], str] = lambda _: "",
-        stray_client: StrayClient = lambda *_: None,
-    ) -> None:
-        """Set the parts of the leader. No step runs before `run`. See `Parts` for `waits_for`."""
-        self._parts = Parts(state, local_worker, coordinator, gateways, waits_for, stray_client)
-        self._state = state
-        self._tasks = tasks
-        self._created = asyncio.Event()
-        self._driven: set[str] = set()
-        state.listeners.append(self._on_change)
+    Attributes:
+        reconciler: Runs the steps. The leader starts and stops it.
+    """
+
+    def __init__(self, parts: RouteParts, tasks: Tasks) -> None:
+        self._parts, self._state = parts, parts.state
+        self._stages = {name: Stage(parts, route) for name, route in parts.state.routes.items()}
+        watch = _step(lambda stage: stage.phase is not RoutePhase.READY, self._watch)
+        self.reconciler = Reconciler("route", self._stages, (watch, *_STEPS), tasks, _ERROR_SECONDS)
+        parts.state.listeners.append(self._changed)
+        parts.gateways.listeners.append(self._wake_switching)
 
     # Commands.
 
@@ -117,49 +153,39 @@ class Switchovers:
         await self._parts.store(name, cancelled)
         return self._state.route(name)
 
-    # Loops.
+    # Driving.
 
-    async def run(self) -> None:
-        """Continue the switchovers of an earlier leader, and carry out new ones, until cancelled."""
-        while True:
-            self._created.clear()
-            for name in self._state.routes.keys() - self._driven:
-                self._driven.add(name)
-                self._tasks.start(f'the switchover of the route "{name}"', self._drive(name))
-            await self._created.wait()
+    def _changed(self, changes: Mapping[str, Stored | None]) -> None:
+        for name in (key.removeprefix("route/") for key in changes if key.startswith("route/")):
+            if (route := self._state.routes.get(name)) is None:
+                self._stages.pop(name, None)
+            elif name not in self._stages or not self._stages[name].is_current:
+                self._stages[name] = Stage(self._parts, route)
+                if route.switchover is not None:
+                    log.info("route %s is %s now. %s", name, route.phase, route.switchover.message)
+            self.reconciler.wake(name)
+        if any(key.startswith("mirror/") for key in changes):
+            self._wake_switching()
 
-    def _on_change(self, changes: Mapping[str, Stored | None]) -> None:
-        if any(isinstance(record, Route) and record.name not in self._driven for record in changes.values()):
-            self._created.set()
+    def _wake_switching(self) -> None:
+        for name, stage in self._stages.items():
+            if stage.phase is not RoutePhase.READY:
+                self.reconciler.wake(name)
 
-    async def _drive(self, name: str) -> None:
-        """Take the step of each phase, for as long as the route exists."""
-        while (route := self._state.routes.get(name)) is not None:
-            step = Step(self._parts, route)
-            work = asyncio.create_task(run_all([step.persist(partial(_STEPS[route.phase], step)), keep_tables(step)]))
-            try:
-                await self._watch(step)
-            finally:
-                work.cancel()
-                await asyncio.wait({work})
-            if (after := self._state.routes.get(name)) is not None and after.switchover is not None:
-                log.info("route %s is %s now. %s", name, after.phase, after.switchover.message)
-        self._driven.remove(name)
+    async def _watch(self, stage: Stage) -> None:
+        """Abort a switchover if there is a reason. Otherwise store what it waits for."""
+        route, obstacle = stage.route, self._obstacle(stage)
+        abandoning = self._parts.gateways.abandoning(route)
+        if reason := switchovers.reason_to_abort(route, self._state.mirrors, abandoning, obstacle, now_ms()):
+            await stage.abort(reason)
+        elif time.monotonic() - stage.reported_at > _MESSAGE_SECONDS and obstacle != stage.switchover.message:
+            await stage.store(partial(switchovers.updated, message=obstacle))
+            stage.reported_at = time.monotonic()
 
-    async def _watch(self, step: Step) -> None:
-        """Wait for the end of a phase. Meanwhile say what it waits for, and abort if there is a reason."""
-        gateways, clock = self._parts.gateways, asyncio.get_running_loop().time
-        said_at = clock()
-        while step.is_current:
-            route = step.route
-            if not route.is_switching:
-                await gateways.news(_IDLE_SECONDS)
-            elif reason := switchovers.reason_to_abort(
-                route, self._state.mirrors, gateways.abandoning(route), step.obstacle, now_ms()
-            ):
-                await step.abort(reason)
-            elif clock() - said_at > _MESSAGE_SECONDS and step.obstacle != step.switchover.message:
-                await step.try_to_store(partial(switchovers.updated, message=step.obstacle))
-                said_at = clock()
-            else:
-                await gateways.news(LOOK_SECONDS)
+    def _obstacle(self, stage: Stage) -> str:
+        """Return what a route waits for, with the last errors, without a full stop."""
+        found = self.reconciler.obstacles(stage.name)
+        if stage.doing is not None:
+            found = [stage.doing, *(error for error in found if isinstance(error, ClusterlinkError))]
+        texts = dict.fromkeys(str(obstacle).rstrip(". ") for obstacle in found)
+        return ". ".join(texts) or "the engine has just taken the switchover up"

@@ -21,7 +21,7 @@ _RECENT_MS = 60_000
 @rule(Applications, "LAST_WRITE", "PRODUCERS_MAY_RUN")
 def producers_have_stopped(facts: Applications) -> Iterator[Finding]:
     """Check that the sources of a promote were not written recently, unless it blocks producers or waits for silence."""
-    action, terms = facts.change.action, facts.change.terms
+    action, terms = facts.change.action, facts.change.options
     if action is not Action.FAILOVER:
         yield Finding("LAST_WRITE", Severity.OK, _last_write(facts.mirrors, facts.at))
     is_recent = any(facts.at - mirror.last_write_at.ToMilliseconds() <= _RECENT_MS for mirror in facts.mirrors)
@@ -44,7 +44,7 @@ def groups_continue_exactly(facts: Applications) -> Iterator[Finding]:
             "GROUPS_CONTINUE", Severity.ERROR if any(group.may_skip_records for group in groups) else severity, text
         )
     elif groups:
-        lines = [_backlog(group, is_ignored=facts.change.terms.ignores_groups) for group in shown]
+        lines = [_backlog(group, is_ignored=facts.change.options.ignores_groups) for group in shown]
         yield Finding(
             "GROUPS_AT_SOURCE",
             Severity.WARNING,

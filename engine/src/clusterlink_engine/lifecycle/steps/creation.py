@@ -58,7 +58,7 @@ class Creation:
         self._history = history
         self._uncleaned: set[str] = set()  # Ids of source topics whose fillers stayed. A new engine leader tries again.
 
-    async def clear(self, mirror: MirrorTopic) -> str:
+    async def clear(self, mirror: MirrorTopic) -> str | None:
         """Delete the topic that the mirror replaces. A rebuilt mirror starts with the source topic as it is after that.
 
         Raises:
@@ -86,9 +86,9 @@ class Creation:
             source_id, count = source.topic_id, len(source.partitions)
         cleared = partial(transitions.cleared, source_topic_id=source_id, partition_count=count)
         await store_step(self._state, mirror, cleared, others=dict.fromkeys(self._state.partition_keys(mirror.name)))
-        return ""
+        return None
 
-    async def create(self, mirror: MirrorTopic) -> str:
+    async def create(self, mirror: MirrorTopic) -> str | None:
         """Create the topic. If the cluster rejects it, remove a new mirror topic, and try again for a rebuilt one.
 
         Raises:
@@ -103,7 +103,7 @@ class Creation:
             if mirror.replacement.replaces and not mirror.is_restoring and error.reason == "SOURCE_TOPIC_NOT_FOUND":
                 # Look again for the source, which may have been re-created.
                 await store_step(self._state, mirror, transitions.source_replaced)
-                return ""
+                return None
             if is_retriable(error) or mirror.replacement != Replacement():
                 raise
             await self._state.write(gone=[key_of("mirror", mirror.name)])
@@ -114,7 +114,7 @@ class Creation:
             log.info(
                 "mirror topic %s of source topic %s on link %s created", mirror.name, mirror.source_topic, mirror.link
             )
-        return ""
+        return None
 
     async def check(self, mirror: MirrorTopic) -> None:
         """Check that the destination would create the topic of a mirror.
@@ -181,7 +181,7 @@ class Creation:
             retention=mirror.own_retention,
         )
 
-    async def seed(self, mirror: MirrorTopic) -> str:
+    async def seed(self, mirror: MirrorTopic) -> str | None:
         """Seed the topic. When that is complete, apply the settings of the source and make the mirror topic ACTIVE.
 
         Raises:
@@ -203,12 +203,12 @@ class Creation:
             await store_step(self._state, mirror, transitions.seeded)
             flow.config_sync.run_now_for(name)
             log.info("mirror topic %s is seeded", name)
-            return ""
+            return None
         if not mirror.seed.seeded_settings:
             await self._store_settings(mirror, flow)
         return seeding.waits_for
 
-    async def _copy_again(self, mirror: MirrorTopic, flow: ReplicationFlow) -> str:
+    async def _copy_again(self, mirror: MirrorTopic, flow: ReplicationFlow) -> str | None:
         """Start again without fillers in the gaps, which takes longer but needs no log cleaner."""
         await require_creation(flow.destination, mirror.name)
         if (await source_of(flow.source, mirror.source_topic)).topic_id != mirror.source_topic_id:
@@ -216,7 +216,7 @@ class Creation:
         self._uncleaned.add(mirror.source_topic_id)
         if await store_step(self._state, mirror, transitions.fillers_stayed):
             log.warning("the brokers do not remove the fillers of %s, so it is copied again without them", mirror.name)
-        return ""
+        return None
 
     async def _store_settings(self, mirror: MirrorTopic, flow: ReplicationFlow) -> None:
         """Store the settings that a failover needs without the source. Versions before 7 of the state did not have them."""

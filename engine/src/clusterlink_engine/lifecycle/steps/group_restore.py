@@ -32,17 +32,17 @@ class GroupRestore:
     def __init__(self, parts: Parts) -> None:
         self._state, self._local_worker, self._coordinator = parts
 
-    async def restore_offsets(self, mirror: MirrorTopic) -> str:
+    async def restore_offsets(self, mirror: MirrorTopic) -> str | None:
         """Commit the saved offsets as soon as the mirror has all records that both topics had.
 
         Raises:
             KafkaError: The cluster of the mirror does not respond, or rejects a request.
         """
         if not self._has_arrived(mirror):
-            return ""
+            return None
         await self._commit(mirror)
         if _without_end(mirror):
-            return ""  # `late_seals` waits for these partitions, and shows them.
+            return None  # `late_seals` waits for these partitions, and shows them.
         await store_step(
             self._state,
             mirror,
@@ -50,7 +50,7 @@ class GroupRestore:
             others={key_of("offsets", mirror.name): None},
         )
         log.info("mirror topic %s is restored", mirror.name)
-        return ""
+        return None
 
     def _has_arrived(self, mirror: MirrorTopic) -> bool:
         """Return whether the mirror has all records that both topics had, or was stopped and gets no more."""

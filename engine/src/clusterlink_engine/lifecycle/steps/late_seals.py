@@ -54,7 +54,7 @@ class LateSeals:
     def __init__(self, parts: Parts) -> None:
         self._state, self._local_worker, self._coordinator = parts
 
-    async def write(self, mirror: MirrorTopic) -> str:
+    async def write(self, mirror: MirrorTopic) -> str | None:
         """Seal the partitions that have a leader again. A leader that does not respond does not delay the others.
 
         Raises:
@@ -67,7 +67,7 @@ class LateSeals:
             await self._store(
                 mirror, dict.fromkeys(mirror.stopping.unsealed, -1)
             )  # The topic was deleted or re-created.
-            return ""
+            return None
         led = [
             _Partition(mirror.name, index, topic.partitions[index].leader)
             for index in mirror.stopping.unsealed
@@ -257,9 +257,9 @@ async def _end_of_fillers(cluster: Cluster, at: _Partition, topic_id: str, first
     return end
 
 
-def describe_unsealed(indexes: Sequence[int]) -> str:
-    """Return a sentence for operators about unsealed partitions. Empty if there are none."""
+def describe_unsealed(indexes: Sequence[int]) -> str | None:
+    """Return a sentence for operators about unsealed partitions. None if there are none."""
     if not indexes:
-        return ""
+        return None
     noun, verb = ("partition", "has") if len(indexes) == 1 else ("partitions", "have")
     return f"{noun} {some_of(indexes, 10)} {verb} no leader that accepts writes; producers can write to all others"

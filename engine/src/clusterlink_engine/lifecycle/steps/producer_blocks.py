@@ -67,7 +67,7 @@ class ProducerBlocks:
             await source.admin.alter(mirror.source_topic, BLOCK)
         return await is_applied(source, mirror.source_topic, blocked=True)
 
-    async def release(self, mirror: MirrorTopic) -> str:
+    async def release(self, mirror: MirrorTopic) -> str | None:
         """Let producers write to the source again.
 
         Raises:
@@ -87,7 +87,7 @@ class ProducerBlocks:
             }
             await source.admin.alter(topic, changes)
         await self._state.change_mirror(mirror.name, producer_block={})
-        return ""
+        return None
 
 
 async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool, only_led: bool = False) -> bool:

@@ -18,6 +18,8 @@ from clusterlink_engine.admin.open_transactions import described, open_transacti
 from clusterlink_engine.errors import KafkaError, NotLeadingError
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
+from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
+from clusterlink_engine.lifecycle.step import Waits
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.rounds import Round
 from clusterlink_engine.lifecycle.steps.storing import store_steps
@@ -29,10 +31,10 @@ from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS, v
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.switchovers import late_write
-from clusterlink_engine.printable import counted, duration, some_of
-from clusterlink_engine.replication.status import PartitionStatus, silence_of
+from clusterlink_engine.printable import duration, some_of
+from clusterlink_engine.replication.status import silence_of
 from clusterlink_engine.sync.task import task_error
-from clusterlink_engine.wire.error_codes import Code, broker_error, name_of
+from clusterlink_engine.wire.error_codes import Code, broker_error
 
 log = logging.getLogger(__name__)
 
@@ -51,10 +53,10 @@ _BLOCKED_QUIET_SECONDS = 1.0
 
 # Times for a reverse, during which producers have no topic to write to: how long it waits for groups, how long it blocks
 # producers if it cannot continue, and how long it releases them then.
-_GROUPS_SECONDS, _LONGEST_SECONDS, _BREAK_SECONDS = 10.0, 15.0, 5.0
+_GROUPS_SECONDS, _LONGEST_SECONDS, _SUSPENDED_SECONDS = 10.0, 15.0, 5.0
 
-# Producers count as stopped after a pause of this length, and as working when they have written for as long.
-_PAUSE_SECONDS = 1.0
+# Producers count as stopped after a silence of this length, and as working when they have written for as long.
+_SILENCE_SECONDS = 1.0
 
 # What is known of groups is forgotten after this time without a promote.
 _FORGET_SECONDS = 60.0
@@ -78,7 +80,7 @@ class _Progress:
         ends: Log ends of the source when they were last read.
         quiet_since: Time of their last change, or of the first round.
         is_live: Whether they have changed.
-        writing_since: Time since which they have changed without a longer pause.
+        writing_since: Time since which they have changed without a longer silence.
         began_at: Time of the first round.
         failing_since: Time since which a check has failed that is only repeated for a while, by its name.
         warnings: Errors of the last syncs.
@@ -99,7 +101,7 @@ class _Progress:
     @property
     def keeps_arriving(self) -> bool:
         """Whether producers are still at work. One late record does not show that."""
-        return self.is_live and _now() - self.quiet_since < _PAUSE_SECONDS <= self.quiet_since - self.writing_since
+        return self.is_live and _now() - self.quiet_since < _SILENCE_SECONDS <= self.quiet_since - self.writing_since
 
     def is_blocked_for(self, seconds: float) -> bool:
         """Return whether producers have been blocked for longer than this."""
@@ -129,7 +131,7 @@ class Promotion:
         self._groups: dict[tuple[str, Direction], _Groups] = {}
         parts.state.listeners.append(self._forget)
 
-    async def catch_up(self, mirrors: Sequence[MirrorTopic]) -> Mapping[str, str | Exception]:
+    async def catch_up(self, mirrors: Sequence[MirrorTopic]) -> Waits:
         """Start to seal those mirror topics of one link and direction that are ready, and return what the others wait for.
 
         Raises:
@@ -144,17 +146,19 @@ class Promotion:
             for one in mirrors
             if one.is_being_reversed and self._progress[one.name].is_blocked_for(_LONGEST_SECONDS)
         ]
-        await this.ask(overdue, self._take_a_break)
+        await this.ask(overdue, self._suspend_block)
         ends = await this.ask(mirrors, self._source_ends)
-        this.hold_if(lambda mirror: self._missing(mirror, ends, may_block=mirror.needs_block) or self._noise(mirror))
+        this.delay_if(
+            lambda mirror: self._missing(mirror, ends, may_block=mirror.needs_block) or self._too_recent(mirror)
+        )
         verdict = await self._judge_groups(this, mirrors, ends)
-        this.hold_if(lambda mirror: self._working_group(mirror, verdict, may_block=mirror.needs_block))
+        this.delay_if(lambda mirror: self._working_group(mirror, verdict, may_block=mirror.needs_block))
         self._await_output(this, mirrors, ends)
         await self._block_producers(this)
-        this.hold_if(lambda mirror: self._missing(mirror, ends) or self._working_group(mirror, verdict))
+        this.delay_if(lambda mirror: self._missing(mirror, ends) or self._working_group(mirror, verdict))
         await self._await_transactions(this)
-        this.hold(await this.ask(this.ready, self._last_syncs, waits_for_all=True))
-        this.hold_if(lambda mirror: late_write(self._state.routes.values(), mirror, ends[mirror.name]))
+        this.delay(await this.ask(this.ready, self._last_syncs, waits_for_all=True))
+        this.delay_if(lambda mirror: late_write(self._state.routes.values(), mirror, ends[mirror.name]))
         await self._check_unchanged(this, mirrors, ends, verdict)
         if this.ready:
             await store_steps(
@@ -200,44 +204,46 @@ class Promotion:
             raise NotLeadingError(f'The source topic "{mirror.source_topic}" does not exist any more.')
         ends, progress = await topics.log_ends(topic), self._progress[mirror.name]
         if progress.ends and ends != progress.ends:
-            if not progress.is_live or _now() - progress.quiet_since > _PAUSE_SECONDS:
+            if not progress.is_live or _now() - progress.quiet_since > _SILENCE_SECONDS:
                 progress.writing_since = _now()
             progress.quiet_since, progress.is_live = _now(), True
         progress.ends = ends
         return ends
 
-    def _missing(self, mirror: MirrorTopic, ends: Ends, *, may_block: bool = False) -> str:
+    def _missing(self, mirror: MirrorTopic, ends: Ends, *, may_block: bool = False) -> str | None:
         """Return which records a mirror topic lacks. With `may_block`, a few do not count."""
         if self._state.links[mirror.link].paused:
             return "the link is paused"
         statuses = self._coordinator.statuses(mirror.name)
         text, count = missing_offsets(mirror.partition_count, statuses, ends[mirror.name])
-        return "" if may_block and 0 < count <= _BLOCK_OFFSETS else text
+        return None if may_block and 0 < count <= _BLOCK_OFFSETS else text
 
-    def _noise(self, mirror: MirrorTopic) -> str:
+    def _too_recent(self, mirror: MirrorTopic) -> str | None:
         """Return why the source has not been quiet for as long as the user wants."""
         wanted, quiet = mirror.stopping.options.quiet_ms / 1000, _now() - self._progress[mirror.name].quiet_since
         return (
             f"the source has to be quiet for {duration(wanted)}, and has been for {duration(quiet)}"
             if quiet < wanted
-            else ""
+            else None
         )
 
     async def _check_unchanged(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends, verdict: Verdict) -> None:
-        """Hold back the mirror topics for which records have arrived during the round."""
+        """Delay the mirror topics for which records have arrived during the round."""
         if not this.ready:
             return
         inputs = [mirror for mirror in mirrors if mirror.source_topic in verdict.inputs and mirror.name in ends]
         after = await this.ask({one.name: one for one in (*this.ready, *inputs)}.values(), self._source_ends)
-        this.hold_if(lambda mirror: _WRITING if after[mirror.name] != ends[mirror.name] else self._trickle(mirror))
+        this.delay_if(
+            lambda mirror: _WRITING if after[mirror.name] != ends[mirror.name] else self._still_written(mirror)
+        )
         if fed := [mirror.source_topic for mirror in inputs if after.get(mirror.name) != ends[mirror.name]]:
             text = f"groups at the source are getting new records in {some_of(fed, 3)}"
-            this.hold_if(lambda mirror: "" if self._ignores_groups(mirror) else text)
+            this.delay_if(lambda mirror: None if self._ignores_groups(mirror) else text)
 
-    def _trickle(self, mirror: MirrorTopic) -> str:
+    def _still_written(self, mirror: MirrorTopic) -> str | None:
         """Return a reason to wait if a blocked source was written a moment ago."""
         if not mirror.needs_block or mirror.stopping.options.is_held:
-            return ""
+            return None
         progress, last_write = (
             self._progress[mirror.name],
             silence_of(self._coordinator.statuses(mirror.name).values())[1],
@@ -245,7 +251,7 @@ class Promotion:
         quiet = min(
             time.time() - last_write / 1000, _now() - progress.quiet_since if progress.is_live else float("inf")
         )
-        return _BLOCKING if quiet < _BLOCKED_QUIET_SECONDS else ""
+        return _BLOCKING if quiet < _BLOCKED_QUIET_SECONDS else None
 
     # Consumer groups.
 
@@ -262,8 +268,8 @@ class Promotion:
         try:
             positions = await working_groups(flow.source.cluster, link.consumer_offset_sync.group_filters, followed)
         except KafkaError as error:
-            patient = [one for one in waiting if not self._ignores_groups(one)]
-            this.hold({one.name: error for one in patient if self._progress[one.name].may_retry("groups")})
+            affected = [one for one in waiting if not self._ignores_groups(one)]
+            this.delay({one.name: error for one in affected if self._progress[one.name].may_retry("groups")})
             text = f"It is unknown whether consumer groups were still working at the source. {error}"
             return Verdict(warnings={mirror.source_topic: text for mirror in waiting})
         for mirror in waiting:
@@ -281,15 +287,15 @@ class Promotion:
         rough = {
             topic: await self._rough_ends(followed[topic]) for topic in set().union(*positions.values()) - exact.keys()
         }
-        patience = value_of(link.config, GROUP_WAIT_MS) / 1000
+        timeout = value_of(link.config, GROUP_WAIT_MS) / 1000
         activities, groups.judged_at = await groups.backlogs.of(positions, exact, rough), _now()
         return groups.watch.judge(
             activities,
             {mirror.source_topic for mirror in mirrors},
-            recent={mirror.source_topic for mirror in mirrors if self._silent_seconds(mirror) < patience},
+            recent={mirror.source_topic for mirror in mirrors if self._silent_seconds(mirror) < timeout},
             live={mirror.source_topic for mirror in mirrors if self._progress[mirror.name].keeps_arriving},
             now=_now(),
-            patience=patience,
+            patience=timeout,
         )
 
     async def _rough_ends(self, name: str) -> Mapping[int, int]:
@@ -310,38 +316,38 @@ class Promotion:
         is_overdue = mirror.is_being_reversed and self._progress[mirror.name].is_blocked_for(_GROUPS_SECONDS)
         return mirror.stopping.options.ignores_groups or is_overdue
 
-    def _working_group(self, mirror: MirrorTopic, verdict: Verdict, *, may_block: bool = False) -> str:
+    def _working_group(self, mirror: MirrorTopic, verdict: Verdict, *, may_block: bool = False) -> str | None:
         """Return the group that a mirror topic waits for. With `may_block`, only a group that can finish counts.
 
         The block would end an application that is working off a backlog, because it cannot write its results.
         """
         is_pointless = may_block and (mirror.source_topic in verdict.futile or bool(mirror.producer_block))
-        return "" if is_pointless or self._ignores_groups(mirror) else verdict.waits.get(mirror.source_topic, "")
+        return None if is_pointless or self._ignores_groups(mirror) else verdict.waits.get(mirror.source_topic)
 
     def _warnings(self, mirror: MirrorTopic, verdict: Verdict) -> dict[MirrorWarning, str]:
-        text = "" if mirror.stopping.options.ignores_groups else verdict.warnings.get(mirror.source_topic, "")
+        text = None if mirror.stopping.options.ignores_groups else verdict.warnings.get(mirror.source_topic)
         if (waits := verdict.waits.get(mirror.source_topic)) and not mirror.stopping.options.ignores_groups:
             text = f"The reverse went on after {duration(_GROUPS_SECONDS)}, because producers were blocked: {waits}."
         return self._progress[mirror.name].warnings | ({MirrorWarning.GROUPS_STILL_ACTIVE: text} if text else {})
 
     def _await_output(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends) -> None:
-        """Hold back topics with consumer groups while another one is stuck, because it may have their results.
+        """Delay topics with consumer groups while another one is stuck, because it may have their results.
 
         If that one is failed over in the end, offsets that were copied now would be ahead of the output.
         """
-        quiet = [one for one in mirrors if _now() - self._progress[one.name].quiet_since > _PAUSE_SECONDS]
-        held = [
+        quiet = [one for one in mirrors if _now() - self._progress[one.name].quiet_since > _SILENCE_SECONDS]
+        blocked = [
             one
             for one in mirrors
             if any(status.waits_for_transaction for status in self._coordinator.statuses(one.name).values())
         ]
-        stuck = [one.name for one in (*held, *quiet) if one.name in ends and self._missing(one, ends)]
+        stuck = [one.name for one in (*blocked, *quiet) if one.name in ends and self._missing(one, ends)]
         if stuck and this.ready:
-            patience = value_of(self._state.links[mirrors[0].link].config, OFFSET_WAIT_MS) / 1000
+            timeout = value_of(self._state.links[mirrors[0].link].config, OFFSET_WAIT_MS) / 1000
             read = {key.partition("/")[0] for key in self._state.groups}
             inputs = [one for one in this.ready if one.name in read and not self._ignores_groups(one)]
             text = f'its consumer groups may have written to "{stuck[0]}", which lacks records'
-            this.hold_if(lambda one: text if _now() - self._progress[one.name].began_at < patience else "", inputs)
+            this.delay_if(lambda one: text if _now() - self._progress[one.name].began_at < timeout else None, inputs)
 
     # Producers.
 
@@ -349,43 +355,45 @@ class Promotion:
         def blocking() -> list[MirrorTopic]:
             return [mirror for mirror in this.ready if mirror.needs_block]
 
-        this.hold_if(lambda mirror: _BLOCKING if _now() < self._progress[mirror.name].block_after else "", blocking())
+        this.delay_if(
+            lambda mirror: _BLOCKING if _now() < self._progress[mirror.name].block_after else None, blocking()
+        )
         # Whatever can be done or can fail before producers have to wait, happens before.
         unblocked = [mirror for mirror in blocking() if not mirror.producer_block]
-        this.hold(await this.ask(unblocked, self._last_syncs, waits_for_all=True))
+        this.delay(await this.ask(unblocked, self._last_syncs, waits_for_all=True))
         present = await this.ask(blocking(), self._blocks.present)
         announced = await self._blocks.announce(blocking(), present)
-        this.hold_if(lambda mirror: "" if mirror.name in announced else _BLOCKING, blocking())
+        this.delay_if(lambda mirror: None if mirror.name in announced else _BLOCKING, blocking())
 
-        async def block(mirror: MirrorTopic) -> str:
+        async def block(mirror: MirrorTopic) -> str | None:
             progress = self._progress[mirror.name]
             progress.blocked_since = progress.blocked_since or _now()
-            return "" if await self._blocks.block(mirror, present[mirror.name]) else _BLOCKING
+            return None if await self._blocks.block(mirror, present[mirror.name]) else _BLOCKING
 
-        this.hold(await this.ask(blocking(), block))
+        this.delay(await this.ask(blocking(), block))
 
-    async def _take_a_break(self, mirror: MirrorTopic) -> None:
+    async def _suspend_block(self, mirror: MirrorTopic) -> None:
         """Release producers for a while. An open transaction may need them to end."""
         await self._blocks.release(mirror)
         progress = self._progress[mirror.name]
-        progress.blocked_since, progress.block_after = None, _now() + _BREAK_SECONDS
+        progress.blocked_since, progress.block_after = None, _now() + _SUSPENDED_SECONDS
 
     async def _await_transactions(self, this: Round) -> None:
-        """Hold back a reverse while a transaction is open. Its marker would be written to the new mirror."""
+        """Delay a reverse while a transaction is open. Its marker would be written to the new mirror."""
         if reversed_ones := [mirror for mirror in this.ready if mirror.is_being_reversed]:
             try:
                 found = await open_transactions(self._local_worker.flow(reversed_ones[0]).source.cluster)
             except KafkaError as error:
-                this.hold({mirror.name: error for mirror in reversed_ones})
+                this.delay({mirror.name: error for mirror in reversed_ones})
             else:
-                this.hold_if(lambda mirror: described(found.get(mirror.source_topic, ())), reversed_ones)
+                this.delay_if(lambda mirror: described(found.get(mirror.source_topic, ())), reversed_ones)
 
     # Settings and offsets.
 
-    async def _last_syncs(self, mirror: MirrorTopic) -> str:
+    async def _last_syncs(self, mirror: MirrorTopic) -> str | None:
         """Synchronize settings and offsets for the last time. Return an error for as long as a retry may help."""
         if mirror.stopping.options.is_held:
-            return ""
+            return None
         flow, progress = self._local_worker.flow(mirror), self._progress[mirror.name]
         warnings: dict[MirrorWarning, str] = {}
         may_pass = False
@@ -404,44 +412,4 @@ class Promotion:
         progress.warnings = warnings
         if not warnings:
             progress.failing_since.pop("syncs", None)
-        return next(iter(warnings.values())) if may_pass and progress.may_retry("syncs") else ""
-
-
-def missing_offsets(
-    partition_count: int, statuses: Mapping[int, PartitionStatus], source_ends: Mapping[int, int]
-) -> tuple[str, int]:
-    """Return a sentence about the offsets that a mirror topic lacks, and their number.
-
-    The sentence is empty if it has all. The number is 0 as long as it is unknown.
-
-    Args:
-        partition_count: Number of partitions of the mirror topic.
-        statuses: Status of each partition that a process has reported.
-        source_ends: Log end of each partition of the source.
-    """
-    if len(source_ends) != partition_count:
-        return "the mirror topic is getting the new partitions of its source", 0
-    # How much of these is missing is not known yet.
-    unread = [index for index in source_ends if index not in statuses or not statuses[index].is_copying]
-    leaderless = [index for index in unread if index in statuses and not statuses[index].has_sink]
-    if leaderless:
-        partitions = some_of(sorted(leaderless), 1)
-        return f"the cluster of the mirror topic has no available leader for partition {partitions}", 0
-    rejected = {
-        index: statuses[index].write_error for index in unread if index in statuses and statuses[index].write_error
-    }
-    if rejected:
-        partitions = some_of(sorted(rejected), 1)
-        why = name_of(rejected[min(rejected)])
-        return f"the cluster of the mirror topic rejects the next batch of partition {partitions}: {why}", 0
-    if unread:
-        return f"the log end of {counted(len(unread), 'partition')} of the mirror topic is being read", 0
-    lags = {index: end - statuses[index].log_end for index, end in source_ends.items()}
-    behind = [index for index, lag in lags.items() if lag > 0]
-    if not behind:
-        return "", 0
-    held = [index for index in behind if statuses[index].waits_for_transaction]
-    why = f", {len(held)} of which wait for an open transaction" if held else ""
-    count = sum(lags[index] for index in behind)
-    verb = "is" if count == 1 else "are"
-    return f"{counted(count, 'offset')} {verb} missing in {counted(len(behind), 'partition')}{why}", count
+        return next(iter(warnings.values())) if may_pass and progress.may_retry("syncs") else None

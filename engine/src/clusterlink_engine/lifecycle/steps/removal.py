@@ -23,7 +23,7 @@ class Removal:
         self._history = history
         self._state, self._local_worker, self._coordinator = parts
 
-    async def delete(self, mirror: MirrorTopic) -> str:
+    async def delete(self, mirror: MirrorTopic) -> str | None:
         """Delete the topic, then the records of the mirror topic.
 
         Raises:
@@ -48,9 +48,9 @@ class Removal:
         else:
             await self._state.write(gone=record_keys(self._state, mirror))
         log.info("mirror topic %s deleted", mirror.name)
-        return ""
+        return None
 
-    async def detach(self, mirror: MirrorTopic) -> str:
+    async def detach(self, mirror: MirrorTopic) -> str | None:
         """Stop mirroring and keep the topic. Store where mirroring stopped, so that the topic can be attached again.
 
         Nothing is stored about a topic on the remote cluster, because that cluster may be gone
@@ -64,7 +64,7 @@ class Removal:
         if mirror.direction is Direction.LOCAL_TO_REMOTE:
             await store_step(self._state, mirror, lambda _: None, others=removal_changes(self._state, mirror))
             log.info("mirror topic %s removed; its topic on the remote cluster remains", mirror.name)
-            return ""
+            return None
         try:
             return await self._store_detached(mirror)
         except ClusterlinkError as error:
@@ -72,7 +72,7 @@ class Removal:
                 await store_step(self._state, mirror, transitions.refused)
             raise
 
-    async def _store_detached(self, mirror: MirrorTopic) -> str:
+    async def _store_detached(self, mirror: MirrorTopic) -> str | None:
         """Replace the record of a mirror topic by that of a detached one. Return what the step waits for."""
         topics = self._local_worker.flow(mirror).destination.topics
         present = await topics.find(mirror.name)
@@ -80,7 +80,7 @@ class Removal:
             await store_step(
                 self._state, mirror, lambda _: None, others=dict.fromkeys(record_keys(self._state, mirror))
             )
-            return ""
+            return None
         try:
             log_ends = await topics.log_ends(present)
         except KafkaError as error:
@@ -112,4 +112,4 @@ class Removal:
         )
         await store_step(self._state, mirror, lambda _: None, others={key_of("detached", mirror.name): record})
         log.info("mirror topic %s detached", mirror.name)
-        return ""
+        return None

@@ -68,7 +68,7 @@ class Reversal:
         is_older = any(start < other_starts.get(index, 0) for index, start in starts.items())
         return kept_retention(own, other, has_older_records=is_older, retention_ms=mirror.retention_ms_of_source)
 
-    async def prepare_mirrors(self, mirrors: Sequence[MirrorTopic]) -> str:
+    async def prepare_mirrors(self, mirrors: Sequence[MirrorTopic]) -> str | None:
         """Apply the settings of a mirror topic to the new mirrors, which also ends the block, and start mirroring.
 
         Raises:
@@ -82,7 +82,7 @@ class Reversal:
             return "the brokers are applying the settings of the new mirror"
         for name in await store_steps(self._state, ready):
             log.info("mirror topic %s is reversed, and mirrored %s", name, mirrors[0].direction)
-        return ""
+        return None
 
     async def _prepare(self, mirror: MirrorTopic) -> Change | None:
         """Apply the settings of a mirror topic. Return None while some brokers do not use them."""

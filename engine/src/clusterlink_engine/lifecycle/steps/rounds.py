@@ -1,4 +1,4 @@
-"""Round of a step that judges many mirror topics at once. Each check holds some of them back."""
+"""Round of a step that judges many mirror topics at once. Each check delays some of them."""
 
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
@@ -17,7 +17,7 @@ class Round:
     """Mirror topics that have passed all checks so far, and what the others wait for.
 
     Attributes:
-        waits: Sentence or error for each mirror topic that is held back. The first reason counts.
+        waits: Sentence or error for each mirror topic that is delayed. The first reason counts.
     """
 
     def __init__(self, mirrors: Sequence[MirrorTopic]) -> None:
@@ -26,20 +26,22 @@ class Round:
 
     @property
     def ready(self) -> list[MirrorTopic]:
-        """Mirror topics that are not held back."""
+        """Mirror topics that are not delayed."""
         return [mirror for mirror in self._mirrors if mirror.name not in self.waits]
 
-    def hold(self, reasons: Mapping[str, str | ClusterlinkError]) -> None:
-        """Hold back the mirror topics that have a reason, and their joint stops."""
+    def delay(self, reasons: Mapping[str, str | ClusterlinkError | None]) -> None:
+        """Delay the mirror topics that have a reason, and their joint stops."""
         self.waits = {**{name: reason for name, reason in reasons.items() if reason}, **self.waits}
         slowest = {mirror.joint_stop: mirror.name for mirror in reversed(self._mirrors) if reasons.get(mirror.name)}
         for mirror in self.ready:
             if mirror.joint_stop is not None and (name := slowest.get(mirror.joint_stop)):
                 self.waits[mirror.name] = f'it stops together with "{name}": {self.waits[name]}'
 
-    def hold_if(self, reason_of: Callable[[MirrorTopic], str], mirrors: Iterable[MirrorTopic] | None = None) -> None:
-        """Hold back the mirror topics for which a function returns a reason. By default all ready ones are checked."""
-        self.hold({mirror.name: reason_of(mirror) for mirror in (self.ready if mirrors is None else mirrors)})
+    def delay_if(
+        self, reason_of: Callable[[MirrorTopic], str | None], mirrors: Iterable[MirrorTopic] | None = None
+    ) -> None:
+        """Delay the mirror topics for which a function returns a reason. By default all ready ones are checked."""
+        self.delay({mirror.name: reason_of(mirror) for mirror in (self.ready if mirrors is None else mirrors)})
 
     async def ask(
         self,
@@ -48,7 +50,7 @@ class Round:
         *,
         waits_for_all: bool = False,
     ) -> dict[str, Result]:
-        """Work on mirror topics concurrently, and return the results by name. Hold back those that fail or hang.
+        """Work on mirror topics concurrently, and return the results by name. Delay those that fail or hang.
 
         Set `waits_for_all` for work that takes the topics in turns, so that the last ones are slow without hanging.
         """
@@ -68,6 +70,6 @@ class Round:
         for error in errors.values():
             if error is not None and not isinstance(error, ClusterlinkError):
                 raise error
-        self.hold({name: error for name, error in errors.items() if isinstance(error, ClusterlinkError)})
-        self.hold(dict.fromkeys(tasks.keys() - errors.keys(), "a broker of this topic has not responded yet"))
+        self.delay({name: error for name, error in errors.items() if isinstance(error, ClusterlinkError)})
+        self.delay(dict.fromkeys(tasks.keys() - errors.keys(), "a broker of this topic has not responded yet"))
         return {name: tasks[name].result() for name, error in errors.items() if error is None}

@@ -54,7 +54,7 @@ class Sealing:
         self._reversal = reversal
         self._timers = WaitTimers()
 
-    async def seal(self, mirrors: Sequence[MirrorTopic]) -> str:
+    async def seal(self, mirrors: Sequence[MirrorTopic]) -> str | None:
         """Wait until the partitions are sealed, and give the topics their own settings.
 
         A partition that cannot be sealed does not delay the others, and is sealed later. Settings that
@@ -76,9 +76,9 @@ class Sealing:
         await store_steps(self._state, list(zip(mirrors, changes, strict=True)))
         for mirror in mirrors:
             self._timers.reset(mirror.name, "seals", "owners", "ends")
-        return ""
+        return None
 
-    async def release(self, mirrors: Sequence[MirrorTopic]) -> str:
+    async def release(self, mirrors: Sequence[MirrorTopic]) -> str | None:
         """Wait until no process looks at the topics and the write guard is removed. Then they are STOPPED or reversed.
 
         Raises:
@@ -93,18 +93,18 @@ class Sealing:
             return next(filter(None, obstacles))
         if is_reverse:
             await self._reversal.switch_direction(mirrors)
-            return ""
+            return None
         stopped = await store_steps(self._state, [(mirror, transitions.released) for mirror in mirrors])
         for mirror in (self._state.mirrors[name] for name in sorted(stopped & self._state.mirrors.keys())):
             log.info("mirror topic %s is a normal topic now (%s)", mirror.name, mirror.stop)
             if obstacle := self._guard.obstacle(mirror):
                 log.warning("producers cannot write to the topic %s: %s", mirror.name, obstacle)
-        return ""
+        return None
 
-    async def _obstacle(self, mirror: MirrorTopic, unsealed: Sequence[int]) -> str:
-        """Return what a mirror topic with these unsealed partitions waits for. Empty if it does not wait for them."""
+    async def _obstacle(self, mirror: MirrorTopic, unsealed: Sequence[int]) -> str | None:
+        """Return what a mirror topic with these unsealed partitions waits for. None if it does not wait for them."""
         if not unsealed:
-            return ""
+            return None
         is_owned = self._coordinator.statuses(mirror.name).keys() >= set(unsealed)
         what, seconds = ("seals", _SEAL_SECONDS) if is_owned else ("owners", _OWNER_SECONDS)
         if not self._timers.has_expired(mirror.name, what, seconds):
@@ -113,7 +113,7 @@ class Sealing:
             return "the partitions are being sealed"
         if mirror.is_being_reversed:
             return f"{len(unsealed)} partitions of {mirror.name} reject writes; a failover would not wait for them"
-        return ""
+        return None
 
     async def _end_mirroring(self, mirror: MirrorTopic, unsealed: Sequence[int]) -> Change:
         warnings = await self._restore_settings(mirror)

@@ -104,7 +104,7 @@ class Seeding:
     """Seeding of one mirror topic.
 
     Attributes:
-        waits_for: Sentence for operators about the reason why fillers are not removed yet. Empty
+        waits_for: Sentence for operators about the reason why fillers are not removed yet. None
             while seeding makes progress.
         is_overdue: Whether the fillers have stayed for so long that another copy would be faster.
     """
@@ -121,7 +121,7 @@ class Seeding:
             state: State store.
             coordinator: Coordinator of the processes that mirror the partitions.
         """
-        self.waits_for = ""
+        self.waits_for: str | None = None
         self.is_overdue = False
         self._name = name
         self._trouble = Trouble(5.0, topic=name, activity="seeding")
@@ -158,7 +158,7 @@ class Seeding:
                     before, progress_at = remaining, clock()
                 self.is_overdue = clock() - progress_at > patience
                 await asyncio.sleep(_LOOK_SECONDS)
-        self.waits_for, self.is_overdue = "", False
+        self.waits_for, self.is_overdue = None, False
 
     async def end(self, settings: Mapping[str, str]) -> None:
         """Apply the settings of a mirror topic, and wait until all its brokers use them.
@@ -286,7 +286,7 @@ class Seeding:
             "cleaner runs, and may need a new record at the source for that. If they stay, the topic is copied again "
             "without fillers"
             if len(ended) == len(statuses)
-            else ""
+            else None
         )
 
     async def _remaining(self, fillers: Mapping[int, tuple[int, int]], before: dict[int, bool]) -> dict[int, bool]:
@@ -400,7 +400,7 @@ class Seeding:
                 self.waits_for = f"seeding: {error}"
                 await backoff.wait()
             else:
-                self.waits_for = ""
+                self.waits_for = None
                 return
 
 

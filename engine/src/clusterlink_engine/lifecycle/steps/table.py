@@ -1,10 +1,10 @@
 """Table of the steps: when each one is due, and which mirror topics it handles together."""
 
-from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
 
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
+from clusterlink_engine.lifecycle.step import Step, Waits, alone
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
@@ -16,77 +16,48 @@ from clusterlink_engine.lifecycle.steps.sealing import Sealing
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 
-Waits = Mapping[str, str | Exception]
-"""Sentence or error about what a mirror topic waits for, by its name. It is empty or missing if the step is complete."""
+# Time after which an attempt is cancelled that may be waiting for a cluster that is gone.
+_CANCEL_SECONDS = 0.1
 
-Condition = Phase | Callable[[MirrorTopic], object]
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class Step:
-    """Work that the reconciler repeats while it is due.
-
-    Attributes:
-        when: Phase in which it is due. For a side step, which is independent of the phases, a function of the record.
-        run: Makes one attempt, with the stored records.
-        unit: Returns the same value for the mirror topics that one attempt handles together.
-        is_cancellable: Whether an attempt may be cancelled at any point. It can wait for a cluster that is gone.
-    """
-
-    when: Condition
-    run: Callable[[Sequence[MirrorTopic]], Awaitable[Waits]]
-    unit: Callable[[MirrorTopic], Hashable]
-    is_cancellable: bool = False
-
-    def is_due(self, mirror: MirrorTopic) -> bool:
-        """Return whether a mirror topic needs this step."""
-        return mirror.phase is self.when if isinstance(self.when, Phase) else bool(self.when(mirror))
+# Partitions of thousands of stopped topics may have no leader for days, so they are looked at less often.
+_LEADERLESS_SECONDS = 5.0
 
 
-def alone(when: Condition, run: Callable[[MirrorTopic], Awaitable[str]]) -> Step:
-    """Return a step that each mirror topic takes by itself."""
+def _jointly(
+    when: Phase, run: Callable[[Sequence[MirrorTopic]], Awaitable[str | None]], cancel_seconds: float | None = None
+) -> Step[MirrorTopic]:
+    """Return a step that the mirror topics of a joint stop take together."""
 
-    async def run_one(mirrors: Sequence[MirrorTopic]) -> Waits:
-        return {mirrors[0].name: await run(mirrors[0])}
-
-    return Step(when, run_one, lambda mirror: mirror.name)
-
-
-def _by_joint_stop(
-    when: Phase, run: Callable[[Sequence[MirrorTopic]], Awaitable[str]], *, is_cancellable: bool = False
-) -> Step:
     async def run_all(mirrors: Sequence[MirrorTopic]) -> Waits:
         return dict.fromkeys((mirror.name for mirror in mirrors), await run(mirrors))
 
     # A failover that replaces a reverse must not wait for an attempt that still needs the source.
     return Step(
-        when, run_all, lambda mirror: (mirror.joint_stop or mirror.name, mirror.is_being_reversed), is_cancellable
+        when, run_all, lambda mirror: (mirror.joint_stop or mirror.name, mirror.is_being_reversed), cancel_seconds
     )
 
 
-def all_steps(parts: Parts, guard: WriteGuard, creation: Creation, history: DestructionHistory) -> tuple[Step, ...]:
+def all_steps(
+    parts: Parts, guard: WriteGuard, creation: Creation, history: DestructionHistory
+) -> tuple[Step[MirrorTopic], ...]:
     """Return the steps of all phases that are not stable, and the side steps."""
     blocks, removal, reversal = ProducerBlocks(parts), Removal(parts, history), Reversal(parts)
-    sealing = Sealing(parts, guard, reversal)
+    sealing, promotion = Sealing(parts, guard, reversal), Promotion(parts, blocks)
+    restore_offsets = GroupRestore(parts).restore_offsets
     return (
         alone(Phase.CLEARING, creation.clear),
         alone(Phase.CREATING, creation.create),
         alone(Phase.SEEDING, creation.seed),
-        Step(
-            Phase.PROMOTING,
-            Promotion(parts, blocks).catch_up,
-            lambda one: (one.link, one.direction),
-            is_cancellable=True,
-        ),
-        _by_joint_stop(Phase.SEALING, sealing.seal),
-        _by_joint_stop(Phase.RELEASING, sealing.release, is_cancellable=True),
-        _by_joint_stop(Phase.REVERSING, reversal.prepare_mirrors, is_cancellable=True),
+        Step(Phase.PROMOTING, promotion.catch_up, lambda mirror: (mirror.link, mirror.direction), _CANCEL_SECONDS),
+        _jointly(Phase.SEALING, sealing.seal),
+        _jointly(Phase.RELEASING, sealing.release, _CANCEL_SECONDS),
+        _jointly(Phase.REVERSING, reversal.prepare_mirrors, _CANCEL_SECONDS),
         alone(Phase.DETACHING, removal.detach),
         alone(Phase.DELETING, removal.delete),
         alone(lambda mirror: mirror.producer_block and not mirror.needs_block, blocks.release),
-        alone(lambda mirror: mirror.stopping.unsealed, LateSeals(parts).write),
+        alone(lambda mirror: mirror.stopping.unsealed, LateSeals(parts).write, _LEADERLESS_SECONDS),
+        alone(lambda mirror: mirror.is_restoring and mirror.phase is Phase.ACTIVE, restore_offsets),
         alone(
-            lambda mirror: mirror.is_restoring and mirror.phase in (Phase.ACTIVE, Phase.STOPPED),
-            GroupRestore(parts).restore_offsets,
+            lambda mirror: mirror.is_restoring and mirror.phase is Phase.STOPPED, restore_offsets, _LEADERLESS_SECONDS
         ),
     )
