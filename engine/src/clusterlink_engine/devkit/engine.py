@@ -3,33 +3,33 @@
 import json
 import os
 import re
-import signal
-import subprocess
 import sys
-import time
 from collections.abc import Mapping
 from pathlib import Path
-from types import TracebackType
 from typing import Any, Self
 
 import grpc
 
 from clusterlink_engine.devkit import ports
+from clusterlink_engine.devkit.child import ChildProcess
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls, open_channel
 from clusterlink_proto.rpc import Stub
 
 _START_SECONDS = 60.0
-_STOP_SECONDS = 40.0
 
 
-class EngineProcess:
+def own_environment() -> dict[str, str]:
+    """Return the environment without the variables for the user's own engine, which would change the settings."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("CLUSTERLINK_")}
+
+
+class EngineProcess(ChildProcess):
     """Process of `clusterlink serve` that can be stopped, killed and restarted at the same address.
 
     Attributes:
         endpoint: Address of the API.
         config_file: Settings file.
-        log_file: Log of all its runs.
     """
 
     def __init__(
@@ -52,11 +52,10 @@ class EngineProcess:
             token: Token for the API, or an empty text.
             tls: TLS settings for calls of the API, or None without TLS.
         """
+        super().__init__("the engine", log_file or directory / "engine.log")
         self.endpoint = f"127.0.0.1:{ports.free_port()}"
         self.config_file = directory / "clusterlink.toml"
-        self.log_file = log_file or directory / "engine.log"
         self._token, self._tls = token, tls
-        self._process: subprocess.Popen[bytes] | None = None
         sections: dict[str, dict[str, object]] = {
             "local_cluster": {"bootstrap_servers": bootstrap_servers.split(",")},
             "api": {"listen": self.endpoint},
@@ -77,22 +76,6 @@ class EngineProcess:
         found: str = re.findall(r"the console is at (http\S+)", self.log_file.read_text(errors="replace"))[-1]
         return found
 
-    @property
-    def running(self) -> bool:
-        """Whether the process is running."""
-        return self._process is not None and self._process.poll() is None
-
-    @property
-    def pid(self) -> int:
-        """Process id.
-
-        Raises:
-            RuntimeError: The engine is not running.
-        """
-        if self._process is None or self._process.poll() is not None:
-            raise RuntimeError("the engine is not running")
-        return self._process.pid
-
     def start(self) -> None:
         """Start the process and wait until its API responds.
 
@@ -105,63 +88,11 @@ class EngineProcess:
 
     def launch(self) -> None:
         """Start the process without waiting for it."""
-        # Variables for the user's own engine must not change the settings of this one.
-        environment = {k: v for k, v in os.environ.items() if not k.startswith("CLUSTERLINK_")}
-        with self.log_file.open("ab") as log:
-            self._process = subprocess.Popen(
-                self.command,
-                env=environment,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                start_new_session=True,
-            )
+        self._spawn(self.command, env=own_environment())
 
     def wait_ready(self) -> None:
-        """Wait until the API responds.
-
-        Raises:
-            RuntimeError: The process ended, or did not respond in time. The message contains the
-                end of its log.
-        """
-        deadline = time.monotonic() + _START_SECONDS
-        while not self._responds():
-            if not self.running:
-                raise RuntimeError(f"the engine ended while starting; its log ends:\n{self.log_tail()}")
-            if time.monotonic() > deadline:
-                raise RuntimeError(f"the engine did not respond within {_START_SECONDS:.0f} s:\n{self.log_tail()}")
-            time.sleep(0.05)
-
-    def stop(self) -> int:
-        """Stop the process with SIGTERM, or kill it if that takes too long, and return the exit code."""
-        if self._process is None:
-            return 0
-        self._process.send_signal(signal.SIGTERM)
-        try:
-            code = self._process.wait(_STOP_SECONDS)
-        except subprocess.TimeoutExpired:
-            self._process.kill()
-            code = self._process.wait()
-        self._process = None
-        return code
-
-    def kill(self) -> None:
-        """Kill the process with SIGKILL and wait for its end."""
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
-            self._process = None
-
-    def wait(self, deadline: float) -> int:
-        """Wait at most `deadline` seconds until the process ends by itself, and return the exit code."""
-        if self._process is None:
-            raise RuntimeError("the engine was not started")
-        return self._process.wait(deadline)
-
-    def log_tail(self, lines: int = 20) -> str:
-        """Return the end of the log."""
-        text = self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
-        return "\n".join(text.splitlines()[-lines:])
+        """Wait until the API responds. See `start`."""
+        self._wait_until(self._responds, _START_SECONDS)
 
     def api(self) -> "EngineApi":
         """Return a client with a new channel."""
@@ -183,9 +114,7 @@ class EngineProcess:
             raise
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
 
@@ -206,9 +135,7 @@ class EngineApi:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
 

@@ -3,8 +3,6 @@
 import os
 import signal
 import socket
-import subprocess
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -12,13 +10,13 @@ from pathlib import Path
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
+from clusterlink_engine.devkit.child import ChildProcess
 from clusterlink_engine.devkit.settings import Address
 
 _START_SECONDS = 60.0
-_STOP_SECONDS = 30.0
 
 
-class KafkaNode:
+class KafkaNode(ChildProcess):
     """Broker that can be killed, suspended and restarted with the same port and data.
 
     Attributes:
@@ -26,21 +24,19 @@ class KafkaNode:
         port: Port for clients.
         controller_port: Port for the other nodes' requests to its controller.
         ports: Ports of its further listeners, by name.
-        log_file: Log of all its runs.
     """
 
     def __init__(self, command: Sequence[str], address: Address, directory: Path, log_file: Path) -> None:
+        super().__init__(f"broker {address.node_id}", log_file)
         self.node_id = address.node_id
         self.port = address.port
         self.controller_port = address.controller_port
         self.ports = dict(address.ports)
-        self.log_file = log_file
         self._command = list(command)
         self._directory = directory
-        self._process: subprocess.Popen[bytes] | None = None
 
     def __repr__(self) -> str:
-        state = f"pid {self._process.pid}" if self._process is not None and self.running else "down"
+        state = f"pid {self.pid}" if self.running else "down"
         return f"<KafkaNode {self.node_id} at {self.address}, {state}>"
 
     @property
@@ -48,37 +44,10 @@ class KafkaNode:
         """Host and port."""
         return f"127.0.0.1:{self.port}"
 
-    @property
-    def running(self) -> bool:
-        """Whether the process exists, suspended or not."""
-        return self._process is not None and self._process.poll() is None
-
-    @property
-    def pid(self) -> int:
-        """Process id.
-
-        Raises:
-            RuntimeError: The node is not running.
-        """
-        if self._process is None or self._process.poll() is not None:
-            raise RuntimeError(f"{self!r} has no process")
-        return self._process.pid
-
     def launch(self) -> None:
         """Start the process without waiting for it. Do nothing if it is already running."""
-        if self.running:
-            return
-        with self.log_file.open("ab") as log:
-            # A separate session, so that Ctrl-C in the terminal reaches only the parent process,
-            # which then stops the node.
-            self._process = subprocess.Popen(
-                self._command,
-                cwd=self._directory,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                start_new_session=True,
-            )
+        if not self.running:
+            self._spawn(self._command, cwd=self._directory)
 
     def wait_ready(self, brokers: int = 1, deadline_seconds: float = _START_SECONDS) -> None:
         """Wait until the node returns metadata with itself and at least this number of brokers.
@@ -87,43 +56,22 @@ class KafkaNode:
             RuntimeError: The process ended, or the time limit was exceeded. The message contains
                 the end of its log.
         """
-        deadline = time.monotonic() + deadline_seconds
-        while not (self._listens() and self._responds(brokers)):
-            if not self.running:
-                raise RuntimeError(f"{self!r} ended while starting; its log ends:\n{self._log_tail()}")
-            if time.monotonic() > deadline:
-                raise RuntimeError(f"{self!r} is not ready after {deadline_seconds:.0f} s:\n{self._log_tail()}")
-            time.sleep(0.05)
+        self._wait_until(lambda: self._listens() and self._responds(brokers), deadline_seconds)
 
     def start(self) -> None:
         """Start the process and wait until it responds."""
         self.launch()
         self.wait_ready()
 
-    def stop(self) -> None:
-        """Stop the process with SIGTERM, as an operator would. Kill it if that takes too long."""
-        process = self._process
-        if process is None:
-            return
+    def stop(self) -> int:
+        """Stop the process with SIGTERM, as an operator would, also if it is suspended."""
         self.resume()
-        process.terminate()
-        try:
-            process.wait(_STOP_SECONDS)
-        except subprocess.TimeoutExpired:
-            self.kill()
-        self._process = None
+        return super().stop()
 
     def restart(self) -> None:
         """Stop the process and start it again."""
         self.stop()
         self.start()
-
-    def kill(self) -> None:
-        """Kill the process with SIGKILL and wait for its end."""
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
-            self._process = None
 
     def suspend(self) -> None:
         """Suspend the process with SIGSTOP. Its connections stay open, but it does not respond."""
@@ -145,7 +93,3 @@ class KafkaNode:
             known = admin.list_topics(timeout=2).brokers
             return self.node_id in known and len(known) >= brokers
         return False
-
-    def _log_tail(self) -> str:
-        lines = self.log_file.read_text(errors="replace").splitlines() if self.log_file.exists() else []
-        return "\n".join(lines[-30:])

@@ -1,6 +1,5 @@
 """What both demos run on: two Kafka clusters, the engine, its command line, and further processes."""
 
-import os
 import shlex
 import shutil
 import signal
@@ -15,15 +14,15 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from clusterlink_engine.devkit import guard, kafka, prepared
+from clusterlink_engine.devkit.child import ChildProcess
 from clusterlink_engine.devkit.console import Console
-from clusterlink_engine.devkit.engine import EngineProcess
+from clusterlink_engine.devkit.engine import EngineProcess, own_environment
 
 TOPIC = "orders"
 PARTITIONS = 4
 LINK = "from-primary"
 
 _PROGRAM = "clusterlink_engine"
-_TAIL_LINES = 20
 
 # Brokers and clients share the machine, and can keep the engine from running for seconds.
 _ENGINE_SETTINGS = {"replication": {"session_ms": 10_000}}
@@ -33,28 +32,17 @@ class DemoError(RuntimeError):
     """A step of the demo failed. The message is for the user."""
 
 
-class Background:
+class Background(ChildProcess):
     """Python module that runs in a process of its own until the demo ends."""
 
     def __init__(self, name: str, arguments: Sequence[str], directory: Path) -> None:
         """Start the process. `arguments` begins with the module."""
-        self.name = name
-        self._output, self._log = (directory / f"{name}.{suffix}".replace(" ", "-") for suffix in ("out", "log"))
-        with self._output.open("wb") as output, self._log.open("wb") as log:
-            self._process = subprocess.Popen(
-                # Python ignores this -X option. The guard finds the process by it.
-                [sys.executable, "-X", f"demo={directory}", "-P", "-m", *arguments],
-                env=_environment(),
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=log,
-                start_new_session=True,
-            )
-
-    @property
-    def pid(self) -> int:
-        """Process id."""
-        return self._process.pid
+        self._output, log_file = (directory / f"{name}.{suffix}".replace(" ", "-") for suffix in ("out", "log"))
+        super().__init__(name, log_file)
+        self._output.write_bytes(b"")
+        # Python ignores this -X option. The guard finds the process by it.
+        command = [sys.executable, "-X", f"demo={directory}", "-P", "-m", *arguments]
+        self._spawn(command, env=own_environment(), output=self._output)
 
     def lines(self) -> list[str]:
         """Return the complete lines that the process has printed.
@@ -62,15 +50,9 @@ class Background:
         Raises:
             DemoError: The process has ended.
         """
-        if (code := self._process.poll()) is not None:
-            tail = "\n".join(self._log.read_text(errors="replace").splitlines()[-_TAIL_LINES:])
-            raise DemoError(f'the process "{self.name}" ended with {code}; its log ends:\n{tail}')
+        if not self.running:
+            raise DemoError(f'the process "{self.name}" ended with {self.wait(0)}; its log ends:\n{self.log_tail()}')
         return self._output.read_text().split("\n")[:-1]
-
-    def kill(self) -> None:
-        """Kill the process and wait for its end."""
-        self._process.kill()
-        self._process.wait()
 
 
 class Stage:
@@ -111,7 +93,7 @@ class Stage:
         """
         result = subprocess.run(
             [sys.executable, "-P", "-m", *self._announced(arguments)],
-            env=_environment(),
+            env=own_environment(),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -175,8 +157,3 @@ class Stage:
         admin = AdminClient({"bootstrap.servers": self.source.bootstrap_servers, "log_level": 0})
         admin.create_topics([NewTopic(TOPIC, num_partitions=PARTITIONS)])[TOPIC].result(30)
         self.console.say(f'topic "{TOPIC}" with {PARTITIONS} partitions at the source, none at the destination')
-
-
-def _environment() -> dict[str, str]:
-    # A token or an address for the user's own engine must not reach this one.
-    return {name: value for name, value in os.environ.items() if not name.startswith("CLUSTERLINK_")}
