@@ -65,7 +65,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.click("from-primary")
     browser.wait_for("billing")
     browser.wait_for("Concerns\n5 mirror topics, 1 group")
-    browser.wait_for("A failback needs the mode BIDIRECTIONAL")
+    browser.wait_for("which you can also run afterwards")
     picture(browser, "link", has_phone=False)
 
     # Another client writes to a mirror topic.

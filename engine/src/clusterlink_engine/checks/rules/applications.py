@@ -79,7 +79,7 @@ def _backlog(group: v1.AffectedGroup, *, is_ignored: bool) -> str:
 def _repeated(group: v1.AffectedGroup) -> str:
     age = f"{duration(group.offsets_age_ms / 1000)} old" if group.offsets_age_ms >= 0 else "of unknown age"
     line = f"{group.name} may process up to {_records(group)} again; its offsets are {age}"
-    return f"{line}, and ahead of its output, so it MAY SKIP RECORDS" if group.may_skip_records else line
+    return f"{line}, and it MAY SKIP RECORDS" if group.may_skip_records else line
 
 
 def _records(group: v1.AffectedGroup) -> str:

@@ -8,7 +8,7 @@ from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.filters import select
-from clusterlink_engine.model.links import EARLIEST, LinkMode
+from clusterlink_engine.model.links import EARLIEST
 from clusterlink_engine.model.states import ONLY_COPY
 from clusterlink_engine.model.topic_settings import shortens_retention
 from clusterlink_engine.model.transitions import Unchanged
@@ -49,32 +49,6 @@ def offsets_are_copied(facts: CutoverRequest) -> Iterator[Finding]:
                 f" To copy them first, run `{update}`, and look at `{command_line('link group list', unsynced[:1])}`."
             )
         yield Finding("GROUPS_NOT_COPIED", Severity.WARNING, text)
-
-
-@rule(CutoverRequest, "NO_FAILBACK", "FAILBACK_NEEDS_MODE")
-def failback_is_possible(facts: CutoverRequest) -> Iterator[Finding]:
-    """Check that a failback is possible after a promote or failover."""
-    mirrors, links = (
-        [mirror for mirror in facts.mirrors if facts.action in _STOPS and not _is_remote(mirror)],
-        facts.links,
-    )
-    renamed = {
-        mirror.name for mirror in mirrors if mirror.name != mirror.source_topic and not links[mirror.link].topic_prefix
-    }
-    if renamed:
-        text = (
-            f"There is no failback for mirror topics with other names than their sources: {some_of(sorted(renamed))}."
-        )
-        yield Finding("NO_FAILBACK", Severity.WARNING, text)
-    others = sorted({mirror.link for mirror in mirrors if mirror.name not in renamed})
-    link = next((links[name] for name in others if links[name].mode is LinkMode.DESTINATION), None)
-    if link is not None and link.topic_prefix:
-        text = f"There is no failback on the link {link.name}, because it has a topic prefix."
-        yield Finding("NO_FAILBACK", Severity.WARNING, text)
-    elif link is not None:
-        update = command_line("link update", [link.name], mode="BIDIRECTIONAL")
-        text = f'A failback needs `{update}`, which you can also run afterwards. In Terraform, set `mode = "BIDIRECTIONAL"`.'
-        yield Finding("FAILBACK_NEEDS_MODE", Severity.WARNING, text)
 
 
 @rule(Removal, "TOPIC_DELETED", "MAY_BE_ONLY_COPY", "CREATED_AGAIN")

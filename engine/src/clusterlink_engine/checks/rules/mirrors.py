@@ -8,7 +8,7 @@ from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
-from clusterlink_engine.model.links import Direction, LinkMode
+from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, Phase
 from clusterlink_engine.printable import command_line, counted, duration, some_of
 
@@ -122,30 +122,6 @@ def replicas(facts: Cutover) -> Iterator[Finding]:
         text = f"A cluster has not described these topics, so their replicas were not compared: {some_of(names)}."
         found = Finding("REPLICAS", Severity.UNKNOWN, text, subject=names)
     yield dated(found, source, target)
-
-
-@rule(Failover, "FAILBACK")
-def failback(facts: Failover) -> Iterator[Finding]:
-    """Check that the mode, prefix and permissions of the link, and the names of its topics, allow a failback."""
-    code, link, known = "FAILBACK", facts.link, facts.failback_needs
-    if not facts.topics:
-        return
-    if link.topic_prefix:
-        yield Finding(code, Severity.WARNING, "A failback is not possible, because the link has a topic prefix.")
-        return
-    text = "There is no failback for mirror topics with other names than their sources"
-    yield from _named(code, Severity.WARNING, text, [mirror.name for mirror, *_ in facts.topics if mirror.renamed])
-    if link.mode is not LinkMode.BIDIRECTIONAL:
-        text = "A failback needs the mode BIDIRECTIONAL, which can also be set after the failover."
-        yield Finding(code, Severity.WARNING, text, command_line("link update", [link.name], mode="BIDIRECTIONAL"))
-    elif known.value is None:
-        yield unchecked(code, "permissions for a failback", known)
-    elif known.value:
-        text = f"A failback lacks these permissions on the remote cluster: {some_of(known.value)}."
-        yield dated(Finding(code, Severity.WARNING, text, command_line("link check", [link.name]), known.value), known)
-    else:
-        text = "The link is BIDIRECTIONAL, and no permission is known to be missing."
-        yield dated(Finding(code, Severity.OK, text), known)
 
 
 def _named(code: str, severity: Severity, text: str, names: Sequence[str], command: str = "") -> Iterator[Finding]:

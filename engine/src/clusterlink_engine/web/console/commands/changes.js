@@ -210,10 +210,9 @@ function loss(topics, response) {
   ];
 }
 
-/** Describe the readiness in a preview, without repeating what a consequence says about a failback. */
+/** Describe the readiness in a preview, without repeating what a consequence says. */
 function readiness({ readiness: findings, consequences: said }) {
-  const isSaid = said.some(({ code }) => code.includes("FAILBACK"));
-  const shown = findings.filter(({ code }) => !isSaid || code !== "FAILBACK");
+  const shown = findings.filter((finding) => !said.some(({ text }) => text === finding.text));
   return shown.length > 0 && [h("h3", null, "Readiness"), readinessFindings(shown)];
 }
 

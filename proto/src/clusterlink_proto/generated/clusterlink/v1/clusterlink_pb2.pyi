@@ -3522,7 +3522,9 @@ class ConsumerGroup(google.protobuf.message.Message):
     processed in this time is processed again after a failover. -1 if it is unknown.
     """
     may_skip_records: builtins.bool
-    """Whether the offsets were copied before the mirror topics had what the group had written by then."""
+    """Whether the offsets were copied before the mirror topics had what the group had written by then,
+    or a mirror topic starts after them while its source still has these records.
+    """
     @property
     def offsets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ConsumerGroupOffset]:
         """Offsets by mirror topic and partition. Partitions in which the group has committed an offset on the
