@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from clusterlink_engine import app
+from clusterlink_engine.app import process
 from clusterlink_engine.cli import main, serve
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS
 from clusterlink_engine.settings import load
@@ -89,7 +89,7 @@ def test_the_unit_starts_what_there_is_and_waits_until_it_has_stopped() -> None:
     settings = load(None, {**minimal, **dict(value.split("=", 1) for value in unit["Environment"])})
     assert str(settings.state.key_file) == "%d/state.key"
     assert settings.api.peer_directory == f"%t/{unit['RuntimeDirectory'][0]}"
-    longest = app._API_GRACE_SECONDS + DRAIN_SECONDS + app._RELEASE_SECONDS
+    longest = process._API_GRACE_SECONDS + DRAIN_SECONDS + process._RELEASE_SECONDS
     assert float(unit["TimeoutStopSec"][0]) > longest + 5
     assert unit["RestartPreventExitStatus"] == [str(serve.EXIT_BAD_SETTINGS)]
 

@@ -51,7 +51,7 @@ def run(options: argparse.Namespace) -> int:
             from clusterlink_engine.supervisor.supervisor import supervise
 
             return asyncio.run(supervise(loaded, _worker_command(options)))
-        from clusterlink_engine import app
+        from clusterlink_engine.app import process
         from clusterlink_engine.supervisor.child import Supervised
 
         # Exclude the imported modules from garbage collection and collect less often. Ten thousand
@@ -59,7 +59,7 @@ def run(options: argparse.Namespace) -> int:
         # second. Reference counting still frees everything that is not part of a cycle.
         gc.freeze()
         gc.set_threshold(20_000)
-        asyncio.run(app.serve(loaded, Supervised(number, connection) if number else None))
+        asyncio.run(process.serve(loaded, Supervised(number, connection) if number else None))
     except ClusterlinkError as error:
         print_error(str(error))
         return EXIT_BAD_SETTINGS if isinstance(error, settings.SettingsError) else EXIT_FAILURE

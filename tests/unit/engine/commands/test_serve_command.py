@@ -28,13 +28,13 @@ def test_serve_allows_as_many_connections_as_the_system_and_no_core_dump(tmp_pat
     config.write_text('[local_cluster]\nbootstrap_servers = ["127.0.0.1:1"]\n')
     code = f"""
 import resource
-from clusterlink_engine import app
+from clusterlink_engine.app import process
 from clusterlink_engine.cli import main
 
 async def serve(*_):
     print(*resource.getrlimit(resource.RLIMIT_NOFILE), *resource.getrlimit(resource.RLIMIT_CORE))
 
-app.serve = serve
+process.serve = serve
 resource.setrlimit(resource.RLIMIT_NOFILE, (100, 200))
 main.main(["serve", "--config", {str(config)!r}])
 """

@@ -1,4 +1,4 @@
-"""Composition root: build an engine process, run it, and stop it in stages.
+"""Build an engine process, run it, and stop it in stages.
 
 A `Process` contains the parts that every engine process has. While it leads, it also has a `Leader`.
 The other parts look the leader up each time they need it, because a process may become the leader at
@@ -11,35 +11,26 @@ import os
 import signal
 import socket
 from collections.abc import Sequence
-from contextlib import suppress
 from uuid import uuid4
-
-from prometheus_client import ProcessCollector
 
 from clusterlink_engine import __version__
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.api.audit import current_caller
-from clusterlink_engine.api.overview import all_problems
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
-from clusterlink_engine.api.routes import all_routes
 from clusterlink_engine.api.server import Server
+from clusterlink_engine.app.follower import Follower, remove_dead_members
+from clusterlink_engine.app.metrics import metrics_text
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.coordination.assignment import ASSIGNMENT, SHARDS
-from clusterlink_engine.coordination.group import GroupView, Member, Membership
+from clusterlink_engine.coordination.group import Member, Membership
 from clusterlink_engine.coordination.messages import WorkerReport
 from clusterlink_engine.coordination.progress import ProgressKeeper
 from clusterlink_engine.coordination.takeover_watch import TakeoverWatch
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import (
-    ClusterlinkError,
-    KafkaError,
-    NotLeadingError,
-    Side,
-    StateUnavailableError,
-)
+from clusterlink_engine.errors import Side
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.topic import EventTopic
 from clusterlink_engine.leader.access import LeaderAccess
@@ -48,11 +39,6 @@ from clusterlink_engine.lifecycle.topic_watcher import TopicWatcher
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment
-from clusterlink_engine.observability.exposition import render
-from clusterlink_engine.observability.former_sources import former_source_metrics
-from clusterlink_engine.observability.metrics import describe
-from clusterlink_engine.observability.problems import problem_metric
-from clusterlink_engine.observability.routes import route_metrics
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
 from clusterlink_engine.replication.lease import Lease
@@ -60,7 +46,6 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.replication.throttle import Bucket
-from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.runtime.link import LinkRuntime, Local, is_mirrored
 from clusterlink_engine.runtime.roles import Listeners
@@ -68,11 +53,11 @@ from clusterlink_engine.security import msk_iam
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.start_retries import StartRetries
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
-from clusterlink_engine.state.records import CLAIM_KEY, Claim
+from clusterlink_engine.state.records import Claim
 from clusterlink_engine.state.store import StateStore
-from clusterlink_engine.state.topic import Records, StateTopic
+from clusterlink_engine.state.topic import StateTopic
 from clusterlink_engine.supervisor.child import Supervised
-from clusterlink_engine.supervisor.process_identity import identity, is_dead
+from clusterlink_engine.supervisor.process_identity import identity
 from clusterlink_engine.web.server import WebServer, listen_when_free
 from clusterlink_engine.web.site import Site
 from clusterlink_engine.wire.capabilities import Use
@@ -82,9 +67,6 @@ from clusterlink_engine.wire.records.splitting import cut_compiled, splitter
 
 log = logging.getLogger(__name__)
 
-# CPU time, memory, files and start time of this process, with the names that all programs use for them.
-_USAGE = ProcessCollector(registry=None)
-
 # Seconds to read and claim the state topic. Longer than a transaction that a dead process left open.
 _STATE_SECONDS = 90.0
 
@@ -93,9 +75,6 @@ _API_GRACE_SECONDS = 5.0
 
 # Seconds to store that all shards were released, in addition to the time for draining.
 _RELEASE_SECONDS = 2.0
-
-# Time in which the group notices that the leader has ended, and another process leads.
-_HANDOVER_SECONDS = 5.0
 
 
 async def serve(settings: Settings, supervised: Supervised | None = None) -> None:
@@ -203,10 +182,11 @@ class Process:
             has_work=lambda: self._local_worker.has_grants,
             on_denied=self._retries.tell,
         )
-        self._following = Following(self._local_worker, self._transport.open, self._about, lambda: self._leaving)
-        self._journal.write_to(self._following.report_events)
+        following = Following(self._local_worker, self._transport.open, self._about, lambda: self._leaving)
+        self._follower = Follower(self._membership, self._transport, following)
+        self._journal.write_to(following.report_events)
         peers = Peers(lambda: self.leader.coordinator if self.leader is not None else None, self._journal.add)
-        self._server = Server(settings.api, self._transport, peers, self._leader_place, self._journal)
+        self._server = Server(settings.api, self._transport, peers, self._follower.leader_place, self._journal)
         site = Site(settings, self._server.calls.execute, self._metrics, self._is_ready, self._journal.add)
         self._web = WebServer(settings, site.app)
 
@@ -226,7 +206,7 @@ class Process:
         await self._retries.repeat(self._provisioner.ensure)
         await self._server.start()
         records = await self._retries.repeat(lambda: self._state_topic.read(_STATE_SECONDS))
-        await _remove_dead_members(records, self._membership)
+        await remove_dead_members(records, self._membership)
         self._members.start("membership in the group of engine processes", self._membership.run())
         takeover_watch = TakeoverWatch(self._cluster, self._settings.state.topic, self._membership.lease)
         self._members.start("watching the state topic", takeover_watch.run())
@@ -243,7 +223,7 @@ class Process:
         if self._membership.leads:
             await self._retries.repeat(self._lead)
         else:
-            self._tasks.start("taking the lead", self._follow(group_view))
+            self._tasks.start("taking the lead", self._follower.run(group_view, self._lead))
         code = "compiled" if self._local.splitter is cut_compiled else "Python"
         log.info(
             "engine %s for cluster %s is running; record code: %s; modules: %s",
@@ -264,53 +244,6 @@ class Process:
     async def _listen(self) -> None:
         await self._server.listen()
         log.info("the API listens on %s", self._server.address)
-
-    async def _follow(self, group_view: GroupView) -> None:
-        """Follow the leader. When this process must lead, try until the local cluster permits it."""
-        backoff = Backoff(0.5, 5.0)
-        while True:
-            await self._follow_leader(group_view)
-            try:
-                return await self._lead()
-            except (KafkaError, StateUnavailableError) as error:
-                log.warning("this process must lead, but cannot yet: %s", error)
-                backoff.failed(error)
-            await backoff.wait()
-            group_view = self._membership.group_view
-
-    async def _follow_leader(self, group_view: GroupView) -> None:
-        """Follow the leader until this process must lead."""
-        backoff = Delays(0.1, 1.0)  # The leader reports a process that does not follow it.
-        logged = ""
-        while not self._membership.leads:
-            place = self._leader_place()
-            if not place:
-                group_view = await self._wait_for_reachable_leader(group_view)
-                continue
-            following = asyncio.ensure_future(self._following.follow(place))
-            moving = asyncio.ensure_future(self._membership.change(group_view))
-            try:
-                await asyncio.wait([following, moving], return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                following.cancel()
-                moving.cancel()
-                ended, moved = await asyncio.gather(following, moving, return_exceptions=True)
-            if isinstance(moved, GroupView):
-                group_view = moved
-            if isinstance(ended, NotLeadingError):
-                log.log(logging.DEBUG if logged == str(ended) else logging.INFO, "%s", ended)
-                logged = str(ended)
-            elif isinstance(ended, Exception):
-                raise ended
-            await backoff.wait()
-
-    async def _wait_for_reachable_leader(self, group_view: GroupView) -> GroupView:
-        """Wait until the group changes, and return the new view. Warn if that takes longer than the end of a leader."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_HANDOVER_SECONDS):
-                return await self._membership.change(group_view)
-        _warn_of_an_unreachable_leader(group_view)
-        return await self._membership.change(group_view)
 
     async def _lead(self) -> None:
         """Claim the state topic, and become the leader."""
@@ -357,28 +290,12 @@ class Process:
 
     async def _metrics(self) -> str:
         worker = self._supervised.number if self._supervised is not None else 0
-        tracker = self.leader.status.state_tracker if self.leader is not None else None
-        paused = self.leader.status.lags.paused() if self.leader is not None else {}
-        families = [*await describe(self._local_worker, self._local, tracker, paused, self._turns), *_USAGE.collect()]
-        if (leader := self.leader) is not None:
-            families += former_source_metrics(leader.status.former_sources.all())
-            families += route_metrics(leader.state.routes.values(), leader.routing.gateways)
-            found = await all_problems(leader, await leader.status.overview.look(), all_routes(leader))
-            families.append(problem_metric((problem.link, problem.finding.code) for problem in found))
-        return await asyncio.to_thread(render, families, worker)
+        return await metrics_text(self.leader, self._local_worker, self._local, self._turns, worker)
 
     async def _is_ready(self) -> bool:
         # A rolling upgrade replaces the next process only when this one is ready. It gets no work before
         # the last process with the old version, or without `peers`, has stopped.
-        leader = self._leader_place()
-        is_refused = bool(leader) and self._following.refused_by == leader
-        return self._local_worker.has_grants or is_refused or self._leads_without_peers()
-
-    def _leads_without_peers(self) -> bool:
-        """Return whether the leader can never share its work with this process, because only this one has `peers`."""
-        group_view = self._membership.group_view
-        leader = group_view.members.get(group_view.leader)
-        return leader is not None and not self._membership.leads and self._transport.is_without_peers(leader)
+        return self._local_worker.has_grants or self._follower.gets_no_work()
 
     async def _leads(self) -> bool:
         return self._leads_now.is_set()
@@ -407,7 +324,7 @@ class Process:
         if self.leader is not None:
             await self.leader.coordinator.store(self._membership.member_id, records)
         else:
-            await self._following.store(records)
+            await self._follower.following.store(records)
 
     def _local_seen(self, metadata: Metadata) -> None:
         self._topic_watcher.mirror_seen(None, Direction.REMOTE_TO_LOCAL, metadata)
@@ -421,19 +338,13 @@ class Process:
         rate = self._settings.replication.max_bytes_per_second * part
         self._local.limit.set_rate(rate, asyncio.get_running_loop().time())
 
-    # Descriptions for other processes.
+    # Reports to other processes.
 
     def _report_soon(self) -> None:
         self._local_worker.on_change()
 
     def _about(self) -> WorkerReport:
         return WorkerReport(self._membership.member_id, socket.gethostname(), os.getpid(), identity())
-
-    def _leader_place(self) -> str:
-        """Return the address of the leader. Empty if the leader is this process, unknown, or unreachable from here."""
-        group_view = self._membership.group_view
-        leader = group_view.members.get(group_view.leader)
-        return self._transport.place_of(leader) if leader is not None and not self._membership.leads else ""
 
     # Stopping.
 
@@ -444,10 +355,10 @@ class Process:
             self.leader.events.close()
         # First reject new requests. Then write or drop the fetched records, wait for the responses, and store the progress.
         await self._server.refuse(_API_GRACE_SECONDS)
-        holds = self._membership.lease.is_valid
-        if holds():
+        has_lease = self._membership.lease.is_valid
+        if has_lease():
             await self._release_shards(DRAIN_SECONDS + _RELEASE_SECONDS)
-        await self._local_worker.stop(DRAIN_SECONDS if holds() else 0.0)
+        await self._local_worker.stop(DRAIN_SECONDS if has_lease() else 0.0)
         await self._close()
         log.info("stopped")
 
@@ -481,32 +392,3 @@ class Process:
         await self._web.stop()
         await self._state_topic.close()  # Last, because the other parts may have stored their state until now.
         self._cluster.close()
-
-
-def _warn_of_an_unreachable_leader(group_view: GroupView) -> None:
-    leader = group_view.members.get(group_view.leader)
-    if leader is not None:
-        log.warning(
-            "The leader on %s cannot be reached from here, so this engine process stands by. Processes on the same machine "
-            "need the same `api.peer_directory`. Processes on different machines all need the `peers` settings.",
-            leader.host,
-        )
-
-
-async def _remove_dead_members(records: Records, membership: Membership) -> None:
-    """Remove dead processes of this machine from the group, so that their shards can move before their sessions end."""
-    dead = {
-        name
-        for stored in records.values()
-        if isinstance(stored, ShardAssignment)
-        for name, worker in stored.workers.items()
-        if is_dead(worker.process)
-    }
-    claim = records.get(CLAIM_KEY)
-    if isinstance(claim, Claim) and not claim.released and is_dead(claim.process):
-        dead.add(claim.member_id)
-    for member_id in dead - {""}:
-        try:
-            await membership.remove(member_id)
-        except ClusterlinkError as error:
-            log.info("the dead engine process %s stays in the group until its session ends: %s", member_id, error)
