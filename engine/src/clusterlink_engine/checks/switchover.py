@@ -163,7 +163,7 @@ class RouteChecks:
 
         names = [group.group_id for group in listed if group.has_members and group.type not in (SHARE, STREAMS)]
         described, found = await asyncio.gather(describe_members(active, names), writers())
-        groups.raise_passing(described.errors.values())
+        groups.raise_retriable(described.errors.values())
         owners = await producers.owners_of(active, found)
         usage = Usage(now_ms(), topics, self._gateways.clients(route), described.results, found, owners=owners)
         if not unseen_producers(usage) and not past_gateways(usage):
@@ -240,7 +240,7 @@ async def _other_groups(
 
     shared = [name for name, kind in types.items() if kind == SHARE]
     offsets = await at_coordinators(old, GROUP, shared, ask, "Reading the share group")
-    groups.raise_passing(offsets.errors.values())
+    groups.raise_retriable(offsets.errors.values())
     return {name: kind for name, kind in types.items() if name in moving or offsets.results.get(name)}
 
 

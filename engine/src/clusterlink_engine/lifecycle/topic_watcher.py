@@ -83,14 +83,14 @@ class TopicWatcher:
                 self._growing.add(mirror.name)
                 self._change_soon(mirror, partial(self._grow, claim.partition_count))
                 claim = None
-            patience = missing if not seen.topic_id else min(missing, _CONFIRMATION_SECONDS)
+            min_seconds = missing if not seen.topic_id else min(missing, _CONFIRMATION_SECONDS)
             self._check_claim(
                 mirror,
                 _SOURCE,
                 claim,
                 seen,
                 broker=broker,
-                patience=patience,
+                min_seconds=min_seconds,
                 longest_silence=longest_silence,
                 brokers=len(metadata.brokers),
             )
@@ -111,7 +111,7 @@ class TopicWatcher:
             claim = claim_about_mirror(mirror.topic_id, seen)
             brokers = len(metadata.brokers)
             self._check_claim(
-                mirror, _MIRROR, claim, seen, broker=broker, patience=_CONFIRMATION_SECONDS, brokers=brokers
+                mirror, _MIRROR, claim, seen, broker=broker, min_seconds=_CONFIRMATION_SECONDS, brokers=brokers
             )
             if claim is not None or seen.error:
                 cluster.ask_another()
@@ -127,7 +127,7 @@ class TopicWatcher:
     def _trouble(self, mirror: MirrorTopic, code: str) -> Trouble:
         if (mirror.name, code) not in self._troubles:
             view = self._local_worker.view
-            self._troubles = {key: one for key, one in self._troubles.items() if key[0] in view.mirrors}
+            self._troubles = {key: trouble for key, trouble in self._troubles.items() if key[0] in view.mirrors}
             interval = value_of(view.links[mirror.link].config, "metadata.max.age.ms") / 1000
             self._troubles[mirror.name, code] = Trouble(
                 interval, topic=mirror.name, activity="following its partitions", code=code
@@ -156,7 +156,7 @@ class TopicWatcher:
         seen: TopicObservation,
         *,
         broker: str,
-        patience: float,
+        min_seconds: float,
         longest_silence: float = _LONGEST_SILENCE_SECONDS,
         brokers: int,
     ) -> None:
@@ -168,12 +168,12 @@ class TopicWatcher:
             self._suspicions[key] = suspicion
         else:
             self._suspicions.pop(key, None)
-        confirmed = suspicion.confirmed(now, min_seconds=patience, brokers=brokers)
+        confirmed = suspicion.confirmed(now, min_seconds=min_seconds, brokers=brokers)
         doubt = ""
         if seen.error:
             doubt = f'the {which} topic "{seen.name}" cannot be described: {seen.error}'
         elif claim is not None and confirmed is None:
-            doubt = f"{claim.message} The mirror topic fails if this lasts for {duration(patience)}."
+            doubt = f"{claim.message} The mirror topic fails if this lasts for {duration(min_seconds)}."
         self._local_worker.doubt(mirror.name, which, doubt)
         if seen.error:
             self._trouble(mirror, RETRYING).failed(doubt)

@@ -18,14 +18,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
 
-from clusterlink_engine.admin.acls import (
-    chunks,
-    create_acls,
-    delete_acls,
-    describe_acls,
-    may_be_open,
-    may_describe,
-)
+from clusterlink_engine.admin.acls import chunks, create_acls, delete_acls, describe_acls, may_be_open, may_describe
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.errors import (
     BrokerRefusedError,

@@ -148,9 +148,11 @@ def _ports_beside(spec: RouteSpec, routes: Iterable[Route]) -> set[int]:
     return taken
 
 
-def common_apis(one: Versions, other: Versions) -> dict[int, tuple[int, int]]:
+def common_apis(first: Versions, other: Versions) -> dict[int, tuple[int, int]]:
     """Return the versions of requests that two clusters both support."""
-    ranges = {key: (max(one[key][0], other[key][0]), min(one[key][1], other[key][1])) for key in one if key in other}
+    ranges = {
+        key: (max(first[key][0], other[key][0]), min(first[key][1], other[key][1])) for key in first if key in other
+    }
     return {key: (lowest, highest) for key, (lowest, highest) in ranges.items() if lowest <= highest}
 
 

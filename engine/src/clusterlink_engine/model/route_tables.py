@@ -90,8 +90,8 @@ def next_tables(
         (state.producer_id, state.epoch): _moved(name, state, before.get(name), prepared[name], generation)
         for name, state in sorted(transactions.items())
     }
-    was_moved = {(one.virtual_id, one.virtual_epoch) for one in before.values()}
-    is_moved = {(one.virtual_id, one.virtual_epoch) for one in moved.values()}
+    was_moved = {(entry.virtual_id, entry.virtual_epoch) for entry in before.values()}
+    is_moved = {(entry.virtual_id, entry.virtual_epoch) for entry in moved.values()}
     earlier = {(entry.topic, entry.partition, entry.producer_id): entry for entry in expired(last, now).sequences}
 
     # An entry is still true if the producer has written nothing since. If it has, and the cluster has forgotten that,
@@ -105,9 +105,9 @@ def next_tables(
         if producer.last_sequence < 0:
             continue
         shift = 0
-        if (one := moved.get((producer.producer_id, producer.epoch))) is not None:
-            key, epoch = (producer.topic, producer.partition, one.virtual_id), one.virtual_epoch
-            if key in earlier and _pair(earlier[key]) == (one.virtual_id, epoch):
+        if (owner := moved.get((producer.producer_id, producer.epoch))) is not None:
+            key, epoch = (producer.topic, producer.partition, owner.virtual_id), owner.virtual_epoch
+            if key in earlier and _pair(earlier[key]) == (owner.virtual_id, epoch):
                 shift = earlier[key].last_sequence + 1
         elif (writer := writer_of(producer.producer_id, generation)) is not None:
             key, epoch = (producer.topic, producer.partition, writer), producer.epoch
@@ -137,9 +137,13 @@ def continued(
 ) -> ProducerTables:
     """Return the tables with `has_continued` for the producers that have written to the active cluster."""
     active = {
-        (one.virtual_id, one.virtual_epoch): (one.active_id, one.active_epoch) for one in tables.transactional_ids
+        (moved.virtual_id, moved.virtual_epoch): (moved.active_id, moved.active_epoch)
+        for moved in tables.transactional_ids
     }
-    written = {(one.topic, one.partition, one.producer_id): (one.epoch, one.last_sequence) for one in producers}
+    written = {
+        (producer.topic, producer.partition, producer.producer_id): (producer.epoch, producer.last_sequence)
+        for producer in producers
+    }
 
     def marked(entry: ProducerSequence) -> ProducerSequence:
         producer_id, epoch = active.get(_pair(entry)) or (written_id(entry.producer_id, generation), entry.epoch)
@@ -159,7 +163,7 @@ def expired(tables: ProducerTables, now: int) -> ProducerTables:
 
 
 def _without_older(tables: ProducerTables, now: int, silent_ms: int) -> ProducerTables:
-    transactional = {(one.virtual_id, one.virtual_epoch) for one in tables.transactional_ids}
+    transactional = {(moved.virtual_id, moved.virtual_epoch) for moved in tables.transactional_ids}
     kept = tuple(
         entry
         for entry in tables.sequences

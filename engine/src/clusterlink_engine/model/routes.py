@@ -241,7 +241,7 @@ class Route(RouteSpec):
     bootstrap_servers: dict[Side, tuple[str, ...]] = Field(default_factory=dict)
     """Addresses with which the engine reaches the clusters. They are stored so that a change makes a new revision."""
     gateways: dict[str, str] = Field(default_factory=dict)
-    """Incarnations by name. A gateway is stored before it gets orders."""
+    """Incarnations by name. A gateway is stored before it gets the desired state."""
     was_served: bool = False
     """Whether an earlier revision had gateways."""
     switchover: Switchover | None = None

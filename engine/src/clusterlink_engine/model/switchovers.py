@@ -234,7 +234,11 @@ def aborting(route: Route, mirrors: Mirrors, reason: str, now: int) -> tuple[Rou
     """Give a switchover up, and cancel its reverse. Writes are released at once unless producers may be blocked."""
     if route.phase is not RoutePhase.COMMITTING:
         return aborted(updated(route, abort_reason=reason), now), []
-    held = [one for one in moving(route, mirrors) if one.phase is Phase.PROMOTING and one.stopping.options.is_held]
+    held = [
+        mirror
+        for mirror in moving(route, mirrors)
+        if mirror.phase is Phase.PROMOTING and mirror.stopping.options.is_held
+    ]
     cancelled = [mirror for mirror in map(transitions.cancel, held) if isinstance(mirror, MirrorTopic)]
     return advanced(route, RoutePhase.ROLLING_BACK, abort_reason=reason), cancelled
 
@@ -268,7 +272,9 @@ def pause_ms(route: Route, now: int) -> int:
 def unwritable(route: Route, mirrors: Mirrors) -> list[str]:
     """Return the topics that do not accept the writes of clients on the target yet."""
     ending = (Phase.SEALING, Phase.RELEASING)
-    return [one.name for one in moving(route, mirrors) if one.phase in ending and not _is_turned(one, route)]
+    return [
+        mirror.name for mirror in moving(route, mirrors) if mirror.phase in ending and not _is_turned(mirror, route)
+    ]
 
 
 def is_failed_over(route: Route, mirrors: Mirrors) -> bool:
@@ -301,7 +307,8 @@ def switched(
 def handed_over(route: Route, groups: Collection[str], warnings: Sequence[str]) -> Route:
     """Note that groups do not wait for their migrating members any more."""
     handovers = tuple(
-        one.model_copy(update={"is_complete": True}) if one.group in groups else one for one in route.handovers
+        handover.model_copy(update={"is_complete": True}) if handover.group in groups else handover
+        for handover in route.handovers
     )
     return updated(route, warnings).changed(handovers=handovers)
 

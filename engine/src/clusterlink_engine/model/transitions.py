@@ -85,7 +85,7 @@ class Refusal(NamedTuple):
 class If:
     """Cell of the table that depends on more than the phase."""
 
-    holds: Callable[[MirrorTopic], object]
+    condition: Callable[[MirrorTopic], object]
     then: "Cell"
     otherwise: "Cell"
 
@@ -352,7 +352,7 @@ def changes(mirror: MirrorTopic, command: Command) -> bool:
 def _cell(mirror: MirrorTopic, trigger: Command | Result) -> Phase | Unchanged | Refusal | Special:
     cell = TABLE[trigger][mirror.phase]
     while isinstance(cell, If):
-        cell = cell.then if cell.holds(mirror) else cell.otherwise
+        cell = cell.then if cell.condition(mirror) else cell.otherwise
     return cell
 
 
@@ -390,7 +390,7 @@ def _after(mirror: MirrorTopic, result: Result, **changes: Unpack[_Changes]) -> 
     return mirror if isinstance(found, Unchanged) else found
 
 
-def _without_history(mirror: MirrorTopic) -> MirrorTopic:
+def _without_records(mirror: MirrorTopic) -> MirrorTopic:
     """Return the record without what it knows about the records of its topic."""
     forgotten = ("failures", "desired", "producer_block", "end_offsets", "warnings")
     origin = Origin(start=mirror.origin.start, kept_retention=mirror.origin.kept_retention)
@@ -424,7 +424,7 @@ def rebuild(mirror: MirrorTopic, source_topic_id: str) -> MirrorTopic | Unchange
     # The saved offsets of consumer groups are still valid if the source topic is the same.
     restoring = mirror.is_restoring and source_topic_id == mirror.source_topic_id
     return _next(
-        _without_history(mirror),
+        _without_records(mirror),
         Command.REBUILD,
         topic_id="",
         replacement=Replacement(replaces=mirror.topic_id, restoring=restoring),
@@ -518,7 +518,7 @@ def restore(
 ) -> MirrorTopic | Unchanged:
     """Delete the former source, whose id is `replaces`, and re-create it as the mirror."""
     return _next(
-        _without_history(mirror),
+        _without_records(mirror),
         Command.RESTORE,
         direction=mirror.direction.reversed,
         source_topic_id=mirror.topic_id,
@@ -662,7 +662,7 @@ def turned(
     """Make the source the mirror. Nothing is written to it yet, and its producers are still blocked."""
     ends = mirror.end_offsets
     return _after(
-        _without_history(mirror),
+        _without_records(mirror),
         Result.TURNED,
         direction=mirror.direction.reversed,
         source_topic_id=mirror.topic_id,

@@ -75,8 +75,8 @@ async def copy_groups(stage: Stage) -> str | None:
     else:
         warnings += migration.warnings
         handovers = [
-            one.model_copy(update={"idle_members": tuple(sorted(migration.idle.intersection(one.members)))})
-            for one in migration.handovers
+            handover.model_copy(update={"idle_members": tuple(sorted(migration.idle.intersection(handover.members)))})
+            for handover in migration.handovers
         ]
 
     def switched(route: Route) -> Route:

@@ -75,14 +75,14 @@ class RouteClusters:
 
     def informed(self, route: Route, facts: Mapping[Side, ClusterFacts]) -> Route:
         """Return the next revision of a route with the facts of some clusters, or the same object if nothing is new."""
-        brokers = [broker for one in facts.values() for broker in one.brokers]
-        versions = [one.versions for one in facts.values()]
+        brokers = [broker for known in facts.values() for broker in known.brokers]
+        versions = [known.versions for known in facts.values()]
         wanted = route.changed(
             broker_ports=route_rules.broker_ports(route, brokers, self._state.routes.values()),
             apis=route_rules.common_apis(*versions) if len(versions) == len(Side) else route.apis,
             # Clients must not be led to a cluster that was built again, because it lacks their records.
             cluster_ids=route.cluster_ids
-            | {side: one.cluster_id for side, one in facts.items() if side is not route.active},
+            | {side: known.cluster_id for side, known in facts.items() if side is not route.active},
             topic_ids=route_rules.topic_ids(route, self._state.mirrors.values()),
             bootstrap_servers=route.bootstrap_servers
             | {cluster.side: tuple(cluster.bootstrap_servers) for cluster in self._clusters(route.link)},

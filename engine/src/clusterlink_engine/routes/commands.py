@@ -42,9 +42,9 @@ class Routes:
         def decide() -> Mapping[str, Route]:
             nonlocal route
             route = self._clusters.informed(self._new(spec), facts)
-            ids = {side: one.cluster_id for side, one in facts.items()}
+            ids = {side: cluster.cluster_id for side, cluster in facts.items()}
             route = route.model_copy(update={"cluster_id": ids[route.active], "cluster_ids": ids})
-            if any(one.brokers - route.broker_ports.keys() for one in facts.values()):
+            if any(cluster.brokers - route.broker_ports.keys() for cluster in facts.values()):
                 raise InvalidArgumentError(
                     f"There are not enough ports after {spec.advertise} for all brokers; choose a lower port.",
                     field="route.advertise",

@@ -70,9 +70,7 @@ async def hold(stage: Stage) -> str | None:
     if reason := stage.unconfirmed():
         return reason
     # A client may have begun since the checks. What it has written to another topic would stay behind.
-    if (
-        stray := stage.parts.stray_client(stage.switchover.topics, stage.parts.gateways.clients(stage.route))
-    ) is not None:
+    if stray := stage.parts.stray_client(stage.switchover.topics, stage.parts.gateways.clients(stage.route)):
         raise FailedPreconditionError(stray)
     placeholders, prepared = await stage.once(_prepare_newcomers)
     if reason := await _open_transactions(stage, prepared):

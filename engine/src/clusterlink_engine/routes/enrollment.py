@@ -1,4 +1,4 @@
-"""Calls of gateways: store which processes serve a route, take their reports, and wait for new orders."""
+"""Calls of gateways: store which processes serve a route, take their reports, and wait for a new desired state."""
 
 import time
 from collections import deque
@@ -19,7 +19,7 @@ _MAX_NAME = 255
 
 
 class Enrollment:
-    """Gateways of all routes. A process is stored before it gets orders, so a switchover cannot overlook it."""
+    """Gateways of all routes. A process is stored before it gets the desired state, so that no switchover overlooks it."""
 
     def __init__(self, state: StateStore, gateways: Gateways) -> None:
         self._state = state
@@ -76,7 +76,7 @@ class Enrollment:
             return None
         gateways = route.gateways | {report.name: report.incarnation}
         if report.name not in route.gateways:
-            if sum(len(one.gateways) for one in self._state.routes.values()) >= MAX_GATEWAYS:
+            if sum(len(stored.gateways) for stored in self._state.routes.values()) >= MAX_GATEWAYS:
                 raise LimitExceededError(
                     f"An engine can have {MAX_GATEWAYS} gateways. Stop one, or remove dead ones with a switchover. "
                     "Give a gateway the same name after each restart."

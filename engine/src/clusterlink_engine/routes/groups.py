@@ -80,7 +80,7 @@ async def find_groups(old: Cluster, target: Cluster, topics: Collection[str], re
     seen = set(filter(None, reported))
     listed = {group.group_id: group for group in await list_all(old) if group.type != SHARE}
     offsets = await _read_offsets(old, listed.keys() - seen, topics, stable=False)
-    raise_passing(offsets.errors.values())
+    raise_retriable(offsets.errors.values())
     others = {group for group, found in offsets.results.items() if found}
     unused = {group for group in others if not listed[group].has_members}
     here, there = await asyncio.gather(describe_members(old, others - unused), describe_members(target, unused))
@@ -241,7 +241,7 @@ async def copy_offsets(
     for name, offsets in here.results.items():
         before = there.results.get(name, {})
         kept = set() if stable else _behind(offsets, before)
-        if changed := {key: one for key, one in offsets.items() if one != before.get(key) and key not in kept}:
+        if changed := {key: offset for key, offset in offsets.items() if offset != before.get(key) and key not in kept}:
             changes[name] = changed
 
     async def commit(node: int, group: str) -> None:
@@ -274,7 +274,7 @@ async def _read_offsets(
     return await at_coordinators(cluster, GROUP, groups, ask, "Reading the offsets of the group")
 
 
-def raise_passing(errors: Iterable[KafkaError]) -> None:
+def raise_retriable(errors: Iterable[KafkaError]) -> None:
     """Raise the first retriable error, if there is one."""
     for error in filter(is_retriable, errors):
         raise error
@@ -286,7 +286,7 @@ def _warnings(errors: Mapping[str, KafkaError], advice: str) -> list[str]:
     Raises:
         KafkaError: One of the errors is retriable.
     """
-    raise_passing(errors.values())
+    raise_retriable(errors.values())
     return [f"{error} {advice}" for _, error in sorted(errors.items())]
 
 

@@ -38,7 +38,7 @@ async def owners_of(cluster: Cluster, producers: Iterable[PartitionProducer]) ->
     Raises:
         KafkaError: A request failed.
     """
-    issued = {one.producer_id for one in producers if not is_through_gateway(one.producer_id)}
+    issued = {producer.producer_id for producer in producers if not is_through_gateway(producer.producer_id)}
     return await transactional_ids_of(cluster, issued)
 
 
@@ -52,7 +52,7 @@ async def ids_to_move(old: Cluster, route: Route, reported: Iterable[str], owner
         KafkaError: A request failed.
     """
     names = {*reported, *owners.values()}
-    quiet = {one.name: PreparedId(one.active_id, one.active_epoch) for one in route.tables.transactional_ids}
+    quiet = {moved.name: PreparedId(moved.active_id, moved.active_epoch) for moved in route.tables.transactional_ids}
     quiet |= route.served_ids
     names |= {name for name, pair in (await _pairs(old, quiet.keys() - names)).items() if pair == quiet[name]}
     return {name for name in names if name and not fills_gaps(name)}

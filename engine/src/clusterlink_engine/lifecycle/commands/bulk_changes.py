@@ -240,7 +240,9 @@ def _require_one_direction(mirrors: Sequence[MirrorTopic]) -> None:
     """Raise InvalidArgumentError if a reverse would send the producers of some topics to each cluster."""
     # In the last phase of a reverse, the direction has changed already.
     inbound = [
-        one.name for one in mirrors if (one.direction is Direction.REMOTE_TO_LOCAL) != (one.phase is Phase.REVERSING)
+        mirror.name
+        for mirror in mirrors
+        if (mirror.direction is Direction.REMOTE_TO_LOCAL) != (mirror.phase is Phase.REVERSING)
     ]
     if 0 < len(inbound) < len(mirrors):
         raise InvalidArgumentError(

@@ -18,7 +18,7 @@ async def delete_with_automatic_topics(links: Links, topics: MirrorTopics, name:
     """
 
     def live() -> list[str]:
-        return [one.name for one in topics.list(name) if one.automatic and one.phase is not Phase.STOPPED]
+        return [mirror.name for mirror in topics.list(name) if mirror.automatic and mirror.phase is not Phase.STOPPED]
 
     link = links.get(name)
     links.check_empty(name, except_automatic=True)

@@ -73,18 +73,22 @@ async def carry_out(
         nonlocal decisions, earlier
         decisions = decide_all()
         earlier = {name: state.mirrors.get(name) for name in decisions}
-        return {key_of("mirror", name): one for name, one in decisions.items() if isinstance(one, MirrorTopic)}
+        return {
+            key_of("mirror", name): decision
+            for name, decision in decisions.items()
+            if isinstance(decision, MirrorTopic)
+        }
 
     if changes() and not validate_only:  # A command without an effect does not wait for the state topic.
         await state.transact(changes)
     return [
         Outcome(
             name,
-            one if isinstance(one, MirrorTopic) and not validate_only else earlier[name],
-            one if isinstance(one, ClusterlinkError) else None,
-            one.note if isinstance(one, Unchanged) else "",
+            decision if isinstance(decision, MirrorTopic) and not validate_only else earlier[name],
+            decision if isinstance(decision, ClusterlinkError) else None,
+            decision.note if isinstance(decision, Unchanged) else "",
         )
-        for name, one in decisions.items()
+        for name, decision in decisions.items()
     ]
 
 

@@ -117,7 +117,7 @@ class Restores:
                 _check_saved(name, truncations, kept_copy)
             if validate_only:
                 return Outcome(name, mirror, truncations=truncations)
-            saved_ends = {one.partition: one.offset + one.size for one in truncations if kept_copy or is_replaced}
+            saved_ends = {cut.partition: cut.offset + cut.size for cut in truncations if kept_copy or is_replaced}
             turned = await self._turned(mirror, kept, discarded, old, start=start or EARLIEST, saved_ends=saved_ends)
             await self._state.transact(lambda: _changes(turned(self._state.mirror(name)), saved))
             log.info("the former source of mirror topic %s is being deleted and re-created as its mirror", name)
@@ -182,7 +182,7 @@ def _changes(turned: MirrorTopic | Unchanged, saved: SavedOffsets) -> dict[str, 
 
 
 def _check_saved(name: str, discarded: Collection[Truncation], saved: Collection[Truncation]) -> None:
-    if unsaved := sorted({one.partition for one in set(discarded) - set(saved) if one.size}):
+    if unsaved := sorted({cut.partition for cut in set(discarded) - set(saved) if cut.size}):
         raise FailedPreconditionError(
             f'The former source of "{name}" has received more records since they were saved (partition {some_of(unsaved)}), '
             "so it was not changed. Stop its producers, and try again.",

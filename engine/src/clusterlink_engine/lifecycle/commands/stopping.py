@@ -70,12 +70,15 @@ class StopCommands:
         def decide_together() -> Mapping[str, Decision]:
             decisions = decide_all()
             records = [
-                one if isinstance(one, MirrorTopic) else self._state.mirrors.get(name)
-                for name, one in decisions.items()
+                decision if isinstance(decision, MirrorTopic) else self._state.mirrors.get(name)
+                for name, decision in decisions.items()
             ]
             waiting = [mirror for mirror in records if mirror is not None and mirror.phase is Phase.PROMOTING]
             if error := _obstacle_to_joint_stop(decisions, waiting):
-                return {name: one if isinstance(one, ClusterlinkError) else error for name, one in decisions.items()}
+                return {
+                    name: decision if isinstance(decision, ClusterlinkError) else error
+                    for name, decision in decisions.items()
+                }
             return decide_all(JointStop(id=uuid4().hex, size=len(waiting))) if len(waiting) > 1 else decisions
 
         return await carry_out(
@@ -166,7 +169,7 @@ def _obstacle_to_joint_stop(
     decisions: Mapping[str, Decision], waiting: Sequence[MirrorTopic]
 ) -> ClusterlinkError | None:
     """Return why mirror topics cannot stop together. `waiting` are those that would be in the phase PROMOTING."""
-    if refused := [name for name, one in decisions.items() if isinstance(one, ClusterlinkError)]:
+    if refused := [name for name, decision in decisions.items() if isinstance(decision, ClusterlinkError)]:
         return FailedPreconditionError(
             f'Nothing was changed, because the mirror topics were to stop together, and "{refused[0]}" cannot.',
             field="together",

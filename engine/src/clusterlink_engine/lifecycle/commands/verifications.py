@@ -225,12 +225,12 @@ class Verifications:
     def _make_room(self) -> None:
         """Forget old results."""
         oldest = asyncio.get_running_loop().time() - _KEPT_SECONDS
-        ended = [one for one in self._all.values() if not one.is_active]
+        ended = [verification for verification in self._all.values() if not verification.is_active]
         if len(self._all) - len(ended) >= _MAX_ACTIVE:
             raise TooManyCallsError(f"{_MAX_ACTIVE} verifications are already waiting; try again later.")
-        for number, one in enumerate(ended, 1):
-            if one.ends_at < oldest or number <= len(ended) - _MAX_KEPT:
-                del self._all[one.id]
+        for number, verification in enumerate(ended, 1):
+            if verification.ends_at < oldest or number <= len(ended) - _MAX_KEPT:
+                del self._all[verification.id]
 
     @staticmethod
     def _keep(verification: Verification) -> None:
@@ -328,7 +328,9 @@ class Verifications:
             verification.lag += report["lag"]
             verification.count += report["count"]
             room = MAX_DETAILS - len(verification.differences)
-            verification.differences += [(name, report["partition"], one) for one in report["differences"][:room]]
+            verification.differences += [
+                (name, report["partition"], difference) for difference in report["differences"][:room]
+            ]
         return True
 
     def _report(self, verification: Verification) -> None:

@@ -1,1 +1,1 @@
-"""Status of links and mirror topics: states, lags, their history, and events. Nothing here changes the state."""
+"""Status of links and mirror topics: states, lags, their samples, and events. Nothing here changes the state."""

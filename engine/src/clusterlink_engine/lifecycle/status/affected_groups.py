@@ -44,7 +44,9 @@ async def groups_with_members(
             runtime.flow(some[0].direction).source,
             runtime.flow(some[0].direction).replication.watch.error,
         )
-        ends = {one.source_topic: {index: lag.source_end for index, lag in lags[one.name].items()} for one in some}
+        ends = {
+            mirror.source_topic: {index: lag.source_end for index, lag in lags[mirror.name].items()} for mirror in some
+        }
         try:
             backlogs = {} if failure else await asyncio.wait_for(_backlogs(source.topics, ends), _ASK_SECONDS)
         except KafkaError as refusal:
@@ -60,7 +62,9 @@ async def groups_with_members(
 
 async def _backlogs(source: Topics, ends: Mapping[str, Mapping[int, int]]) -> dict[str, int]:
     activities = await Backlogs(source).of(await working_groups(source.cluster, None, ends), ends, {})
-    return {one.name: sum(one.backlog.values()) if all(map(ends.get, one.offsets)) else -1 for one in activities}
+    return {
+        group.name: sum(group.backlog.values()) if all(map(ends.get, group.offsets)) else -1 for group in activities
+    }
 
 
 async def copied_groups(
@@ -70,7 +74,7 @@ async def copied_groups(
     found: list[AffectedGroup] = []
     turns = Turns()
     for some in _by_flow(mirrors):
-        ids, sync = {one.name: one.topic_id for one in some}, local_worker.flow(some[0]).offset_sync
+        ids, sync = {mirror.name: mirror.topic_id for mirror in some}, local_worker.flow(some[0]).offset_sync
         repeated: defaultdict[str, list[int]] = defaultdict(list)
         for key, record in list(view.groups.items()):
             await turns.share()

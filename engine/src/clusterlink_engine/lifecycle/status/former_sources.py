@@ -34,12 +34,12 @@ log = logging.getLogger(__name__)
 
 EVENT_STATE = "FORMER_SOURCE_HAS_RECORDS"
 
-# The pause between two reads grows with the number of topics, so that their CPU time stays small.
+# The delay between two reads grows with the number of topics, so that their CPU time stays small.
 _PAUSE_SECONDS, _PAUSE_SECONDS_PER_TOPIC, _MAX_PAUSE_SECONDS = 5.0, 0.02, 30.0
 
 _REQUEST_SECONDS = 5.0
 
-# A former source counts as growing for this time after a log end has moved. It is longer than any pause.
+# A former source counts as growing for this time after a log end has moved. It is longer than any delay.
 _GROWING = timedelta(seconds=60)
 
 

@@ -107,7 +107,7 @@ class Backlogs:
             for topic, offsets in positions.items():
                 ends = exact.get(topic) or rough.get(topic, {})
                 left = [_Range(topic, index, max(offsets.get(index, 0), 0), end) for index, end in ends.items()]
-                left = [one for one in left if one.end - one.start > (topic not in exact)]
+                left = [span for span in left if span.end - span.start > (topic not in exact)]
                 if left and (count := await self._count(left) if topic in exact else _size(left)):
                     backlog[topic] = count
             found.append(Activity(name, positions, backlog))
@@ -119,14 +119,14 @@ class Backlogs:
             async with asyncio.timeout(_READ_SECONDS):
                 topic = await self.topics.visible(ranges[0].topic)
                 starts = await self.topics.log_starts(topic)
-                ranges = [one._replace(start=max(one.start, starts.get(one.partition, 0))) for one in ranges]
-                ranges = [one for one in ranges if one.start < one.end and one.partition in topic.partitions]
-                for one in sorted(ranges, key=lambda one: one.start - one.end):
-                    known = self._has_records.get(one, self._earlier.get(one))
+                ranges = [span._replace(start=max(span.start, starts.get(span.partition, 0))) for span in ranges]
+                ranges = [span for span in ranges if span.start < span.end and span.partition in topic.partitions]
+                for span in sorted(ranges, key=lambda span: span.start - span.end):
+                    known = self._has_records.get(span, self._earlier.get(span))
                     if known is None:
-                        at = LogOffset(one.topic, topic.topic_id, one.partition, one.start)
-                        known = await self._read(topic.partitions[one.partition].leader, at, one.end)
-                    self._has_records[one] = known
+                        at = LogOffset(span.topic, topic.topic_id, span.partition, span.start)
+                        known = await self._read(topic.partitions[span.partition].leader, at, span.end)
+                    self._has_records[span] = known
                     if known:
                         return _size(ranges)
                 return 0
@@ -134,7 +134,7 @@ class Backlogs:
 
     async def _read(self, leader: int, at: LogOffset, end: int) -> bool:
         async def go_on(_size: int, _throttle_ms: int) -> None:
-            """Read without a pause."""
+            """Read without a delay."""
 
         async with aclosing(committed_batches(self.topics.cluster, leader, at, end, go_on)) as portions:
             async for batches in portions:
@@ -144,4 +144,4 @@ class Backlogs:
 
 
 def _size(ranges: Collection[_Range]) -> int:
-    return sum(one.end - one.start for one in ranges)
+    return sum(span.end - span.start for span in ranges)

@@ -73,15 +73,17 @@ class LateSeals:
             for index in mirror.stopping.unsealed
             if index in topic.partitions and topic.partitions[index].leader >= 0
         ]
-        results = await asyncio.gather(*(self._seal(mirror, cluster, one) for one in led), return_exceptions=True)
+        results = await asyncio.gather(
+            *(self._seal(mirror, cluster, partition) for partition in led), return_exceptions=True
+        )
         sealed: dict[int, int] = {}
-        for one, result in zip(led, results, strict=True):
+        for partition, result in zip(led, results, strict=True):
             if isinstance(result, KafkaError):
-                log.info("%s-%d is not sealed yet: %s", one.topic, one.index, result)
+                log.info("%s-%d is not sealed yet: %s", partition.topic, partition.index, result)
             elif isinstance(result, BaseException):
                 raise result
             else:
-                sealed[one.index] = result
+                sealed[partition.index] = result
         await self._store(mirror, sealed)
         return describe_unsealed([index for index in mirror.stopping.unsealed if index not in sealed])
 

@@ -105,7 +105,7 @@ async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool, only_led:
     if found is None:
         raise NotLeadingError(f'The topic "{topic}" does not exist any more.')
     if only_led:
-        found = replace(found, partitions={index: one for index, one in found.partitions.items() if one.leader >= 0})
+        found = replace(found, partitions={index: info for index, info in found.partitions.items() if info.leader >= 0})
         if not found.partitions:
             return True
     loop, backoff = asyncio.get_running_loop(), Delays(0.01, _APPLY_SECONDS)

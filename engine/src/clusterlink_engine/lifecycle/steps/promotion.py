@@ -142,9 +142,9 @@ class Promotion:
             return {}
         this = Round(mirrors)
         overdue = [
-            one
-            for one in mirrors
-            if one.is_being_reversed and self._progress[one.name].is_blocked_for(_LONGEST_SECONDS)
+            mirror
+            for mirror in mirrors
+            if mirror.is_being_reversed and self._progress[mirror.name].is_blocked_for(_LONGEST_SECONDS)
         ]
         await this.ask(overdue, self._suspend_block)
         ends = await this.ask(mirrors, self._source_ends)
@@ -164,8 +164,13 @@ class Promotion:
             await store_steps(
                 self._state,
                 [
-                    (one, partial(transitions.caught_up, ends=ends[one.name], warnings=self._warnings(one, verdict)))
-                    for one in this.ready
+                    (
+                        mirror,
+                        partial(
+                            transitions.caught_up, ends=ends[mirror.name], warnings=self._warnings(mirror, verdict)
+                        ),
+                    )
+                    for mirror in this.ready
                 ],
             )
         return this.waits
@@ -176,9 +181,9 @@ class Promotion:
         failed = {mirror.name for mirror in mirrors if self._state.failures(mirror)}
         sizes = Counter(mirror.joint_stop for mirror in mirrors if mirror.name not in failed)
         hopeless = [
-            one
-            for one in mirrors
-            if one.name in failed or (one.joint_stop and sizes[one.joint_stop] < one.joint_stop.size)
+            mirror
+            for mirror in mirrors
+            if mirror.name in failed or (mirror.joint_stop and sizes[mirror.joint_stop] < mirror.joint_stop.size)
         ]
         if hopeless:
             for name in await store_steps(self._state, [(mirror, transitions.abandoned) for mirror in hopeless]):
@@ -232,7 +237,7 @@ class Promotion:
         if not this.ready:
             return
         inputs = [mirror for mirror in mirrors if mirror.source_topic in verdict.inputs and mirror.name in ends]
-        after = await this.ask({one.name: one for one in (*this.ready, *inputs)}.values(), self._source_ends)
+        after = await this.ask({mirror.name: mirror for mirror in (*this.ready, *inputs)}.values(), self._source_ends)
         this.delay_if(
             lambda mirror: _WRITING if after[mirror.name] != ends[mirror.name] else self._still_written(mirror)
         )
@@ -268,8 +273,8 @@ class Promotion:
         try:
             positions = await working_groups(flow.source.cluster, link.consumer_offset_sync.group_filters, followed)
         except KafkaError as error:
-            affected = [one for one in waiting if not self._ignores_groups(one)]
-            this.delay({one.name: error for one in affected if self._progress[one.name].may_retry("groups")})
+            affected = [mirror for mirror in waiting if not self._ignores_groups(mirror)]
+            this.delay({mirror.name: error for mirror in affected if self._progress[mirror.name].may_retry("groups")})
             text = f"It is unknown whether consumer groups were still working at the source. {error}"
             return Verdict(warnings={mirror.source_topic: text for mirror in waiting})
         for mirror in waiting:
@@ -335,19 +340,21 @@ class Promotion:
 
         If that one is failed over in the end, offsets that were copied now would be ahead of the output.
         """
-        quiet = [one for one in mirrors if _now() - self._progress[one.name].quiet_since > _SILENCE_SECONDS]
+        quiet = [mirror for mirror in mirrors if _now() - self._progress[mirror.name].quiet_since > _SILENCE_SECONDS]
         blocked = [
-            one
-            for one in mirrors
-            if any(status.waits_for_transaction for status in self._coordinator.statuses(one.name).values())
+            mirror
+            for mirror in mirrors
+            if any(status.waits_for_transaction for status in self._coordinator.statuses(mirror.name).values())
         ]
-        stuck = [one.name for one in (*blocked, *quiet) if one.name in ends and self._missing(one, ends)]
+        stuck = [mirror.name for mirror in (*blocked, *quiet) if mirror.name in ends and self._missing(mirror, ends)]
         if stuck and this.ready:
             timeout = value_of(self._state.links[mirrors[0].link].config, OFFSET_WAIT_MS) / 1000
             read = {key.partition("/")[0] for key in self._state.groups}
-            inputs = [one for one in this.ready if one.name in read and not self._ignores_groups(one)]
+            inputs = [mirror for mirror in this.ready if mirror.name in read and not self._ignores_groups(mirror)]
             text = f'its consumer groups may have written to "{stuck[0]}", which lacks records'
-            this.delay_if(lambda one: text if _now() - self._progress[one.name].began_at < timeout else None, inputs)
+            this.delay_if(
+                lambda mirror: text if _now() - self._progress[mirror.name].began_at < timeout else None, inputs
+            )
 
     # Producers.
 

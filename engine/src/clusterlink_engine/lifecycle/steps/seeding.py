@@ -19,7 +19,7 @@ the last filler is removed last:
 2. The cleaner gives it a delete horizon (KIP-534).
 3. The cleaner removes it, for which another segment must have been closed.
 
-Only an append closes a segment. So copying pauses some way before the end of the source, and continues
+Only an append closes a segment. So copying stops some way before the end of the source, and continues
 in small portions until the last filler is removed. See `tail_release`. If they stay,
 `creation` copies the topic again with markers in all gaps.
 """
@@ -149,14 +149,14 @@ class Seeding:
         if fillers:
             await self._alter(ROLL_AT_ONCE)
             before, progress_at = dict.fromkeys(fillers, False), clock()
-            patience = max(_CLEANER_SECONDS, progress_at - began_at + _bulk_size(self._mirror) / _MARKERS_PER_SECOND)
+            timeout = max(_CLEANER_SECONDS, progress_at - began_at + _bulk_size(self._mirror) / _MARKERS_PER_SECOND)
             while remaining := await self._remaining(fillers, before):
                 await self._allow_keyless(self._is_keyless_rejected())
                 self._release_portions(remaining)
                 # `before` itself means that a replica could not be checked, which says nothing about its cleaner.
                 if remaining is before or remaining != before or not self._is_in_reserve(remaining):
                     before, progress_at = remaining, clock()
-                self.is_overdue = clock() - progress_at > patience
+                self.is_overdue = clock() - progress_at > timeout
                 await asyncio.sleep(_LOOK_SECONDS)
         self.waits_for, self.is_overdue = None, False
 
@@ -240,7 +240,7 @@ class Seeding:
             self._allows_keyless = allowed
 
     def _is_copied(self) -> bool:
-        """Return whether each partition is copied up to its hold, if it has one."""
+        """Return whether each partition is copied up to its limit, if it has one."""
         statuses = self._working()
         return statuses is not None and all(_has_head(status) and _is_held(status) for status in statuses.values())
 
