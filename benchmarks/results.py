@@ -109,8 +109,8 @@ class Result:
             lines += ["", *ratios]
         if self.spins:
             low, middle, high = min(self.spins), statistics.median(self.spins), max(self.spins)
-            noise = f"a fixed piece of work took {middle * 1000:.0f} ms [{low * 1000:.0f}-{high * 1000:.0f}] before the runs"
-            lines += ["", f"The machine's noise: {noise}."]
+            jitter = f"a fixed piece of work took {middle * 1000:.0f} ms [{low * 1000:.0f}-{high * 1000:.0f}] before the runs"
+            lines += ["", f"The machine's jitter: {jitter}."]
         for note in [*self.notes, *self.failures]:
             lines += ["", note]
         return lines

@@ -1,12 +1,12 @@
 """Build hook that compiles as much of the engine as this machine can.
 
-The record code is C. It needs a compiler and Python's headers, is built with the command with which Python
+The C extension needs a compiler and Python's headers, is built with the command with which Python
 itself was compiled, and respects $CC and $CFLAGS. The modules that every record passes also need mypyc
 (`compile_modules.py`), and then work only with the present version of Python. For a part that cannot be
 compiled, the engine uses Python code. An editable installation never has compiled modules.
 
 $CLUSTERLINK_BUILD selects the result, and the build fails if that is not possible: `mypyc` compiles both
-parts, `compiled` only the record code, and `pure` nothing.
+parts, `compiled` only the C extension, and `pure` nothing.
 
 Run as a program, this module only compiles:
 
@@ -74,7 +74,7 @@ def _run(name: str, command: list[str], **options: Any) -> None:
 
 
 def compile_to(target: Path, *flags: str) -> None:
-    """Compile the record code.
+    """Compile the C extension.
 
     Raises:
         CannotCompileError: The compiler or Python.h is missing or unsuitable.
@@ -146,7 +146,7 @@ class CustomBuildHook(BuildHookInterface[Any]):
     _compiled: tempfile.TemporaryDirectory[str] | None = None
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Compile the record code and the modules, as far as they are wanted and possible."""
+        """Compile the C extension and the modules, as far as they are wanted and possible."""
         wanted = os.environ.get("CLUSTERLINK_BUILD", "")
         if wanted not in ("", "compiled", "mypyc", "pure"):
             self.app.abort(f'CLUSTERLINK_BUILD is "{wanted}"; set it to compiled, mypyc or pure, or remove it')
@@ -161,17 +161,17 @@ class CustomBuildHook(BuildHookInterface[Any]):
         if wanted == "pure":
             return
         try:
-            self._add_record_code(build_data, is_editable=is_editable)
+            self._add_c_extension(build_data, is_editable=is_editable)
         except Exception as error:  # An installation must survive every kind of failure.
             if is_editable:
                 TARGET.unlink(missing_ok=True)  # A compiler that was killed can leave a part of it.
             if wanted:
                 self.app.abort(
-                    f"Cannot compile the record code: {error}. Install a C compiler and the headers of Python, or remove "
+                    f"Cannot compile the C extension: {error}. Install a C compiler and the headers of Python, or remove "
                     f"CLUSTERLINK_BUILD={wanted} to use slower Python code."
                 )
             self.app.display_warning(
-                f"Cannot compile the record code, so the engine will use slower Python code: {error}"
+                f"Cannot compile the C extension, so the engine will use slower Python code: {error}"
             )
             return
         if wanted == "compiled" or is_editable:
@@ -195,7 +195,7 @@ class CustomBuildHook(BuildHookInterface[Any]):
         self._compiled = self._compiled or tempfile.TemporaryDirectory(prefix="clusterlink-compiled-")
         return Path(self._compiled.name)
 
-    def _add_record_code(self, build_data: dict[str, Any], *, is_editable: bool) -> None:
+    def _add_c_extension(self, build_data: dict[str, Any], *, is_editable: bool) -> None:
         if is_editable:
             compile_to(TARGET)  # In the source folder, where an editable installation looks for it.
         else:

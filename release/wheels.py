@@ -31,7 +31,7 @@ def build_compiled(sources: Path, output: Path, code: str) -> list[Path]:
     Args:
         sources: Sources of the release.
         output: Directory of the release.
-        code: "compiled" for the record code, which works with all versions of Python, or "mypyc" for
+        code: "compiled" for the C extension, which works with all versions of Python, or "mypyc" for
             all modules that records pass, which work only with the present version.
 
     Raises:

@@ -44,7 +44,7 @@ services:
     cap_drop: [ALL]
     security_opt: [no-new-privileges]
 
-  # The application now writes through the gateway. The tool's own time limit of 1.5 s is too short for a pause.
+  # The application now writes through the gateway. The tool's own time limit of 1.5 s is too short for a write stall.
   orders:
     command:
       - bash

@@ -21,7 +21,7 @@ def _hold_output(move, suffix):
     other.begin_transaction()
     other.produce(application.output, b"never committed", partition=0)
     assert other.flush(60) == 0
-    # Readers of committed results are held back, too. So the progress is read from the log ends.
+    # Readers of committed results are delayed, too. So the progress is read from the log ends.
     wait_until(
         lambda: sum(topics.log_ends(application.bootstrap, application.output).values()) > before + 1000,
         60,

@@ -114,7 +114,7 @@ def test_least_rights_at_the_source(
 
 
 def test_least_rights_for_groups(secured: KafkaCluster, start_engine: StartEngine, topic_name: str) -> None:
-    """DESCRIBE on groups at the source and READ on those of the local cluster; one that lacks it does not hold up another."""
+    """DESCRIBE on groups at the source and READ on those of the local cluster; one that lacks it does not delay another."""
     state_topic, group, mirror = f"_state-{topic_name}", f"{topic_name}-group", f"far.{topic_name}"
     for user, granted in (
         ("markers", [*rights.local(mirror, state_topic), rights.group(f"far.{group}-may", AclOperation.READ)]),
@@ -189,7 +189,7 @@ def test_the_right_to_write_markers_is_given_later(
 
 @pytest.mark.slow
 @pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
-def test_a_topic_that_may_not_be_written_holds_up_no_other(
+def test_a_topic_that_may_not_be_written_delays_no_other(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """Gaps of many topics are filled by one transaction, which a broker refuses as a whole for one of them."""

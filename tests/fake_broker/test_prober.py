@@ -98,7 +98,7 @@ async def prober(broker: FakeBroker, cluster: Cluster) -> AsyncIterator[Prober]:
     await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_one_log_that_cannot_be_read_holds_up_no_other(broker: FakeBroker, prober: Prober) -> None:
+async def test_one_log_that_cannot_be_read_delays_no_other(broker: FakeBroker, prober: Prober) -> None:
     damaged, other = begun(0, prober), begun(1, prober)
     await until(lambda: other.core.log_state is LogState.COPYING, "the other partition to be read")
     assert other.core.log_end == 3

@@ -156,7 +156,7 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
 
 
 def _with_held_output(source, destination, engine, name, **link):
-    """Let a group commit 60 while its output is held back, after 20 was copied. Return the topics, and a reader of the copy."""
+    """Let a group commit 60 while its output is delayed, after 20 was copied. Return the topics, and a reader of the copy."""
     inbox, output = names = [f"{name}-in", f"{name}-out"]
     linked(source, engine, name, names, **link)
 

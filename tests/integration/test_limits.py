@@ -53,7 +53,7 @@ def _assert_kept(cluster: KafkaCluster, topic: str, began: float, seconds: float
 
 
 @pytest.mark.empty_topics  # Seeding would use up the seconds in which the limit is watched.
-def test_a_link_keeps_its_limit_which_changes_live_and_holds_up_no_other(
+def test_a_link_keeps_its_limit_which_changes_live_and_delays_no_other(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     here = source_cluster.bootstrap_servers

@@ -317,7 +317,7 @@ def test_brokers_that_advertise_what_leads_nowhere(
     assert f"broker {cluster.nodes[0].node_id} is advertised at 127.0.0.1:{nowhere}" in (refused.value.details() or "")
 
 
-def test_a_source_that_swallows_everything_does_not_hold_up_the_rest(clusters: Clusters) -> None:
+def test_a_source_that_swallows_everything_does_not_delay_the_rest(clusters: Clusters) -> None:
     """No broker accepts connections: the table still arrives in time, with the rows of the local cluster."""
     with socket.create_server(("127.0.0.1", 0), backlog=1) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"

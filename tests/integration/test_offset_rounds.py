@@ -254,7 +254,7 @@ async def test_a_promote_waits_for_offsets_that_a_transaction_is_about_to_change
     assert groups.committed(there, topic_name, topic_name, 1) == {0: 70}
 
 
-async def test_one_refused_group_holds_up_no_other(
+async def test_one_refused_group_delays_no_other(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], connect: Client, topic_name: str
 ) -> None:
     """Its metadata is longer than the destination allows, so its offset is committed without."""

@@ -1,4 +1,4 @@
-"""All tasks of a link at once, between clusters with authorizers: what is in the way of one thing holds up nothing else."""
+"""All tasks of a link at once, between clusters with authorizers: what is in the way of one thing delays nothing else."""
 
 import re
 from collections.abc import Callable, Sequence

@@ -156,7 +156,7 @@ def _denied(cluster: KafkaCluster, topic: str, *operations: AclOperation) -> Ite
 
 
 @pytest.mark.slow
-def test_a_refused_deletion_changes_nothing_and_refused_settings_do_not_hold_up_a_promote(
+def test_a_refused_deletion_changes_nothing_and_refused_settings_do_not_delay_a_promote(
     secured: tuple[EngineProcess, KafkaCluster, KafkaCluster], topic_name: str
 ) -> None:
     engine, source, destination = secured

@@ -354,7 +354,7 @@ def test_an_engine_that_is_a_super_user_no_longer_removes_the_guard_and_goes_on(
 
 
 @pytest.mark.slow
-def test_a_guard_that_the_cluster_does_not_let_go_holds_up_neither_promote_nor_failover(
+def test_a_guard_that_the_cluster_does_not_let_go_delays_neither_promote_nor_failover(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
     """The guard keeps out the engine as well, which names the ACL until it is gone."""

@@ -85,7 +85,7 @@ def test_a_truncated_source_without_diverging_epochs_is_noticed(
         assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 100}
 
 
-def test_a_partition_without_a_leader_does_not_hold_up_a_new_mirror_topic(
+def test_a_partition_without_a_leader_does_not_delay_a_new_mirror_topic(
     destination_cluster: KafkaCluster, start_engine: StartEngine, log_directory: Path, topic_name: str
 ) -> None:
     with ZooKeeperCluster("2.8.2", 2, name="leaderless", log_directory=log_directory) as cluster:

@@ -228,7 +228,7 @@ def test_a_release_does_not_fall_back_to_python_modules(tmp_path: Path) -> None:
 def test_a_release_does_not_leave_the_code_to_the_machine(tmp_path: Path) -> None:
     with pytest.raises(subprocess.CalledProcessError) as failed:
         _wheel(tmp_path, CLUSTERLINK_BUILD="compiled", CC="/nowhere/cc")
-    assert "Cannot compile the record code: /nowhere/cc: No such file or directory. Install" in failed.value.output
+    assert "Cannot compile the C extension: /nowhere/cc: No such file or directory. Install" in failed.value.output
 
 
 @pytest.mark.needs("cc")

@@ -1,4 +1,4 @@
-"""Compiled record code beside that in Python: the same batches, the same bytes, the same errors, whatever comes in."""
+"""The C extension beside that in Python: the same batches, the same bytes, the same errors, whatever comes in."""
 
 import ctypes
 import random

@@ -110,7 +110,7 @@ class Proxy:
         self._is_stale = is_stale
 
     def heal(self) -> None:
-        """Stop causing faults, and release everything that was held back."""
+        """Stop causing faults, and release everything that was delayed."""
         self.make_faults(frozenset())
         self._stalled = frozenset()
         self._damage = 0.0

@@ -54,7 +54,7 @@ class Report:
 
 
 class Member:
-    """One client, or the consumer and the producer of a copy loop."""
+    """One client, or the consumer and the producer of a consume-transform-produce application."""
 
     def __init__(self, file, report):
         self.report = report

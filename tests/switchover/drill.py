@@ -45,7 +45,7 @@ class Drill:
     Attributes:
         name: Prefix of its topics, groups and transactional ids.
         inputs: Topics that the writers write and the readers read.
-        output: Topic of the copy loops.
+        output: Topic of the consume-transform-produce applications.
         bootstrap: Address of the route.
         periods: Start and end of each measured switchover, in milliseconds.
     """

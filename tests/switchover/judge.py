@@ -79,7 +79,7 @@ def of_reader(read, log):
 
 
 def copies(output):
-    """Return the runs that each copy loop has written, as they were in its input."""
+    """Return the runs that each consume-transform-produce application has written, as they were in its input."""
     found = defaultdict(list)
     for role, records in groupby(map(_original, output), itemgetter(0)):
         found[role] += runs_of(map(itemgetter(1), records))

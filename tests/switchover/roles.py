@@ -26,7 +26,7 @@ class Role:
 
     Attributes:
         burst: Records that a writer sends to one partition at a time. A transaction has three bursts.
-        pause_ms: Time between bursts, or between the transactions of a copy loop.
+        pause_ms: Time between bursts, or between the transactions of a consume-transform-produce application.
         settings: Settings for all libraries.
     """
 

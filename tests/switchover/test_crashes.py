@@ -105,7 +105,7 @@ def _broker(drill, phase, old, *, is_old):
 
 
 def _needed_broker(drill, cluster, phase):
-    """Return the id of a broker that the step of a phase needs: a coordinator of the copy loop, or a leader."""
+    """Return the id of a broker that the step of a phase needs: a coordinator of an application, or a leader."""
     if phase in (RoutePhase.PREPARING, RoutePhase.COPYING_GROUPS, RoutePhase.SETTLING):
         request = FindCoordinatorRequest(key=f"{drill.name}-java-{_JAVA}-copy", key_type=GROUP)
     elif phase is RoutePhase.DRAINING:
@@ -208,6 +208,7 @@ def replicated_clusters(log_directory):
 def test_no_record_is_lost_if_a_broker_is_killed(replicated_clusters, new_drill, is_old):
     # The engine has to outlast the change of its own group coordinator.
     drill = new_drill(*replicated_clusters, StoppingEngine, settings={"replication": {"session_ms": 30_000}})
-    # A copy loop of librdkafka can hang for as long as its group coordinator is dead (its issue 5511).
+    # A consume-transform-produce application of librdkafka can hang for as long as its group coordinator is dead (its
+    # issue 5511).
     of_librdkafka = [role for role in _ROLES if role is not roles.COPY]
     _crash_in_each_phase(drill, partial(_broker, is_old=is_old), of_librdkafka, (roles.IDEMPOTENT, roles.COPY))

@@ -42,7 +42,7 @@ def test_faults_are_named(found, faults):
 
 
 @pytest.mark.parametrize(("copied", "faults"), CASES)
-def test_faults_of_a_copy_loop_are_named(copied, faults):
+def test_faults_of_a_processor_are_named(copied, faults):
     output = [("out", 0, 0, f"{role} t {number} w:{number}") for number in copied for role in ("loop", "other")]
     log = judge.runs_of(_records(0, 1, 2))
     assert _names(judge.of_reader(*judge.suspects(judge.copies(output)["loop"], log))) == faults

@@ -28,7 +28,7 @@ pytestmark = [
 ]
 
 _TOPICS, _GROUPS, _RECORDS_PER_SECOND = 50, 20, 5000
-_OTHER_TOPICS = 5  # The output of the copy loops, and those of Kafka Streams.
+_OTHER_TOPICS = 5  # The output of the consume-transform-produce applications, and those of Kafka Streams.
 _ATTEMPTS = 8
 
 # The four idempotent writers make the rate. Few large batches and transactions keep the load within two cores.

@@ -85,7 +85,7 @@ def _restore(offsets: dict[str, dict[int, tuple[int, str]]]) -> tuple[StateStore
         ("commit", Code.NOT_COORDINATOR),
     ],
 )
-async def test_a_coordinator_that_is_away_loses_no_offsets_and_holds_up_no_other_group(
+async def test_a_coordinator_that_is_away_loses_no_offsets_and_delays_no_other_group(
     monkeypatch: pytest.MonkeyPatch, where: str, code: int
 ) -> None:
     groups = _Groups(monkeypatch, **{where: [code] * 5})

@@ -92,7 +92,7 @@ async def test_only_the_last_copy_lowers_offsets(clusters: tuple[Any, Any]) -> N
     assert target.offsets == old.offsets
 
 
-async def test_a_refused_group_does_not_hold_up_the_migrating_members_of_others(clusters: tuple[Any, Any]) -> None:
+async def test_a_refused_group_does_not_delay_the_migrating_members_of_others(clusters: tuple[Any, Any]) -> None:
     old, _ = clusters
     old.members = dict.fromkeys("ab", Group((_MEMBER,)))
     old.faults = {("describe", "a"): Code.GROUP_AUTHORIZATION_FAILED}
@@ -114,7 +114,7 @@ async def test_a_classic_group_that_is_too_new_for_a_placeholder_is_a_warning(cl
 
 @pytest.mark.parametrize("request_name", ["describe", "remove"])
 @pytest.mark.parametrize("is_placeholder", [False, True])
-async def test_a_refused_group_does_not_hold_up_the_removal_from_others(
+async def test_a_refused_group_does_not_delay_the_removal_from_others(
     clusters: tuple[Any, Any], request_name: str, is_placeholder: bool
 ) -> None:
     cluster, _ = clusters

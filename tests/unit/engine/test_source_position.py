@@ -31,7 +31,7 @@ def test_the_next_fetch_begins_after_what_is_planned() -> None:
 
 
 @pytest.mark.parametrize(("write_limit", "end"), [(None, 30), (15, 20), (16, 20), (20, 30), (30, 30)])
-def test_what_is_held_back_is_fetched_again_later(write_limit: int | None, end: int) -> None:
+def test_what_is_delayed_is_fetched_again_later(write_limit: int | None, end: int) -> None:
     """One step above the limit is planned, because the queue shows with it that it waits."""
     position = _position(10)
     _plan(position, _batch(10, 14), _batch(15, 19), _batch(20, 29), write_limit=write_limit)

@@ -47,7 +47,7 @@ def _mirror(name: str, **fields: object) -> MirrorTopic:
 
 
 class _Store:
-    """A state topic in memory that can be held up, can fail, and can be deleted; it is its own home."""
+    """A state topic in memory that can be delayed, can fail, and can be deleted; it is its own home."""
 
     can_encrypt = True
     topic = "_state"

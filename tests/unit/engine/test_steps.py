@@ -155,7 +155,7 @@ async def test_a_joint_stop_passes_its_point_of_no_return_as_a_whole_or_not_at_a
 
 
 @pytest.mark.parametrize("validate_only", [True, False])
-async def test_a_reverse_that_waits_for_a_dead_cluster_holds_up_no_failover(monkeypatch, validate_only):
+async def test_a_reverse_that_waits_for_a_dead_cluster_delays_no_failover(monkeypatch, validate_only):
     state, _ = state_of(mirror_topic(phase="ACTIVE"))
     waits, responds = asyncio.Event(), asyncio.Event()
 

@@ -98,7 +98,7 @@ def test_a_token_is_replaced_before_its_end_and_kept_if_there_is_no_other() -> N
 
 
 async def test_a_good_token_is_not_waited_for_as_long(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An endpoint that hangs must not hold up those who have a token; without one they are told at last."""
+    """An endpoint that hangs must not delay those who have a token; without one they are told at last."""
     monkeypatch.setattr(tokens, "_SHORT_PATIENCE_SECONDS", 0.05)
     let_go, first = threading.Event(), [Token("old", time.time() - 70, time.time() + 30)]
 

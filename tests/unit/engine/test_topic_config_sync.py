@@ -216,9 +216,7 @@ async def _round(task: topic_configs.TopicConfigSync) -> list[str]:
     return [error.message for error in await task.work()]
 
 
-async def test_a_refused_setting_is_named_and_holds_up_no_other(
-    mirrors: _Mirrors, theirs: _Admin, ours: _Admin
-) -> None:
+async def test_a_refused_setting_is_named_and_delays_no_other(mirrors: _Mirrors, theirs: _Admin, ours: _Admin) -> None:
     theirs.topics["a"] |= {"cleanup.policy": "compact", "segment.ms": "8"}
     ours.refused = {"cleanup.policy": "compact"}
     task = mirrors.task(theirs, ours)
