@@ -189,7 +189,7 @@ class MirrorNow:
     statuses: Mapping[int, PartitionStatus]
     lags: Mapping[int, PartitionLag]
     lost_offsets: Mapping[int, int]
-    waits_for: str
+    waits_for: str | None
     is_moving: bool = True
     source_is_mirror: bool = False
 

@@ -16,14 +16,14 @@ from clusterlink_engine.wire.error_codes import Code, name_of
 _RATE_SECONDS = 2.0
 
 
-def promoting(error: KafkaError | None, heard_at: int, now: int, waits_for: str) -> str:
+def promoting(error: KafkaError | None, heard_at: int, now: int, waits_for: str | None) -> str:
     """Return what a promote or reverse waits for. The text is never empty, because the first look may take long.
 
     Args:
         error: Reason why the remote cluster is unavailable, or None.
         heard_at: Time at which the source was last heard, in milliseconds since 1970; 0 if never.
         now: Current time, in the same unit.
-        waits_for: Result of the last look at the source, or an empty text.
+        waits_for: Result of the last look at the source, or None.
     """
     if error is not None:
         return f"the remote cluster is unavailable: {error}"

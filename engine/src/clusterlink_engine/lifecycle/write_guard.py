@@ -165,13 +165,13 @@ class WriteGuard:
         """
         return name in self._refusals
 
-    def obstacle(self, mirror: MirrorTopic) -> str:
-        """Return why clients cannot write to a stopped topic. Empty if they can."""
+    def obstacle(self, mirror: MirrorTopic) -> str | None:
+        """Return why clients cannot write to a stopped topic. None if they can."""
         guard = GuardAcl(name=mirror.name).acl
         refusal = self._refusals.get(mirror.name, "")
         if _is_local(mirror) and mirror.phase is Phase.STOPPED and (refusal or guard in self._seen):
             return f"only super users can write to the topic until this ACL is deleted: {guard}. {refusal}".strip()
-        return refusal
+        return refusal or None
 
     # Maintenance of the ACLs.
 
@@ -226,10 +226,10 @@ class WriteGuard:
             self._contested.changed("", asyncio.get_running_loop().time())
 
     @property
-    def problem(self) -> str:
-        """Sentence about another client that keeps deleting the ACLs of the guard. Empty if none does."""
+    def problem(self) -> str | None:
+        """Sentence about another client that keeps deleting the ACLs of the guard. None if none does."""
         if not (times := self._contested.now(asyncio.get_running_loop().time()).get("")):
-            return ""
+            return None
         return (
             f"Another client has deleted the ACLs that protect mirror topics {times} times. Make it ignore the principal "
             "User:*; for Strimzi's User Operator, set STRIMZI_IGNORED_USERS_PATTERN."

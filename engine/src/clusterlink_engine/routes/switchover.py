@@ -13,6 +13,7 @@ from functools import partial
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, Side, is_retriable
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import Step, alone
 from clusterlink_engine.model import switchovers
@@ -108,7 +109,7 @@ class Switchovers:
     async def start(self, name: str, to: Side, max_pause_ms: int = 0, *, validate_only: bool = False) -> Route:
         """Begin a switchover, and return the stored route. The caller checks the clusters and the clients.
 
-        A route that is at this side, or on its way there, is not changed. 0 stands for the write stall of the route.
+        A route that is at this side, or on its way there, is not changed. 0 stands for the limit of the route.
 
         Raises:
             RequestError: The route is on its way to the other side, or its mirror topics cannot be reversed.
@@ -123,8 +124,8 @@ class Switchovers:
 
         if (wanted := begin(state.route(name))) is not None:
             mirror = switchovers.moving(wanted, state.mirrors)[0]
-            worker = self._parts.local_worker
-            await prepare_failback(state, worker, mirror, ignores_transactions=False, validate_only=validate_only)
+            parts = Parts(state, self._parts.local_worker, self._parts.coordinator)
+            await prepare_failback(parts, mirror, ignores_transactions=False, validate_only=validate_only)
             if not validate_only:
                 await self._parts.store(name, begin)
         return state.route(name)

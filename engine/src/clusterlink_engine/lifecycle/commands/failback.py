@@ -3,40 +3,29 @@
 from clusterlink_engine.admin import own_producer
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
-from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import FailedPreconditionError, UnsupportedClusterError
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.model.links import Direction, Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.printable import command_line
-from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.capabilities import Use
 
 
 async def prepare_failback(
-    state: StateStore,
-    local_worker: LocalWorker,
-    mirror: MirrorTopic,
-    *,
-    ignores_transactions: bool,
-    validate_only: bool,
+    parts: Parts, mirror: MirrorTopic, *, ignores_transactions: bool, validate_only: bool
 ) -> None:
     """Check what does not depend on the topic, so one call is enough for all mirror topics of a link and direction.
 
-    Args:
-        state: State store. The producer id that the link needs on the remote cluster is stored there.
-        local_worker: Local worker of the leader.
-        mirror: Current record of a mirror topic.
-        ignores_transactions: Whether to go on although open transactions may be invisible.
-        validate_only: Only check the requirements.
+    With `ignores_transactions`, go on although open transactions may be invisible. See also `prepare_outbound`.
 
     Raises:
         FailedPreconditionError: The link is not BIDIRECTIONAL, lacks permissions, or its remote cluster is too old.
         KafkaError: The source does not respond.
     """
-    link = state.link(mirror.link, "link")
+    link = parts.state.link(mirror.link, "link")
     if mirror.direction is Direction.REMOTE_TO_LOCAL:  # The link has written to the local cluster before.
-        await prepare_outbound(state, local_worker, link, mirror.source_topic, validate_only=validate_only)
-    cluster = local_worker.flow(mirror).source.cluster
+        await prepare_outbound(parts, link, mirror.source_topic, validate_only=validate_only)
+    cluster = parts.local_worker.flow(mirror).source.cluster
     if not ignores_transactions and not await sees_all_transactions(cluster):
         raise FailedPreconditionError(
             f"The engine cannot see open transactions on the {cluster.side} cluster. If one of them ends later, its marker "
@@ -48,9 +37,7 @@ async def prepare_failback(
         )
 
 
-async def prepare_outbound(
-    state: StateStore, local_worker: LocalWorker, link: Link, topic: str, *, validate_only: bool
-) -> None:
+async def prepare_outbound(parts: Parts, link: Link, topic: str, *, validate_only: bool) -> None:
     """Check that a link can write mirrors to its remote cluster, and store the producer id that it needs there.
 
     Raises:
@@ -70,7 +57,7 @@ async def prepare_outbound(
             field="name",
             reason="LINK_NOT_BIDIRECTIONAL",
         )
-    cluster = local_worker[link.name].inbound.source.cluster
+    cluster = parts.local_worker[link.name].inbound.source.cluster
     if refusal := (await cluster.capabilities()).refusal(Use.FAILBACK):
         raise FailedPreconditionError(refusal, field="name", reason=UnsupportedClusterError.reason)
     if not await may_write_markers(cluster, topic):
@@ -82,8 +69,8 @@ async def prepare_outbound(
         )
     if link.remote_producer_id < 0 and not validate_only:
         producer_id = await own_producer.init_producer_id(cluster)
-        await state.change(
-            state.links,
+        await parts.state.change(
+            parts.state.links,
             link.name,
             lambda stored: (
                 stored.model_copy(update={"remote_producer_id": producer_id}) if stored.remote_producer_id < 0 else None

@@ -289,8 +289,8 @@ class Links:
         if mirrors := following(self._state.mirrors_of(link.name), link.name, Direction.REMOTE_TO_LOCAL):
             raise FailedPreconditionError(
                 f'The link "{link.name}" cannot change to the cluster {changed.remote.cluster_id}, because these mirror '
-                f"topics still follow {link.remote.cluster_id}: {some_of([one.name for one in mirrors])}. If that cluster "
-                f"is lost, first run `{command_line('mirror failover', link=link.name, all=True)}`.",
+                f"topics still follow {link.remote.cluster_id}: {some_of([mirror.name for mirror in mirrors])}. If that "
+                f"cluster is lost, first run `{command_line('mirror failover', link=link.name, all=True)}`.",
                 field="link.remote_cluster.cluster_id",
                 reason="LINK_FOLLOWS_CLUSTER",
             )

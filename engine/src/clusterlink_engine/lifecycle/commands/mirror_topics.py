@@ -70,6 +70,7 @@ class MirrorTopics:
         history: DestructionHistory,
     ) -> None:
         """Configure the commands. `topics` belongs to the local cluster."""
+        self._parts = parts
         self._state, self._local_worker, self._coordinator = parts
         self._topics = topics
         self._reconciler = reconciler
@@ -101,7 +102,7 @@ class MirrorTopics:
             else:
                 self._check_link(link, spec)  # It may have changed while this request waited for the lock.
                 if spec.direction is Direction.LOCAL_TO_REMOTE:
-                    await prepare_outbound(self._state, self._local_worker, link, name, validate_only=validate_only)
+                    await prepare_outbound(self._parts, link, name, validate_only=validate_only)
                 source = await source_of(self._local_worker[link.name].flow(spec.direction).source, spec.source_topic)
                 if spec.automatic:
                     self._check_partitions(link, len(source.partitions))

@@ -40,7 +40,7 @@ class Restores:
     """Command truncate and restore."""
 
     def __init__(self, parts: Parts) -> None:
-        self._state, self._local_worker = parts.state, parts.local_worker
+        self._parts, self._state, self._local_worker = parts, parts.state, parts.local_worker
 
     async def truncate_and_restore(
         self,
@@ -86,11 +86,7 @@ class Restores:
                     reason="MIRROR_TOPIC_NOT_READY",
                 )
             await prepare_failback(
-                self._state,
-                self._local_worker,
-                mirror,
-                ignores_transactions=ignores_transactions,
-                validate_only=validate_only,
+                self._parts, mirror, ignores_transactions=ignores_transactions, validate_only=validate_only
             )
             flow = self._local_worker.flow(mirror)
             old, new = flow.source, flow.destination  # Roles before the change. They are swapped from now on.

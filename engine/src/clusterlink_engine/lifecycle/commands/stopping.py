@@ -53,7 +53,7 @@ class StopCommands:
     """
 
     def __init__(self, parts: Parts, reconciler: MirrorTopicReconciler, lags: Lags) -> None:
-        self._state, self._local_worker, self._coordinator = parts
+        self._parts, self._state, self._coordinator = parts, parts.state, parts.coordinator
         self._reconciler = reconciler
         self._lags = lags
 
@@ -112,7 +112,7 @@ class StopCommands:
         async def check(mirrors: Sequence[MirrorTopic]) -> dict[str, ClusterlinkError]:
             options = {"ignores_transactions": wanted.ignores_transactions, "validate_only": validate_only}
             try:
-                await prepare_failback(self._state, self._local_worker, mirrors[0], **options)
+                await prepare_failback(self._parts, mirrors[0], **options)
             except ClusterlinkError as error:
                 return {mirror.name: error for mirror in mirrors}
             return {}

@@ -22,7 +22,7 @@ from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
 from clusterlink_engine.lifecycle.step import Waits
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.rounds import Round
-from clusterlink_engine.lifecycle.steps.storing import store_steps
+from clusterlink_engine.lifecycle.steps.storing import Change, store_steps
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.applications import GroupWatch, Verdict
 from clusterlink_engine.model.links import Direction
@@ -160,19 +160,12 @@ class Promotion:
         this.delay(await this.ask(this.ready, self._last_syncs, waits_for_all=True))
         this.delay_if(lambda mirror: late_write(self._state.routes.values(), mirror, ends[mirror.name]))
         await self._check_unchanged(this, mirrors, ends, verdict)
+
+        def caught_up(mirror: MirrorTopic) -> Change:
+            return partial(transitions.caught_up, ends=ends[mirror.name], warnings=self._warnings(mirror, verdict))
+
         if this.ready:
-            await store_steps(
-                self._state,
-                [
-                    (
-                        mirror,
-                        partial(
-                            transitions.caught_up, ends=ends[mirror.name], warnings=self._warnings(mirror, verdict)
-                        ),
-                    )
-                    for mirror in this.ready
-                ],
-            )
+            await store_steps(self._state, [(mirror, caught_up(mirror)) for mirror in this.ready])
         return this.waits
 
     async def _cancel_hopeless(self, mirrors: Sequence[MirrorTopic]) -> bool:
@@ -226,11 +219,9 @@ class Promotion:
     def _too_recent(self, mirror: MirrorTopic) -> str | None:
         """Return why the source has not been quiet for as long as the user wants."""
         wanted, quiet = mirror.stopping.options.quiet_ms / 1000, _now() - self._progress[mirror.name].quiet_since
-        return (
-            f"the source has to be quiet for {duration(wanted)}, and has been for {duration(quiet)}"
-            if quiet < wanted
-            else None
-        )
+        if quiet >= wanted:
+            return None
+        return f"the source has to be quiet for {duration(wanted)}, and has been for {duration(quiet)}"
 
     async def _check_unchanged(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends, verdict: Verdict) -> None:
         """Delay the mirror topics for which records have arrived during the round."""
@@ -249,10 +240,8 @@ class Promotion:
         """Return a reason to wait if a blocked source was written a moment ago."""
         if not mirror.needs_block or mirror.stopping.options.is_held:
             return None
-        progress, last_write = (
-            self._progress[mirror.name],
-            silence_of(self._coordinator.statuses(mirror.name).values())[1],
-        )
+        progress = self._progress[mirror.name]
+        _, last_write = silence_of(self._coordinator.statuses(mirror.name).values())
         quiet = min(
             time.time() - last_write / 1000, _now() - progress.quiet_since if progress.is_live else float("inf")
         )
