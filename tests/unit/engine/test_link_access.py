@@ -98,7 +98,7 @@ def test_another_proxy_is_a_new_recipient() -> None:
     assert new_recipient(direct, proxied) == "through the proxy socks5://proxy:1080"
     assert new_recipient(proxied, _remote(proxy={"url": "http://other:1"})) == "through the proxy http://other:1"
     assert new_recipient(proxied, direct) == "without its proxy"
-    assert new_recipient(proxied, _remote(proxy=_PROXY | {"password": "new"})) == ""
+    assert new_recipient(proxied, _remote(proxy=_PROXY | {"password": "new"})) is None
 
 
 def test_other_links_are_stored_as_before() -> None:

@@ -126,22 +126,22 @@ def _sorted_out(given: Mapping[str, str], result: Translation) -> dict[str, str]
     return taken
 
 
-def _objection(name: str, value: str) -> str:
-    """Return why a known setting cannot be used with this value. Empty if it can."""
+def _objection(name: str, value: str) -> str | None:
+    """Return why a known setting cannot be used with this value, or None if it can."""
     if (name, value.upper()) in (("connection.mode", "INBOUND"), ("link.mode", "SOURCE")):
         return f"{value.upper()} is not supported, because {_SOURCE_INITIATED}"
     if not value:
-        return ""
+        return None
     if name in _HANDLERS and value.rpartition(".")[2] not in (*names.USUAL_HANDLERS, names.IAM_OVER_OAUTH_HANDLER):
         return "the engine cannot run this Java class; use a login with a password, a client secret, a keytab or an AWS role"
     if name == "ssl.enabled.protocols" and "TLSV1.2" not in value.upper():
         return (
             "cannot be applied: the engine allows TLS 1.2 and newer; limit the versions at the brokers, and remove it"
         )
-    only_monitors = name == "interceptor.classes" and all(".monitoring." in one for one in value.split(","))
+    only_monitors = name == "interceptor.classes" and all(".monitoring." in part for part in value.split(","))
     if name in names.UNSAFE_TO_IGNORE and not only_monitors:
         return f"cannot be applied: {names.UNSAFE_TO_IGNORE[name]}. Remove it if you can do without it"
-    return ""
+    return None
 
 
 def _unknown(name: str) -> str:

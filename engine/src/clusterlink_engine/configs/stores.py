@@ -36,7 +36,9 @@ def trusted(data: bytes, password: str) -> str:
             found = _certificates([x509.load_der_x509_certificate(data)])
         except ValueError:
             store = _pkcs12(data, password)
-            found = _certificates(one.certificate for one in (store.cert, *store.additional_certs) if one is not None)
+            found = _certificates(
+                entry.certificate for entry in (store.cert, *store.additional_certs) if entry is not None
+            )
     if not found:
         raise ValueError("the store has no certificate")
     return found
@@ -59,7 +61,7 @@ def identity(data: bytes, password: str, key_password: str) -> tuple[str, str]:
     store = _pkcs12(data, password or key_password)
     if store.key is None or store.cert is None:
         raise ValueError("the store has no private key with a certificate; it may be the trust store")
-    others = [one.certificate for one in store.additional_certs]
+    others = [entry.certificate for entry in store.additional_certs]
     return _certificates(_chain(store.cert.certificate, others)), _unencrypted(store.key)
 
 
@@ -103,7 +105,7 @@ def _pkcs12(data: bytes, password: str) -> pkcs12.PKCS12KeyAndCertificates:
 
 def _chain(leaf: x509.Certificate, others: list[x509.Certificate]) -> list[x509.Certificate]:
     """Return a certificate with its issuers. A store may also have certificates that it only trusts."""
-    chain, by_subject = [leaf], {one.subject: one for one in others}
+    chain, by_subject = [leaf], {other.subject: other for other in others}
     while (issuer := by_subject.pop(chain[-1].issuer, None)) is not None and issuer not in chain:
         chain.append(issuer)
     return chain
@@ -112,7 +114,7 @@ def _chain(leaf: x509.Certificate, others: list[x509.Certificate]) -> list[x509.
 def _certificates(certificates: Iterable[x509.Certificate]) -> str:
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # Some public CAs have a serial number of 0.
-        return "".join(one.public_bytes(Encoding.PEM).decode() for one in certificates)
+        return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in certificates)
 
 
 def _unencrypted(key: PrivateKeyTypes) -> str:

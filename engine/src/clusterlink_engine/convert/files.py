@@ -77,7 +77,7 @@ class _Found:
 
     def add_flows(self, flows: Iterable[flow.Flow]) -> None:
         """Add flows of MirrorMaker 2."""
-        self.links += [(f"The flow {one.source}->{one.target}", partial(flow.convert, one)) for one in flows]
+        self.links += [(f"The flow {found.source}->{found.target}", partial(flow.convert, found)) for found in flows]
 
     def _read_properties(self, file: str, settings: Settings) -> None:
         has_flows = any("->" in key for key in settings)

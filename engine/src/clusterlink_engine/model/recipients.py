@@ -6,7 +6,7 @@ The secrets were meant for particular servers, so an update must not redirect th
 from clusterlink_engine.model.links import RemoteCluster
 
 
-def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str:
+def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str | None:
     """Return who would receive the stored secret of a link for the first time because of an update.
 
     The mechanism and the token endpoint belong to `sasl`, which can only be changed together with
@@ -17,10 +17,10 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str:
         wanted: Remote cluster after the update.
 
     Returns:
-        Words that follow "would send it", or an empty text if there is no new recipient.
+        Words that follow "would send it", or None if there is no new recipient.
     """
     if stored.sasl is None or wanted.sasl is None or stored.sasl.aws_role_arn:  # A role has no stored secret.
-        return ""
+        return None
     if added := sorted({*wanted.bootstrap_servers} - {*stored.bootstrap_servers}):
         return f"to {', '.join(added)}"
     if stored.security.uses_tls and not wanted.security.uses_tls:
@@ -30,7 +30,7 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str:
     # A proxy decides which server a name leads to, so it also matters if one is removed.
     if (stored.proxy and stored.proxy.url) != (wanted.proxy and wanted.proxy.url):
         return f"through the proxy {wanted.proxy.url}" if wanted.proxy is not None else "without its proxy"
-    return ""
+    return None
 
 
 def _trusted(remote: RemoteCluster) -> tuple[str, bool]:

@@ -44,9 +44,9 @@ def librdkafka_settings(bootstrap_servers: Sequence[str], security: Security) ->
     return settings
 
 
-def connection_problem(security: Security) -> str:
-    """Return why the relay to a cluster cannot connect, which librdkafka does not learn. Empty if nothing is known."""
-    return relay_of(security).problem if _needs_relay(security) else ""
+def connection_problem(security: Security) -> str | None:
+    """Return why the relay to a cluster cannot connect, which librdkafka does not learn. None if nothing is known."""
+    return relay_of(security).problem if _needs_relay(security) else None
 
 
 def _needs_relay(security: Security) -> bool:
@@ -62,7 +62,7 @@ def _relayed_settings(servers: Sequence[str], security: Security) -> Settings:
     else:
         login = _sasl_settings(security.sasl, security.via)
     return {
-        "bootstrap.servers": ",".join(format_address(*relay.redirect(*parse_address(one))) for one in servers),
+        "bootstrap.servers": ",".join(format_address(*relay.redirect(*parse_address(server))) for server in servers),
         "security.protocol": "SASL_PLAINTEXT",
         "log.connection.close": False,
         **login,

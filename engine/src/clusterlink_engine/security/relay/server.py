@@ -32,7 +32,7 @@ class Relay:
 
     Attributes:
         password: Password for SASL PLAIN at the relay. Empty if clients log in at the brokers.
-        problem: Why the last connection to a broker failed. Empty if it did not.
+        problem: Why the last connection to a broker failed. None if it did not.
     """
 
     def __init__(self, security: Security) -> None:
@@ -40,7 +40,7 @@ class Relay:
         sasl = security.sasl
         self._kerberos = sasl if sasl is not None and sasl.mechanism == GSSAPI else None
         self.password = secrets.token_urlsafe(32) if sasl is None or self._kerberos is not None else ""
-        self.problem = ""
+        self.problem: str | None = None
         self._security = security
         self._ports: dict[tuple[str, int], int] = {}
         self._lock = threading.Lock()
@@ -86,7 +86,7 @@ class Relay:
                     while True:
                         session.pass_one(self.redirect)
                         if is_stranger and session.is_logged_in:
-                            is_stranger, self.problem = False, ""
+                            is_stranger, self.problem = False, None
                             self._strangers.release()
             except Exception as error:  # The decoders raise anything for an invalid message.
                 self._failed(format_address(host, port), error)

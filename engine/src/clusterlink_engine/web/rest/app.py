@@ -47,7 +47,10 @@ def routes(http: Http) -> Mapping[str, Handler]:
         f"GET {link}/mirrors": mirrors.list_all,
         f"POST {link}/mirrors": mirrors.create,
         f"GET {link}/mirrors/{{topic}}": mirrors.get,
-        **{f"POST {link}/mirrors:{name}": partial(mirrors.change, action=one) for name, one in mirrors.ACTIONS.items()},
+        **{
+            f"POST {link}/mirrors:{name}": partial(mirrors.change, action=action)
+            for name, action in mirrors.ACTIONS.items()
+        },
         f"GET {cluster}/topics": _list_topics,
         f"DELETE {cluster}/topics/{{topic}}": partial(mirrors.delete, deletes_stopped=http.rest_deletes_stopped_topics),
     }

@@ -114,7 +114,7 @@ class Documents:
 
     def mirror(self, mirror: v1.MirrorTopic, *, with_errors: bool = False) -> Document:
         """Describe a mirror topic. The errors of a mirror on the other cluster are left out."""
-        own = mirror if self._view.holds(mirror) else v1.MirrorTopic()
+        own = mirror if self._view.has_mirror(mirror) else v1.MirrorTopic()
         document = {
             **self._head("KafkaMirrorData", f"/links/{mirror.link}/mirrors/{mirror.name}"),
             "link_name": mirror.link,
@@ -136,11 +136,11 @@ class Documents:
         has_lost = is_restore and failure is None
         partitions = [
             {
-                "partition_id": one.partition,
-                "offset_truncated_to": one.offset_truncated_to,
-                "messages_truncated": one.messages_truncated,
+                "partition_id": truncation.partition,
+                "offset_truncated_to": truncation.offset_truncated_to,
+                "messages_truncated": truncation.messages_truncated,
             }
-            for one in result.truncations
+            for truncation in result.truncations
         ]
         return {
             **self._head("AlterMirrorsData", f"/links/{link.name}/mirrors"),
@@ -148,7 +148,7 @@ class Documents:
             "error_code": failure and failure.status,
             "error_message": failure and failure.message,
             "mirror_lags": _lags(result.mirror_topic),
-            "messages_truncated": sum(one.messages_truncated for one in result.truncations) if has_lost else None,
+            "messages_truncated": sum(entry.messages_truncated for entry in result.truncations) if has_lost else None,
             "partition_level_truncation_data": partitions if has_lost and in_detail else None,
         }
 
@@ -171,8 +171,8 @@ def _task(task: v1.LinkTask) -> Document:
 
 def _lags(mirror: v1.MirrorTopic) -> list[Document]:
     return [
-        {"partition": one.partition, "lag": one.lag, "last_source_fetch_offset": one.log_end_offset}
-        for one in mirror.partitions
+        {"partition": entry.partition, "lag": entry.lag, "last_source_fetch_offset": entry.log_end_offset}
+        for entry in mirror.partitions
     ]
 
 

@@ -23,7 +23,7 @@ async def list_all(call: Call) -> Listing:
     links, names = await call.client.links(call.view), await _topic_names(call, "")
     with_tasks = call.flag("include_tasks")
     return Listing(
-        "KafkaLinkDataList", (call.documents.link(one, names[one.name], with_tasks=with_tasks) for one in links)
+        "KafkaLinkDataList", (call.documents.link(link, names[link.name], with_tasks=with_tasks) for link in links)
     )
 
 
@@ -56,7 +56,7 @@ async def create(call: Call) -> HTTPStatus:
     link = v1.Link(name=call.query.get("link_name", ""))
     link.remote_cluster.cluster_id = wanted.source_cluster_id or wanted.remote_cluster_id or ""
     async with call.client.turns:
-        change = properties.write(link, {one.name: one.value for one in wanted.configs or ()})
+        change = properties.write(link, {config.name: config.value for config in wanted.configs or ()})
     is_tried = call.validate_only and call.flag("validate_link", default=True)
     await call.client.send(
         v1.CreateLinkRequest(link=link, validate_only=call.validate_only, contact_remote_cluster=is_tried)
@@ -89,13 +89,15 @@ class Configs:
     async def list_all(self, call: Call) -> Listing:
         """Describe all properties."""
         link = await call.link()
-        return Listing("KafkaLinkConfigDataList", (call.documents.config(link, one) for one in properties.read(link)))
+        return Listing(
+            "KafkaLinkConfigDataList", (call.documents.config(link, entry) for entry in properties.read(link))
+        )
 
     async def get(self, call: Call) -> Document:
         """Describe a property."""
         link, name = await call.link(), call.path["name"]
         async with call.client.turns:
-            entry = next((one for one in properties.read(link) if one.name == name), None)
+            entry = next((found for found in properties.read(link) if found.name == name), None)
         if entry is None:
             raise NotFoundError(f'Links have no property "{printable(name, 100)}"; list their configs for the names.')
         return call.documents.config(link, entry)
@@ -112,7 +114,7 @@ class Configs:
     async def alter(self, call: Call) -> HTTPStatus:
         """Change several properties, or none if one is refused."""
         wanted = await call.body(bodies.Alterations)
-        values = {one.name: None if one.operation == "DELETE" else one.value for one in wanted.data}
+        values = {config.name: None if config.operation == "DELETE" else config.value for config in wanted.data}
         return await self._update(call, values, validate_only=call.validate_only or bool(wanted.validate_only))
 
     async def _update(self, call: Call, values: Mapping[str, str | None], *, validate_only: bool) -> HTTPStatus:

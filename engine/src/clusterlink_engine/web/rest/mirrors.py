@@ -38,7 +38,11 @@ async def list_all(call: Call) -> Listing:
     view, status = call.view, call.query.get("mirror_status", "").upper()
     found = await _list(call, v1.ListMirrorTopicsRequest(link=call.path.get("link", ""), include_partitions=True))
     links = {link.name for link in await call.client.links(view)}
-    listed = (one for one in found if one.link in links and view.lists(one) and status in ("", view.status(one)))
+    listed = (
+        mirror
+        for mirror in found
+        if mirror.link in links and view.lists(mirror) and status in ("", view.status(mirror))
+    )
     return Listing("KafkaMirrorDataList", map(call.documents.mirror, listed))
 
 
@@ -61,7 +65,7 @@ async def create(call: Call) -> HTTPStatus:
         source_topic=wanted.source_topic_name,
         name=wanted.mirror_topic_name or "",
         replication_factor=max(wanted.replication_factor or 0, 0),  # Kafka's clients write -1 for the default.
-        config={one.name: one.value for one in wanted.configs or () if one.value is not None},
+        config={config.name: config.value for config in wanted.configs or () if config.value is not None},
     )
     # In Cluster Linking, this setting applies to the mirror too. In `config` it would apply only after a promote.
     if _RETENTION.fullmatch(mirror.config.get("retention.ms", "")):
@@ -79,11 +83,11 @@ async def change(call: Call, action: Action) -> Listing | Failure:
     names = list(dict.fromkeys(selection.mirror_topic_names or ()))
     mirrors = await _list(call, v1.ListMirrorTopicsRequest(link=link.name, names=names))
     async with call.client.turns:
-        names = names or [one.name for one in mirrors if _applies(action, view, one)]
+        names = names or [mirror.name for mirror in mirrors if _applies(action, view, mirror)]
         results = {
-            one.name: v1.MirrorTopicResult(name=one.name, reason="OTHER_CLUSTER", message=text)
-            for one in mirrors
-            if (text := _obstacle(action, view, link, one))
+            mirror.name: v1.MirrorTopicResult(name=mirror.name, reason="OTHER_CLUSTER", message=text)
+            for mirror in mirrors
+            if (text := _obstacle(action, view, link, mirror))
         }
     request.link = link.name
     request.names.extend(name for name in names if name not in results)
@@ -91,7 +95,7 @@ async def change(call: Call, action: Action) -> Listing | Failure:
         request.direction = view.away  # Without it, a repeated request would reverse the mirror topics again.
     if request.names:
         response: v1.ChangeMirrorTopicsResponse = await call.client.send(request)
-        results |= {one.name: one for one in response.results}
+        results |= {result.name: result for result in response.results}
     # Confluent's provider ignores the results, and would wait five minutes for a change that was refused.
     if view.is_for_provider and len(names) == 1 and (failure := failure_in(results[names[0]])):
         return failure
@@ -107,19 +111,19 @@ async def change(call: Call, action: Action) -> Listing | Failure:
 def _applies(action: Action, view: View, mirror: v1.MirrorTopic) -> bool:
     """Return whether an action for all mirror topics of a link includes this one."""
     if action == _RESTORE:
-        return _is_stopped(mirror) and not view.holds(mirror)
-    return view.holds(mirror) and not _is_stopped(mirror)
+        return _is_stopped(mirror) and not view.has_mirror(mirror)
+    return view.has_mirror(mirror) and not _is_stopped(mirror)
 
 
-def _obstacle(action: Action, view: View, link: v1.Link, mirror: v1.MirrorTopic) -> str:
-    """Return why an action would change the topic on the wrong cluster. Empty if it would not."""
+def _obstacle(action: Action, view: View, link: v1.Link, mirror: v1.MirrorTopic) -> str | None:
+    """Return why an action would change the topic on the wrong cluster, or None if it would not."""
     if action in _REVERSALS:  # It has no effect if the mirror is on the other cluster already.
-        return ""
+        return None
     if action != _RESTORE:
-        return "" if view.holds(mirror) else _elsewhere(view, link, mirror)
+        return None if view.has_mirror(mirror) else _elsewhere(view, link, mirror)
     # For a mirror on this cluster, it is a repeated request, which has no effect.
-    if view.holds(mirror) != _is_stopped(mirror):
-        return ""
+    if view.has_mirror(mirror) != _is_stopped(mirror):
+        return None
     if not _is_stopped(mirror):
         return _elsewhere(view, link, mirror)
     return (
@@ -149,7 +153,7 @@ async def delete(call: Call, *, deletes_stopped: bool) -> HTTPStatus:
 def _check_deletion(view: View, link: v1.Link, mirror: v1.MirrorTopic, *, deletes_stopped: bool) -> None:
     """Raise RequestError if a deletion would remove other records than copies, or would not last."""
     keep = "To keep the topic, remove it from Terraform's state with a `removed` block."
-    if not view.holds(mirror):  # The API would delete the topic on the other cluster.
+    if not view.has_mirror(mirror):  # The API would delete the topic on the other cluster.
         raise PermissionDeniedError(
             f"{_elsewhere(view, link, mirror)} Nothing was deleted. {keep}", reason="SOURCE_TOPIC_PROTECTED"
         )

@@ -1,6 +1,6 @@
 """Links and mirror topics as one cluster has them. No I/O.
 
-In Cluster Linking each cluster has a link of its own, and reports only the mirrors that it holds. The
+In Cluster Linking each cluster has a link of its own, and reports only the mirrors that it has. The
 engine has one link, and mirror topics with a direction. So it also responds for the remote cluster of
 a bidirectional link, and a request never changes a topic on another cluster than the one in its path.
 """
@@ -49,17 +49,17 @@ class View(NamedTuple):
         """Return the id of the cluster at the other end of a link."""
         return link.remote_cluster.cluster_id if self.is_local else self.local_id
 
-    def holds(self, mirror: v1.MirrorTopic) -> bool:
+    def has_mirror(self, mirror: v1.MirrorTopic) -> bool:
         """Return whether the topic on this cluster is the mirror, or was it before it was stopped."""
         return mirror.direction != self.away
 
     def lists(self, mirror: v1.MirrorTopic) -> bool:
         """Return whether this cluster reports a mirror topic. Every one has started on the local cluster."""
-        return self.is_local or self.holds(mirror)
+        return self.is_local or self.has_mirror(mirror)
 
     def status(self, mirror: v1.MirrorTopic) -> str:
         """Return the state of a mirror topic by a name that the client knows."""
-        if not self.holds(mirror):
+        if not self.has_mirror(mirror):
             return "STOPPED"
         state = short_name(v1.MirrorTopicState.DESCRIPTOR, mirror.state)
         state = _RENAMED.get(state, state)

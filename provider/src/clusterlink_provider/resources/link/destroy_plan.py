@@ -45,7 +45,9 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
             'over: they become normal topics with the records that they have then (on_destroy = "FAILOVER"). Terraform cannot '
             "undo this.",
         )
-        if empty := [mirror_of(session, convert.from_message(one, {})) for one in live if one.state in failover.EMPTY]:
+        if empty := [
+            mirror_of(session, convert.from_message(topic, {})) for topic in live if topic.state in failover.EMPTY
+        ]:
             context.diagnostics.warning(
                 "Empty topics may be deleted",
                 f"Nothing was copied to {', '.join(empty)} yet. If that cannot begin, destroy deletes such a topic.",
