@@ -4,7 +4,8 @@ import grpc
 import pytest
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineClient, EngineError
+from clusterlink_provider.engine_client import EngineClient
+from clusterlink_provider.engine_errors import EngineError
 from tests.acceptance.engine import Engine
 from tests.acceptance.terraform import Terraform, tells_apply_from_plan
 from tests.acceptance.test_limits import links

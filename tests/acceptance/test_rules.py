@@ -9,7 +9,8 @@ from dataclasses import dataclass
 import pytest
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineClient, EngineError
+from clusterlink_provider.engine_client import EngineClient
+from clusterlink_provider.engine_errors import EngineError
 from tests.acceptance.engine import RealEngine
 from tests.acceptance.terraform import Terraform, blamed
 from tests.support import topics

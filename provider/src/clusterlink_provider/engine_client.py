@@ -1,4 +1,4 @@
-"""The client of the engine's API, with deadlines, retries and error messages for the user."""
+"""The client of the engine's API, with deadlines, retries and checks of the responses."""
 
 import logging
 import random
@@ -8,14 +8,14 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeVar
 
 import grpc
+from google.protobuf.message import Message
 
-from clusterlink_proto import rpc, v1
-from clusterlink_proto.channel import Tls, is_tls_failure, open_channel, why_refused, why_unreachable
-from clusterlink_provider.framework import paths
-from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
-from clusterlink_provider.framework.paths import Path
+from clusterlink_proto import v1
+from clusterlink_proto.channel import Tls, open_channel
+from clusterlink_provider.engine_errors import EngineError, explain
+from clusterlink_provider.framework.diagnostics import Diagnostics
 
-T = TypeVar("T")
+M = TypeVar("M", bound=Message)
 _log = logging.getLogger(__name__)
 
 # Timeout of calls that only read the engine's memory.
@@ -30,61 +30,12 @@ _OPTIONS: Final = (
     ("grpc.min_reconnect_backoff_ms", 200),
     ("grpc.max_reconnect_backoff_ms", 2000),
 )
-# Reasons that disappear without help: the engine did not respond at all, has no leader yet, or
-# cannot write its state at the moment.
-_PASSING_REASONS: Final = frozenset({"", "NO_LEADER", "STATE_UNAVAILABLE"})
-_TOO_MANY_CALLS: Final = "TOO_MANY_CALLS"
-# Longer messages are cut, because they are not meant for people.
-_MESSAGE_LIMIT: Final = 2000
-# With these codes, the engine has certainly not made the change.
-_DEFINITE: Final = frozenset(
-    {
-        grpc.StatusCode.INVALID_ARGUMENT,
-        grpc.StatusCode.ALREADY_EXISTS,
-        grpc.StatusCode.NOT_FOUND,
-        grpc.StatusCode.FAILED_PRECONDITION,
-        grpc.StatusCode.RESOURCE_EXHAUSTED,
-        grpc.StatusCode.OUT_OF_RANGE,
-        grpc.StatusCode.UNIMPLEMENTED,
-        grpc.StatusCode.PERMISSION_DENIED,
-        grpc.StatusCode.UNAUTHENTICATED,
-    }
-)
-
-
-class EngineError(DiagnosticError):
-    """A call to the engine failed.
-
-    Attributes:
-        code: gRPC status code.
-        reason: Stable error code of the engine; empty if the engine itself did not respond.
-        message: Explanation from the engine.
-        command: Command line that solves the problem; empty if there is none.
-    """
-
-    def __init__(
-        self, code: grpc.StatusCode, reason: str, message: str, diagnostics: Diagnostics, command: str = ""
-    ) -> None:
-        super().__init__(diagnostics)
-        self.code = code
-        self.reason = reason
-        self.message = message
-        self.command = command
-
-    @property
-    def changed_nothing(self) -> bool:
-        """Whether the call certainly changed nothing."""
-        return self.code in _DEFINITE
-
-    @property
-    def is_unreachable(self) -> bool:
-        """Whether the engine, or a cluster behind it, could not be reached in time."""
-        return self.code in {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED}
-
-    @property
-    def is_engine_away(self) -> bool:
-        """Whether the engine itself did not respond, or is not ready yet."""
-        return self.is_unreachable and self.reason in _PASSING_REASONS
+# Each method has its own type of request, so a request determines its method.
+_METHODS: Final = {
+    method.input_type.full_name: f"/{service.full_name}/{method.name}"
+    for service in v1.DESCRIPTOR.services_by_name.values()
+    for method in service.methods
+}
 
 
 class EngineClient:
@@ -100,10 +51,6 @@ class EngineClient:
         self._tls = tls
         self._stopping = threading.Event()
         self._channel = open_channel(endpoint, token=token, tls=tls, options=_OPTIONS)
-        self._engine = rpc.Stub(self._channel, v1.DESCRIPTOR, "EngineService")
-        self._links = rpc.Stub(self._channel, v1.DESCRIPTOR, "LinkService")
-        self._topics = rpc.Stub(self._channel, v1.DESCRIPTOR, "MirrorTopicService")
-        self._routes = rpc.Stub(self._channel, v1.DESCRIPTOR, "RouteService")
 
     def stop(self) -> None:
         """Stop retrying. Calls that are in progress continue."""
@@ -115,23 +62,16 @@ class EngineClient:
 
     def get_engine(self, seconds: float) -> v1.Engine:
         """Return the engine's version, limits and local cluster."""
-        engine: v1.Engine = self._call(
-            self._engine.GetEngine, v1.GetEngineRequest(), seconds, "read the engine's version"
-        )
-        return engine
+        return self._call(v1.GetEngineRequest(), v1.Engine, "read the engine's version", seconds)
 
     def list_links(self) -> Sequence[v1.Link]:
         """Return all links."""
-        response: v1.ListLinksResponse = self._call(
-            self._links.ListLinks, v1.ListLinksRequest(), READ_SECONDS, "list the links"
-        )
-        return response.links
+        return self._call(v1.ListLinksRequest(), v1.ListLinksResponse, "list the links", READ_SECONDS).links
 
     def get_link(self, name: str) -> v1.Link | None:
         """Return a link, or None if it does not exist."""
-        action = f"read the link {name}"
-        link = self._call_or_none(self._links.GetLink, v1.GetLinkRequest(name=name), READ_SECONDS, action)
-        return None if link is None else self.require_link(link, name, action)
+        request = v1.GetLinkRequest(name=name)
+        return _if_found(lambda: self._call_for_link(request, name, f"read the link {name}", READ_SECONDS))
 
     def create_link(
         self, link: v1.Link, *, token: str, seconds: float, validate_only: bool = False, replaces: str = ""
@@ -141,7 +81,7 @@ class EngineClient:
         `replaces` is the name of a link that will be deleted afterwards.
         """
         request = v1.CreateLinkRequest(link=link, client_token=token, validate_only=validate_only, replaces=replaces)
-        return self._call_for_link(self._links.CreateLink, request, link.name, seconds, f"create the link {link.name}")
+        return self._call_for_link(request, link.name, f"create the link {link.name}", seconds)
 
     def update_link(
         self, link: v1.Link, mask: Sequence[str], *, seconds: float, validate_only: bool = False
@@ -149,23 +89,18 @@ class EngineClient:
         """Update the fields that the mask names."""
         request = v1.UpdateLinkRequest(link=link, validate_only=validate_only)
         request.update_mask.paths.extend(mask)
-        return self._call_for_link(self._links.UpdateLink, request, link.name, seconds, f"update the link {link.name}")
+        return self._call_for_link(request, link.name, f"update the link {link.name}", seconds)
 
     def try_link_update(self, link: v1.Link, mask: Sequence[str], *, seconds: float) -> v1.Link:
         """Validate an update, including the connection to the remote cluster, without changing anything."""
         request = v1.UpdateLinkRequest(link=link, validate_only=True, contact_remote_cluster=True)
         request.update_mask.paths.extend(mask)
-        action = f"check the link {link.name}"
-        response: v1.Link = self._call(self._links.UpdateLink, request, seconds, action, retry=False)
-        return response
+        return self._call(request, v1.Link, f"check the link {link.name}", seconds, retry=False)
 
     def check_link(self, name: str, source_topics: Sequence[str], *, seconds: float) -> Sequence[v1.LinkCheck]:
         """Check what an existing link needs, within 1 to 60 seconds."""
         request = v1.CheckLinkRequest(name=name, source_topics=source_topics, timeout_ms=round(seconds * 1000))
-        response: v1.CheckLinkResponse = self._call(
-            self._links.CheckLink, request, seconds + READ_SECONDS, f"check the link {name}"
-        )
-        return response.checks
+        return self._call(request, v1.CheckLinkResponse, f"check the link {name}", seconds + READ_SECONDS).checks
 
     def check_new_link(self, link: v1.Link, *, seconds: int, response_seconds: float) -> Sequence[v1.LinkCheck]:
         """Check what a new link would need, without creating it.
@@ -177,61 +112,46 @@ class EngineClient:
         """
         request = v1.CheckNewLinkRequest(link=link, timeout_ms=seconds * 1000)
         action = f"check the link {link.name}"
-        response: v1.CheckLinkResponse = self._call(
-            self._links.CheckNewLink, request, seconds + response_seconds, action, retry=False
-        )
-        return response.checks
+        return self._call(request, v1.CheckLinkResponse, action, seconds + response_seconds, retry=False).checks
 
     def set_link_paused(self, name: str, paused: bool, *, seconds: float) -> v1.Link:
         """Pause or resume a link."""
         if paused:
-            pause = v1.PauseLinkRequest(name=name)
-            return self._call_for_link(self._links.PauseLink, pause, name, seconds, f"pause the link {name}")
-        resume = v1.ResumeLinkRequest(name=name)
-        return self._call_for_link(self._links.ResumeLink, resume, name, seconds, f"resume the link {name}")
+            return self._call_for_link(v1.PauseLinkRequest(name=name), name, f"pause the link {name}", seconds)
+        return self._call_for_link(v1.ResumeLinkRequest(name=name), name, f"resume the link {name}", seconds)
 
     def delete_link(self, name: str, *, seconds: float, detach: bool = False) -> None:
         """Delete a link, and with `detach` its automatic mirror topics. A link that does not exist is not an error."""
         request = v1.DeleteLinkRequest(name=name, detach_automatic_mirror_topics=detach)
-        self._call_or_none(self._links.DeleteLink, request, seconds, f"delete the link {name}")
+        _if_found(lambda: self._call(request, v1.DeleteLinkResponse, f"delete the link {name}", seconds))
 
     def list_consumer_groups(self, link: str, mirror_topic: str) -> v1.ListConsumerGroupsResponse:
         """Return the groups whose offsets a link has copied. An empty `mirror_topic` matches all."""
         request = v1.ListConsumerGroupsRequest(link=link, mirror_topic=mirror_topic)
-        response: v1.ListConsumerGroupsResponse = self._call(
-            self._links.ListConsumerGroups, request, READ_SECONDS, f"list the consumer groups of the link {link}"
-        )
-        return response
+        action = f"list the consumer groups of the link {link}"
+        return self._call(request, v1.ListConsumerGroupsResponse, action, READ_SECONDS)
 
     def get_link_readiness(self, request: v1.GetLinkReadinessRequest) -> v1.LinkReadiness:
         """Return whether a link could be failed over now."""
-        response: v1.LinkReadiness = self._call(
-            self._links.GetLinkReadiness, request, READ_SECONDS, f"check the readiness of the link {request.link}"
-        )
-        return response
+        return self._call(request, v1.LinkReadiness, f"check the readiness of the link {request.link}", READ_SECONDS)
 
     def get_mirror_topic(self, name: str, link: str = "") -> v1.MirrorTopic | None:
         """Return a mirror topic, or None if it does not exist. An empty `link` matches every link."""
         request = v1.GetMirrorTopicRequest(name=name, link=link)
-        action = f"read the mirror topic {name}"
-        topic = self._call_or_none(self._topics.GetMirrorTopic, request, READ_SECONDS, action)
-        return None if topic is None else self.require_mirror_topic(topic, name, link, action)
+        return _if_found(lambda: self._call_for_topic(request, f"read the mirror topic {name}", READ_SECONDS))
 
     def list_mirror_topics(self, link: str = "", names: Sequence[str] = ()) -> Sequence[v1.MirrorTopic]:
         """Return the mirror topics of a link, or of all links. If there are names, return only those."""
-        request = v1.ListMirrorTopicsRequest(link=link, names=names)
-        action = f"list the mirror topics of the link {link}" if link else "list the mirror topics"
-        response: v1.ListMirrorTopicsResponse = self._call(self._topics.ListMirrorTopics, request, READ_SECONDS, action)
-        return response.mirror_topics
+        return self._list_mirror_topics(link, names).mirror_topics
 
     def failover_text(self, link: str, names: Sequence[str]) -> str:
         """Return sentences about the records that mirror topics lacked at their failover. An older engine has none."""
-        request, action = (
-            v1.ListMirrorTopicsRequest(link=link, names=names),
-            f"list the mirror topics of the link {link}",
-        )
-        response: v1.ListMirrorTopicsResponse = self._call(self._topics.ListMirrorTopics, request, READ_SECONDS, action)
-        return response.failover_text
+        return self._list_mirror_topics(link, names).failover_text
+
+    def _list_mirror_topics(self, link: str, names: Sequence[str]) -> v1.ListMirrorTopicsResponse:
+        request = v1.ListMirrorTopicsRequest(link=link, names=names)
+        action = f"list the mirror topics of the link {link}" if link else "list the mirror topics"
+        return self._call(request, v1.ListMirrorTopicsResponse, action, READ_SECONDS)
 
     def create_mirror_topic(
         self, topic: v1.MirrorTopic, *, token: str, seconds: float, validate_only: bool = False
@@ -242,7 +162,7 @@ class EngineClient:
         )
         action = f"create the mirror topic of {topic.source_topic} on the link {topic.link}"
         # A check during plan must be quick, so it is not retried.
-        return self._call_for_topic(self._topics.CreateMirrorTopic, request, seconds, action, retry=not validate_only)
+        return self._call_for_topic(request, action, seconds, retry=not validate_only)
 
     def update_mirror_topic(
         self, topic: v1.MirrorTopic, mask: Sequence[str], *, seconds: float, validate_only: bool = False
@@ -250,17 +170,15 @@ class EngineClient:
         """Update the fields that the mask names."""
         request = v1.UpdateMirrorTopicRequest(mirror_topic=topic, validate_only=validate_only)
         request.update_mask.paths.extend(mask)
-        return self._call_for_topic(
-            self._topics.UpdateMirrorTopic, request, seconds, f"update the mirror topic {topic.name}"
-        )
+        return self._call_for_topic(request, f"update the mirror topic {topic.name}", seconds)
 
     def set_mirror_topic_paused(self, name: str, link: str, paused: bool, *, seconds: float) -> v1.MirrorTopic:
         """Pause or resume a mirror topic."""
         if paused:
             pause = v1.PauseMirrorTopicRequest(name=name, link=link)
-            return self._call_for_topic(self._topics.PauseMirrorTopic, pause, seconds, f"pause the mirror topic {name}")
+            return self._call_for_topic(pause, f"pause the mirror topic {name}", seconds)
         resume = v1.ResumeMirrorTopicRequest(name=name, link=link)
-        return self._call_for_topic(self._topics.ResumeMirrorTopic, resume, seconds, f"resume the mirror topic {name}")
+        return self._call_for_topic(resume, f"resume the mirror topic {name}", seconds)
 
     def stop_mirror_topic(
         self,
@@ -277,35 +195,26 @@ class EngineClient:
         """
         if stop == v1.MIRROR_TOPIC_STOP_PROMOTE:
             promote = v1.PromoteMirrorTopicRequest(name=name, link=link, options=options)
-            return self._call_for_topic(
-                self._topics.PromoteMirrorTopic, promote, seconds, f"promote the mirror topic {name}"
-            )
+            return self._call_for_topic(promote, f"promote the mirror topic {name}", seconds)
         failover = v1.FailoverMirrorTopicRequest(name=name, link=link)
-        return self._call_for_topic(
-            self._topics.FailoverMirrorTopic, failover, seconds, f"fail over the mirror topic {name}"
-        )
+        return self._call_for_topic(failover, f"fail over the mirror topic {name}", seconds)
 
     def cancel_promote(self, name: str, link: str, *, seconds: float) -> v1.MirrorTopic:
         """Cancel a promote that still waits. It is safe to repeat the call."""
         request = v1.CancelPromoteMirrorTopicRequest(name=name, link=link)
-        action = f"cancel the promote of the mirror topic {name}"
-        return self._call_for_topic(self._topics.CancelPromoteMirrorTopic, request, seconds, action)
+        return self._call_for_topic(request, f"cancel the promote of the mirror topic {name}", seconds)
 
     def unblock_producers(self, name: str, link: str, *, seconds: float) -> v1.MirrorTopic:
         """Let producers write to the former source of a mirror topic again. It is safe to repeat the call."""
         request = v1.UnblockProducersRequest(name=name, link=link)
-        action = f"unblock the producers at the source of {name}"
-        return self._call_for_topic(self._topics.UnblockProducers, request, seconds, action)
+        return self._call_for_topic(request, f"unblock the producers at the source of {name}", seconds)
 
     def change_mirror_topics(
         self, request: v1.ChangeMirrorTopicsRequest, *, seconds: float, retry: bool = True
     ) -> v1.ChangeMirrorTopicsResponse:
         """Change many mirror topics. It is safe to repeat the call, except for a reverse without a direction."""
         action = f"change mirror topics of the link {request.link}"
-        response: v1.ChangeMirrorTopicsResponse = self._call(
-            self._topics.ChangeMirrorTopics, request, seconds, action, retry=retry
-        )
-        return response
+        return self._call(request, v1.ChangeMirrorTopicsResponse, action, seconds, retry=retry)
 
     def truncate_and_restore(
         self, request: v1.TruncateAndRestoreMirrorTopicRequest, *, seconds: float
@@ -314,45 +223,37 @@ class EngineClient:
 
         It is safe to repeat the call, but only the first response says what was discarded. Later ones have a `note`.
         """
-        response: v1.TruncateAndRestoreMirrorTopicResponse = self._call(
-            self._topics.TruncateAndRestoreMirrorTopic, request, seconds, f"restore the mirror topic {request.name}"
-        )
-        return response
+        action = f"restore the mirror topic {request.name}"
+        return self._call(request, v1.TruncateAndRestoreMirrorTopicResponse, action, seconds)
 
     def read_discarded_records(
         self, request: v1.ReadDiscardedRecordsRequest, *, seconds: float
     ) -> v1.ReadDiscardedRecordsResponse:
         """Return the next records that a restore would discard."""
         action = f"read the records that a restore of {request.name} would discard"
-        response: v1.ReadDiscardedRecordsResponse = self._call(
-            self._topics.ReadDiscardedRecords, request, seconds, action
-        )
-        return response
+        return self._call(request, v1.ReadDiscardedRecordsResponse, action, seconds)
 
     def verify_mirror_topics(self, request: v1.VerifyMirrorTopicsRequest) -> v1.Verification:
         """Start to compare mirror topics with their sources. The id in the request makes it safe to repeat the call."""
         action = f"compare the mirror topics of the link {request.link}"
-        verification: v1.Verification = self._call(self._topics.VerifyMirrorTopics, request, READ_SECONDS, action)
-        return verification
+        return self._call(request, v1.Verification, action, READ_SECONDS)
 
     def get_verification(self, verification_id: str) -> v1.Verification | None:
         """Return a verification, or None if the engine does not know it any more."""
         request = v1.GetVerificationRequest(id=verification_id)
-        return self._call_or_none(self._topics.GetVerification, request, READ_SECONDS, "read a verification")
+        return _if_found(lambda: self._call(request, v1.Verification, "read a verification", READ_SECONDS))
 
     def cancel_verification(self, verification_id: str) -> None:
         """End a verification. The call is not repeated, because the engine ends a verification that no client asks for."""
         request = v1.CancelVerificationRequest(id=verification_id)
-        self._call(self._topics.CancelVerification, request, READ_SECONDS, "cancel a verification", retry=False)
+        self._call(request, v1.Verification, "cancel a verification", READ_SECONDS, retry=False)
 
     def rebuild_mirror_topic(
         self, name: str, link: str, *, seconds: float, validate_only: bool = False
     ) -> v1.MirrorTopic:
         """Delete a failed mirror topic and mirror it again. It is safe to repeat the call."""
         request = v1.RebuildMirrorTopicRequest(name=name, link=link, validate_only=validate_only)
-        return self._call_for_topic(
-            self._topics.RebuildMirrorTopic, request, seconds, f"rebuild the mirror topic {name}"
-        )
+        return self._call_for_topic(request, f"rebuild the mirror topic {name}", seconds)
 
     def delete_mirror_topic(
         self, name: str, link: str, disposal: v1.TopicDisposal.ValueType, *, seconds: float
@@ -362,13 +263,14 @@ class EngineClient:
         A mirror topic that does not exist is not an error.
         """
         request = v1.DeleteMirrorTopicRequest(name=name, link=link, topic_disposal=disposal)
-        self._call_or_none(self._topics.DeleteMirrorTopic, request, seconds, f"delete the mirror topic {name}")
+        action = f"delete the mirror topic {name}"
+        _if_found(lambda: self._call(request, v1.DeleteMirrorTopicResponse, action, seconds))
 
     def list_routes(self) -> Sequence[v1.Route]:
         """Return all routes, sorted by name. An engine that is too old for routes is an error."""
         action = "list the routes"
-        response = self._call_routes(self._routes.ListRoutes, v1.ListRoutesRequest(), READ_SECONDS, action)
-        return sorted((self._require_route(one, "", action) for one in response.routes), key=lambda one: one.name)
+        routes = self._call_routes(v1.ListRoutesRequest(), v1.ListRoutesResponse, action, READ_SECONDS).routes
+        return sorted((self._require_route(route, "", action) for route in routes), key=lambda route: route.name)
 
     def routes_if_any(self) -> Sequence[v1.Route]:
         """Return all routes, sorted by name. An engine that is too old for routes has none."""
@@ -382,18 +284,12 @@ class EngineClient:
     def get_route(self, name: str) -> v1.Route | None:
         """Return a route, or None if it does not exist."""
         request = v1.GetRouteRequest(name=name)
-        try:
-            return self._call_for_route(self._routes.GetRoute, request, name, READ_SECONDS, f"read the route {name}")
-        except EngineError as error:
-            if error.code is grpc.StatusCode.NOT_FOUND:
-                return None
-            raise
+        return _if_found(lambda: self._call_for_route(request, name, f"read the route {name}", READ_SECONDS))
 
     def create_route(self, route: v1.Route, *, seconds: float, validate_only: bool = False) -> v1.Route:
         """Create a route. Only a validation is repeated, because a second create would find the name taken."""
         request = v1.CreateRouteRequest(route=route, validate_only=validate_only)
-        action = f"create the route {route.name}"
-        return self._call_for_route(self._routes.CreateRoute, request, route.name, seconds, action, retry=validate_only)
+        return self._call_for_route(request, route.name, f"create the route {route.name}", seconds, retry=validate_only)
 
     def update_route(
         self, route: v1.Route, mask: Sequence[str], *, seconds: float, validate_only: bool = False
@@ -401,13 +297,12 @@ class EngineClient:
         """Update the fields that the mask names."""
         request = v1.UpdateRouteRequest(route=route, validate_only=validate_only)
         request.update_mask.paths.extend(mask)
-        action = f"update the route {route.name}"
-        return self._call_for_route(self._routes.UpdateRoute, request, route.name, seconds, action)
+        return self._call_for_route(request, route.name, f"update the route {route.name}", seconds)
 
     def delete_route(self, name: str, *, seconds: float) -> None:
         """Delete a route. A route that does not exist is not an error."""
         request = v1.DeleteRouteRequest(name=name)
-        self._call_or_none(self._routes.DeleteRoute, request, seconds, f"delete the route {name}")
+        _if_found(lambda: self._call(request, v1.DeleteRouteResponse, f"delete the route {name}", seconds))
 
     def switch_over(
         self, wanted: v1.SwitchoverRequest, *, seconds: float, validate_only: bool = False
@@ -417,9 +312,7 @@ class EngineClient:
         request.MergeFrom(wanted)
         action = f"switch the route {wanted.name} over"
         # A check during plan must be quick, so it is not retried.
-        response: v1.SwitchoverResponse = self._call_routes(
-            self._routes.Switchover, request, seconds, action, retry=not validate_only
-        )
+        response = self._call_routes(request, v1.SwitchoverResponse, action, seconds, retry=not validate_only)
         self._require_route(response.route, wanted.name, action)
         return response
 
@@ -465,29 +358,25 @@ class EngineClient:
         )
         return EngineError(grpc.StatusCode.UNKNOWN, "UNEXPECTED_RESPONSE", response, diagnostics)
 
-    def _call_for_link(
-        self, method: Callable[..., Any], request: Any, name: str, seconds: float, action: str
-    ) -> v1.Link:
-        return self.require_link(self._call(method, request, seconds, action), name, action)
+    def _call_for_link(self, request: Message, name: str, action: str, seconds: float) -> v1.Link:
+        return self.require_link(self._call(request, v1.Link, action, seconds), name, action)
 
-    def _call_for_topic(
-        self, method: Callable[..., Any], request: Any, seconds: float, action: str, *, retry: bool = True
-    ) -> v1.MirrorTopic:
-        topic: v1.MirrorTopic = self._call(method, request, seconds, action, retry=retry)
+    def _call_for_topic(self, request: Any, action: str, seconds: float, *, retry: bool = True) -> v1.MirrorTopic:
+        topic = self._call(request, v1.MirrorTopic, action, seconds, retry=retry)
         # A request contains the mirror topic, or has its names itself.
         wanted = getattr(request, "mirror_topic", request)
         return self.require_mirror_topic(topic, wanted.name, wanted.link, action)
 
     def _call_for_route(
-        self, method: Callable[..., Any], request: Any, name: str, seconds: float, action: str, *, retry: bool = True
+        self, request: Message, name: str, action: str, seconds: float, *, retry: bool = True
     ) -> v1.Route:
-        return self._require_route(self._call_routes(method, request, seconds, action, retry=retry), name, action)
+        return self._require_route(self._call_routes(request, v1.Route, action, seconds, retry=retry), name, action)
 
     def _call_routes(
-        self, method: Callable[..., Any], request: Any, seconds: float, action: str, *, retry: bool = True
-    ) -> Any:
+        self, request: Message, response: type[M], action: str, seconds: float, *, retry: bool = True
+    ) -> M:
         try:
-            return self._call(method, request, seconds, action, retry=retry)
+            return self._call(request, response, action, seconds, retry=retry)
         except EngineError as error:
             if error.code is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
@@ -498,127 +387,32 @@ class EngineClient:
             )
             raise EngineError(error.code, error.reason, error.message, diagnostics) from error
 
-    def _call_or_none(self, method: Callable[..., Any], request: Any, seconds: float, action: str) -> Any | None:
-        try:
-            return self._call(method, request, seconds, action)
-        except EngineError as error:
-            if error.code is grpc.StatusCode.NOT_FOUND:
-                return None
-            raise
-
-    def _call(
-        self, method: Callable[..., Any], request: Any, seconds: float, action: str, *, retry: bool = True
-    ) -> Any:
+    def _call(self, request: Message, response: type[M], action: str, seconds: float, *, retry: bool = True) -> M:
+        """Send a request, and repeat it after transient errors until `seconds` have passed."""
+        method: Callable[..., M] = self._channel.unary_unary(
+            _METHODS[request.DESCRIPTOR.full_name], type(request).SerializeToString, response.FromString
+        )
         end = time.monotonic() + seconds
         delay = _FIRST_DELAY_SECONDS
         while True:
             try:
                 return method(request, timeout=max(end - time.monotonic(), 0.05))
             except grpc.RpcError as failure:
-                error = self._error(failure, action, seconds)
-                # If the engine sent a reason, it is running, and the cluster behind it will not be
-                # back within a second.
-                is_passing = error.code is grpc.StatusCode.UNAVAILABLE and error.reason in _PASSING_REASONS
-                transient = (is_passing and not is_tls_failure(error.message)) or error.reason == _TOO_MANY_CALLS
+                error = explain(
+                    failure, action, seconds, endpoint=self.endpoint, tls=self._tls, has_token=self._has_token
+                )
                 pause = delay * random.uniform(0.8, 1.2)
-                if not (retry and transient) or time.monotonic() + pause >= end or self._stopping.wait(pause):
+                if not (retry and error.is_transient) or time.monotonic() + pause >= end or self._stopping.wait(pause):
                     raise error from failure
                 _log.info("retrying to %s: %s", action, error.message)
                 delay = min(delay * 2, _LONGEST_DELAY_SECONDS)
 
-    def _error(self, failure: grpc.RpcError, action: str, seconds: float) -> EngineError:
-        # Every error of a call on a channel is also a Call, although the type does not say so.
-        call: Any = failure
-        code, message = call.code(), call.details() or ""
-        reason, command, fields = _details(call.trailing_metadata())
-        diagnostics = Diagnostics()
-        if code is grpc.StatusCode.UNAVAILABLE and not reason:
-            message = message.rsplit("last error: ", 1)[-1]
-            refused = why_refused(message, self._tls)
-            if refused:
-                diagnostics.error(
-                    "Cannot connect securely to the engine",
-                    f"The provider could not connect to the engine at {self.endpoint} to {action}: {refused}. Check the "
-                    "provider's `tls` settings.",
-                )
-            else:
-                diagnostics.error("Cannot reach the engine", self._unreachable(action, message))
-        elif code is grpc.StatusCode.DEADLINE_EXCEEDED and not reason:
-            diagnostics.error(
-                "Engine did not finish in time",
-                f"The engine at {self.endpoint} did not {action} within {seconds:g} s. It may still finish: the next plan "
-                "shows the result. To wait longer, raise the value in `timeouts`.",
-            )
-        elif code is grpc.StatusCode.UNAUTHENTICATED:
-            diagnostics.error("Authentication failed", self._unauthenticated(action, message))
-        else:
-            title = f"Cannot {action}"
-            for path, description in fields or [((), message)]:
-                detail = with_command(_detail(message, description), command)
-                diagnostics.error(title, f"{detail}\n\nError code: {reason or code.name}.", path)
-        return EngineError(code, reason, message, diagnostics, command)
 
-    def _unreachable(self, action: str, message: str) -> str:
-        why = sentence(why_unreachable(message) or message)
-        return (
-            f"The provider could not connect to the engine at {self.endpoint} to {action}: {why} Check that the engine runs "
-            "(`clusterlink serve`), and that the provider's `endpoint` or CLUSTERLINK_ENDPOINT is its address."
-        )
-
-    def _unauthenticated(self, action: str, message: str) -> str:
-        advice = (
-            "Check the provider's `token` or CLUSTERLINK_TOKEN."
-            if self._has_token
-            else "The provider has no token: set `token` or CLUSTERLINK_TOKEN."
-        )
-        return f"The engine at {self.endpoint} rejected the request to {action}: {sentence(message)} {advice}"
-
-
-def try_read(read: Callable[[], T | None], otherwise: T | None = None) -> T | None:
-    """Read while another error is handled.
-
-    Return `otherwise` if that fails, so the first error is shown.
-    """
+def _if_found(call: Callable[[], M]) -> M | None:
+    """Return the result of a call, or None if its object does not exist."""
     try:
-        return read()
+        return call()
     except EngineError as error:
-        _log.warning("could not read the state after an error: %s", error)
-        return otherwise
-
-
-def with_command(text: str, command: str) -> str:
-    """Add a command line to a text, if there is one. Terraform does not wrap indented lines."""
-    return f"{text}\n\n    {command}" if command else text
-
-
-def _detail(message: str, description: str) -> str:
-    text = message[:_MESSAGE_LIMIT] or description[:_MESSAGE_LIMIT] or "The engine returned no message."
-    if description and description[:_MESSAGE_LIMIT] not in text:
-        text = f"{text} ({description[:_MESSAGE_LIMIT]})"
-    return text
-
-
-def _details(metadata: Any) -> tuple[str, str, list[tuple[Path, str]]]:
-    """Return the reason, the command that helps, and the fields at fault, as far as the trailing metadata is readable."""
-    data = next((value for key, value in metadata or () if key == rpc.DETAILS_KEY), None)
-    if data is None:
-        return "", "", []
-    # Import only after an error, because these classes slow down each start by several
-    # milliseconds.
-    from google.protobuf.message import DecodeError
-    from google.rpc import error_details_pb2, status_pb2
-
-    reason = command = ""
-    fields: list[tuple[Path, str]] = []
-    try:
-        for detail in status_pb2.Status.FromString(data).details:
-            info, bad_request = error_details_pb2.ErrorInfo(), error_details_pb2.BadRequest()
-            if detail.Unpack(info):
-                reason, command = info.reason, info.metadata.get("command", "")
-            elif detail.Unpack(bad_request):
-                # The first step is the message in the request (`link`, `mirror_topic`), which is
-                # the resource itself.
-                fields = [(paths.parse(item.field)[1:], item.description) for item in bad_request.field_violations]
-    except DecodeError:
-        _log.warning("could not decode the details of an error from the engine")
-    return reason, command, fields
+        if error.code is grpc.StatusCode.NOT_FOUND:
+            return None
+        raise

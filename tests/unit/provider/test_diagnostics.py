@@ -8,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineClient, EngineError
+from clusterlink_provider.engine_client import EngineClient
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import convert, paths
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Key, Path

@@ -7,7 +7,7 @@ import grpc
 import pytest
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineError
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.resources.mirror_topic import source_wait
 

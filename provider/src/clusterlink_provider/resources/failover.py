@@ -6,7 +6,7 @@ from typing import Final
 import grpc
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineError
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.resources.session import Session
 

@@ -3,7 +3,8 @@
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import READ_SECONDS, EngineError
+from clusterlink_provider.engine_client import READ_SECONDS
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.diagnostics import sentence
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources.session import Session

@@ -12,7 +12,8 @@ from enum import Enum
 from typing import Generic, TypeVar
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineClient, try_read
+from clusterlink_provider.engine_client import EngineClient
+from clusterlink_provider.engine_errors import try_read
 from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import try_read
+from clusterlink_provider.engine_errors import try_read
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Schema
 from clusterlink_provider.resources.actions.bulk_change import BulkAction, caution_of_stop

@@ -11,7 +11,7 @@ from enum import Enum
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineError
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence

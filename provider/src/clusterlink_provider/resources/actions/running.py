@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
-from clusterlink_provider.engine_client import EngineError
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
 from clusterlink_provider.framework.planning import Object

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineError, try_read
+from clusterlink_provider.engine_errors import EngineError, try_read
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence

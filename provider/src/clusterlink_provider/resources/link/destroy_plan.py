@@ -7,7 +7,7 @@ A route with gateways is an error, because no run can destroy it.
 from collections.abc import Sequence
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import try_read
+from clusterlink_provider.engine_errors import try_read
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources import failover, recovery

@@ -6,7 +6,8 @@ The engine has the same rules, but reports errors only during apply.
 import grpc
 
 from clusterlink_proto.link.table import FIELDS
-from clusterlink_provider.engine_client import READ_SECONDS, EngineError
+from clusterlink_provider.engine_client import READ_SECONDS
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Unknown, Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import grpc
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineError
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.diagnostics import Diagnostics, sentence
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources.session import Session

@@ -4,7 +4,7 @@ import time
 import uuid
 from dataclasses import replace
 
-from clusterlink_provider.engine_client import EngineError, try_read
+from clusterlink_provider.engine_errors import EngineError, try_read
 from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object

@@ -3,7 +3,7 @@
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineError, try_read
+from clusterlink_provider.engine_errors import EngineError, try_read
 from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object

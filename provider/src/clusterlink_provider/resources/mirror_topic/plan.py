@@ -8,7 +8,7 @@ from typing import Final
 import grpc
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineError, with_command
+from clusterlink_provider.engine_errors import EngineError, with_command
 from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.cty import UNKNOWN, Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineError, try_read
+from clusterlink_provider.engine_errors import EngineError, try_read
 from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object

@@ -4,7 +4,7 @@ import time
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineError
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext

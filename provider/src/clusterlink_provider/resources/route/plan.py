@@ -8,7 +8,8 @@ from typing import Final
 import grpc
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import READ_SECONDS, EngineError, try_read
+from clusterlink_provider.engine_client import READ_SECONDS
+from clusterlink_provider.engine_errors import EngineError, try_read
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object, is_known

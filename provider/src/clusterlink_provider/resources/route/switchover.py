@@ -4,7 +4,8 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_client import EngineClient, EngineError
+from clusterlink_provider.engine_client import EngineClient
+from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
 from clusterlink_provider.framework.paths import Path
