@@ -1,28 +1,17 @@
-"""ValidateActionConfig, PlanAction and InvokeAction: operations that are not part of any object's state."""
+"""PlanAction and InvokeAction: operations that are not part of any object's state."""
 
 from collections.abc import Iterator
 from typing import Any
 
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework import convert
-from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.server.core import Core, report, run_and_report
 
 
-def validate(core: Core[Any], request: pb.ValidateActionConfig.Request) -> pb.ValidateActionConfig.Response:
-    """Check the configuration of an action."""
-    action = core.action(request.type_name)
-    config = convert.value_from_pb(action.schema.type, request.config) or {}
-    diagnostics = Diagnostics()
-    action.schema.validate(config, diagnostics)
-    action.validate(config, diagnostics)
-    return pb.ValidateActionConfig.Response(diagnostics=core.messages(request, diagnostics))
-
-
 def plan(core: Core[Any], request: pb.PlanAction.Request) -> pb.PlanAction.Response:
     """Report what an action would do."""
-    action = core.action(request.action_type)
+    action = core.actions[request.action_type]
     config = convert.value_from_pb(action.schema.type, request.config) or {}
     context = Context(core.session)
     run_and_report(context.diagnostics, lambda: action.plan(context, config))
@@ -31,7 +20,7 @@ def plan(core: Core[Any], request: pb.PlanAction.Request) -> pb.PlanAction.Respo
 
 def invoke(core: Core[Any], request: pb.InvokeAction.Request, call: Any) -> Iterator[pb.InvokeAction.Event]:
     """Perform an action, and yield its progress."""
-    action = core.action(request.action_type)
+    action = core.actions[request.action_type]
     config = convert.value_from_pb(action.schema.type, request.config) or {}
     context = ActionContext(core.session)
     if not call.add_callback(context.cancelled.set):

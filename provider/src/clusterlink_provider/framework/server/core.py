@@ -2,7 +2,6 @@
 
 import functools
 import logging
-import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator, Mapping
@@ -16,7 +15,7 @@ from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework import convert
 from clusterlink_provider.framework.cty import UNKNOWN, Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
-from clusterlink_provider.framework.provider import Action, DataSource, ListResource, Provider, Resource, S
+from clusterlink_provider.framework.provider import Provider, S
 from clusterlink_provider.framework.schema import Schema
 
 _log = logging.getLogger(__name__)
@@ -29,94 +28,59 @@ R = TypeVar("R", bound=Message)
 T = TypeVar("T")
 
 
+class Types(dict[str, T]):
+    """The types of one kind by name. A name that the provider does not have raises `DiagnosticError`."""
+
+    def __init__(self, kind: str, types: Mapping[str, T]) -> None:
+        super().__init__(types)
+        self._kind = kind
+
+    def __missing__(self, name: str) -> T:
+        raise DiagnosticError.of(f"Unknown {self._kind} type", f"This provider has no {self._kind} {name}.")
+
+
 class Core(Generic[S]):
-    """The provider and its session. Calls use it from many threads, so a lock guards the session.
+    """The provider and its session. Calls use it from many threads.
 
     Attributes:
         is_destroying: Returns whether Terraform's command is known to be a destroy.
         is_stopping: Whether the user has interrupted Terraform since the session began.
+        session: Current session; None before ConfigureProvider, or if the configuration was unknown.
     """
 
     def __init__(self, provider: Provider[S], is_destroying: Callable[[], bool]) -> None:
         self.provider = provider
         self.is_destroying = is_destroying
         self.is_stopping = False
-        self._session: S | None = None
-        self._lock = threading.Lock()
+        self.session: S | None = None
+        self.resources = Types("resource", provider.resources)
+        self.data_sources = Types("data source", provider.data_sources)
+        self.list_resources = Types("list resource", provider.list_resources)
+        self.actions = Types("action", provider.actions)
 
-    @property
-    def session(self) -> S | None:
-        """Current session; None before ConfigureProvider, or if the configuration was unknown."""
-        with self._lock:
-            return self._session
-
-    @session.setter
-    def session(self, session: S | None) -> None:
-        with self._lock:
-            self._session = session
-
-    def resource(self, type_name: str) -> Resource[S]:
-        """Return a resource type by name.
-
-        Raises:
-            DiagnosticError: The provider does not have it.
-        """
-        return _require(self.provider.resources, type_name, "resource")
-
-    def data_source(self, type_name: str) -> DataSource[S]:
-        """Return a data source type by name.
-
-        Raises:
-            DiagnosticError: The provider does not have it.
-        """
-        return _require(self.provider.data_sources, type_name, "data source")
-
-    def list_resource(self, type_name: str) -> ListResource[S]:
-        """Return a list resource type by name.
-
-        Raises:
-            DiagnosticError: The provider does not have it.
-        """
-        return _require(self.provider.list_resources, type_name, "list resource")
-
-    def action(self, type_name: str) -> Action[S]:
-        """Return an action type by name.
-
-        Raises:
-            DiagnosticError: The provider does not have it.
-        """
-        return _require(self.provider.actions, type_name, "action")
-
-    def schema_for(self, request: Any) -> Schema | None:
-        """Return the schema of a request's values, or None for a request without a known type.
+    def schema_for(self, request: Any) -> Schema:
+        """Return the schema of a request's values. That is the provider's for a request without a known type.
 
         One name can belong to a resource, a data source and a list resource.
         """
-        types: Mapping[str, Any] = self.provider.resources
+        types: Mapping[str, Any] = self.resources
         if isinstance(request, pb.ValidateDataResourceConfig.Request | pb.ReadDataSource.Request):
-            types = self.provider.data_sources
+            types = self.data_sources
         elif isinstance(request, pb.ValidateListResourceConfig.Request | pb.ListResource.Request):
-            types = self.provider.list_resources
+            types = self.list_resources
         elif isinstance(request, pb.ValidateActionConfig.Request | pb.PlanAction.Request | pb.InvokeAction.Request):
-            types = self.provider.actions
+            types = self.actions
         found = types.get(getattr(request, "type_name", "") or getattr(request, "action_type", ""))
-        return None if found is None else found.schema
+        return self.provider.schema if found is None else found.schema
 
     def messages(self, request: Any, diagnostics: Diagnostics) -> list[pb.Diagnostic]:
         """Encode the messages of a call, without paths at which Terraform would print a secret."""
-        schema = self.schema_for(request) or self.provider.schema
+        schema = self.schema_for(request)
         config: Value = UNKNOWN
         if len(diagnostics) and "config" in request.DESCRIPTOR.fields_by_name:
             with suppress(DiagnosticError):  # an unreadable value stays unknown
                 config = convert.value_from_pb(schema.type, request.config)
         return convert.diagnostics_to_pb(diagnostics, schema, config)
-
-
-def _require(types: Mapping[str, T], name: str, kind: str) -> T:
-    found = types.get(name)
-    if found is None:
-        raise DiagnosticError.of(f"Unknown {kind} type", f"This provider has no {kind} {name}.")
-    return found
 
 
 def run_and_report(diagnostics: Diagnostics, work: Callable[[], None]) -> None:
@@ -152,7 +116,7 @@ def _masked(text: str, secrets: list[str]) -> str:
 
 
 def _secrets_of(core: Core[Any], request: Any) -> Iterator[str]:
-    schema = core.schema_for(request) or core.provider.schema
+    schema = core.schema_for(request)
     for name in _VALUES:
         # Values that cannot be decoded cannot have reached any exception.
         with suppress(Exception):

@@ -1,4 +1,4 @@
-"""UpgradeResourceState, ReadResource, ImportResourceState and MoveResourceState."""
+"""The calls that bring an existing object into the state: upgrade, read, import with its configuration, and move."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ from clusterlink_provider.framework.server.upgrade_resource_state import upgrade
 
 def upgrade(core: Core[Any], request: pb.UpgradeResourceState.Request) -> pb.UpgradeResourceState.Response:
     """Convert a stored state to the current schema."""
-    resource = core.resource(request.type_name)
+    resource = core.resources[request.type_name]
     schema = resource.schema
     state = upgrade_stored(
         "state", request.type_name, request.version, request.raw_state, schema.type, schema.upgraders
@@ -28,7 +28,7 @@ def upgrade(core: Core[Any], request: pb.UpgradeResourceState.Request) -> pb.Upg
 
 def read(core: Core[Any], request: pb.ReadResource.Request) -> pb.ReadResource.Response:
     """Update a state from the real object. After an error, return the state unchanged."""
-    resource = core.resource(request.type_name)
+    resource = core.resources[request.type_name]
     schema = resource.schema
     prior = convert.value_from_pb(schema.type, request.current_state)
     response = pb.ReadResource.Response(
@@ -58,7 +58,7 @@ def read(core: Core[Any], request: pb.ReadResource.Request) -> pb.ReadResource.R
 
 def import_state(core: Core[Any], request: pb.ImportResourceState.Request) -> pb.ImportResourceState.Response:
     """Return the initial state of an imported object. Terraform then calls ReadResource."""
-    resource = core.resource(request.type_name)
+    resource = core.resources[request.type_name]
     diagnostics = Diagnostics()
     identity = convert.identity_from_pb(resource.identity, request.identity)
     if request.id or identity is None:
@@ -80,10 +80,19 @@ def import_state(core: Core[Any], request: pb.ImportResourceState.Request) -> pb
     return response
 
 
+def generate(core: Core[Any], request: pb.GenerateResourceConfig.Request) -> pb.GenerateResourceConfig.Response:
+    """Return the shortest configuration for a state."""
+    resource = core.resources[request.type_name]
+    schema = resource.schema
+    state = convert.value_from_pb(schema.type, request.state)
+    config = state and {**planning.shortest_config(schema.attributes, state), **resource.chosen(core.session, state)}
+    return pb.GenerateResourceConfig.Response(config=convert.value_to_pb(schema.type, config))
+
+
 def move(core: Core[Any], request: pb.MoveResourceState.Request) -> pb.MoveResourceState.Response:
     """Reject the state of another resource type."""
     source, target = request.source_type_name, request.target_type_name
-    if source in core.provider.resources:
+    if source in core.resources:
         advice = f"Remove it from the state with `terraform state rm`, then import the object as a {target}."
     else:  # The engine does not know the objects of another provider, so an import would find nothing.
         advice = (

@@ -16,9 +16,7 @@ def get_identity_schemas(
 ) -> pb.GetResourceIdentitySchemas.Response:
     """Return the identity schema of each resource type."""
     return pb.GetResourceIdentitySchemas.Response(
-        identity_schemas={
-            name: convert.identity_schema_to_pb(item.identity) for name, item in core.provider.resources.items()
-        }
+        identity_schemas={name: convert.identity_schema_to_pb(item.identity) for name, item in core.resources.items()}
     )
 
 
@@ -26,7 +24,7 @@ def upgrade_identity(
     core: Core[Any], request: pb.UpgradeResourceIdentity.Request
 ) -> pb.UpgradeResourceIdentity.Response:
     """Convert a stored identity to the current schema."""
-    identity = core.resource(request.type_name).identity
+    identity = core.resources[request.type_name].identity
     found = upgrade_stored(
         *("identity", request.type_name, request.version, request.raw_identity), identity.type, identity.upgraders
     )

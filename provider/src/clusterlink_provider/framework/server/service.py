@@ -11,45 +11,40 @@ from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework.provider import Provider
 from clusterlink_provider.framework.server import (
     action,
-    apply_resource_change,
-    configure_provider,
-    generate_resource_config,
-    get_provider_schema,
-    list_resource,
-    plan_resource_change,
-    read_data_source,
+    provider_calls,
+    queries,
     read_resource,
+    resource_change,
     resource_identity,
     validate_config,
 )
 from clusterlink_provider.framework.server.core import Core, guard, guard_stream
 
-# Function and response type of each call.
-_CALLS: Final[Mapping[str, tuple[Callable[..., Any], Any]]] = {
-    "GetMetadata": (get_provider_schema.get_metadata, pb.GetMetadata.Response),
-    "GetProviderSchema": (get_provider_schema.get_provider_schema, pb.GetProviderSchema.Response),
-    "GetResourceIdentitySchemas": (resource_identity.get_identity_schemas, pb.GetResourceIdentitySchemas.Response),
-    "GetFunctions": (get_provider_schema.get_functions, pb.GetFunctions.Response),
-    "ValidateProviderConfig": (validate_config.validate_provider, pb.ValidateProviderConfig.Response),
-    "ValidateResourceConfig": (validate_config.validate_resource, pb.ValidateResourceConfig.Response),
-    "ValidateDataResourceConfig": (validate_config.validate_data_source, pb.ValidateDataResourceConfig.Response),
-    "ConfigureProvider": (configure_provider.configure, pb.ConfigureProvider.Response),
-    "UpgradeResourceState": (read_resource.upgrade, pb.UpgradeResourceState.Response),
-    "UpgradeResourceIdentity": (resource_identity.upgrade_identity, pb.UpgradeResourceIdentity.Response),
-    "ReadResource": (read_resource.read, pb.ReadResource.Response),
-    "PlanResourceChange": (plan_resource_change.plan, pb.PlanResourceChange.Response),
-    "ApplyResourceChange": (apply_resource_change.apply, pb.ApplyResourceChange.Response),
-    "ImportResourceState": (read_resource.import_state, pb.ImportResourceState.Response),
-    "MoveResourceState": (read_resource.move, pb.MoveResourceState.Response),
-    "ReadDataSource": (read_data_source.read_data_source, pb.ReadDataSource.Response),
-    "GenerateResourceConfig": (generate_resource_config.generate, pb.GenerateResourceConfig.Response),
-    "ValidateListResourceConfig": (list_resource.validate, pb.ValidateListResourceConfig.Response),
-    "ValidateActionConfig": (action.validate, pb.ValidateActionConfig.Response),
-    "PlanAction": (action.plan, pb.PlanAction.Response),
+_CALLS: Final[Mapping[str, Callable[..., Any]]] = {
+    "GetMetadata": provider_calls.get_metadata,
+    "GetProviderSchema": provider_calls.get_provider_schema,
+    "GetResourceIdentitySchemas": resource_identity.get_identity_schemas,
+    "GetFunctions": provider_calls.get_functions,
+    "ValidateProviderConfig": validate_config.provider,
+    "ValidateResourceConfig": validate_config.resource,
+    "ValidateDataResourceConfig": validate_config.data_source,
+    "ConfigureProvider": provider_calls.configure,
+    "UpgradeResourceState": read_resource.upgrade,
+    "UpgradeResourceIdentity": resource_identity.upgrade_identity,
+    "ReadResource": read_resource.read,
+    "PlanResourceChange": resource_change.plan,
+    "ApplyResourceChange": resource_change.apply,
+    "ImportResourceState": read_resource.import_state,
+    "MoveResourceState": read_resource.move,
+    "ReadDataSource": queries.read_data_source,
+    "GenerateResourceConfig": read_resource.generate,
+    "ValidateListResourceConfig": validate_config.search,
+    "ValidateActionConfig": validate_config.action,
+    "PlanAction": action.plan,
 }
 # Function of each call that returns a stream, and the function that builds the event of a failure.
 _STREAMS: Final[Mapping[str, tuple[Callable[..., Any], Callable[..., Any]]]] = {
-    "ListResource": (list_resource.find, list_resource.failed),
+    "ListResource": (queries.find, queries.failed),
     "InvokeAction": (action.invoke, action.completed),
 }
 
@@ -64,11 +59,11 @@ class Service:
         """Return the handler for a gRPC server."""
         core = self._core
         methods: dict[str, Callable[..., Any]] = {
-            name: guard(core, response_type, functools.partial(function, core))
-            for name, (function, response_type) in _CALLS.items()
+            name: guard(core, getattr(pb, name).Response, functools.partial(function, core))
+            for name, function in _CALLS.items()
         }
         for name, (function, failed) in _STREAMS.items():
             methods[name] = guard_stream(core, functools.partial(function, core), failed)
         # This is the only response that cannot contain messages.
-        methods["StopProvider"] = lambda request, _context: configure_provider.stop(core, request)
+        methods["StopProvider"] = lambda request, _context: provider_calls.stop(core, request)
         return rpc.handlers(pb.DESCRIPTOR.services_by_name["Provider"], methods)

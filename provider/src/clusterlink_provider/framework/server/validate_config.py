@@ -1,42 +1,54 @@
-"""ValidateProviderConfig, ValidateResourceConfig and ValidateDataResourceConfig, without an engine."""
+"""The five calls that check a configuration, without an engine."""
 
+from collections.abc import Callable
 from typing import Any
 
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework import convert
 from clusterlink_provider.framework.diagnostics import Diagnostics
+from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.framework.schema import Schema
 from clusterlink_provider.framework.server.core import Core
 
 
-def validate_provider(
-    core: Core[Any], request: pb.ValidateProviderConfig.Request
-) -> pb.ValidateProviderConfig.Response:
+def provider(core: Core[Any], request: pb.ValidateProviderConfig.Request) -> pb.ValidateProviderConfig.Response:
     """Check the provider's configuration."""
-    schema = core.provider.schema
-    diagnostics = Diagnostics()
-    schema.validate(convert.value_from_pb(schema.type, request.config), diagnostics)
-    return pb.ValidateProviderConfig.Response(diagnostics=core.messages(request, diagnostics))
+    return pb.ValidateProviderConfig.Response(diagnostics=_check(core, request, core.provider.schema))
 
 
-def validate_resource(
-    core: Core[Any], request: pb.ValidateResourceConfig.Request
-) -> pb.ValidateResourceConfig.Response:
-    """Check the configuration of a resource."""
-    resource = core.resource(request.type_name)
-    config = convert.value_from_pb(resource.schema.type, request.config)
-    diagnostics = Diagnostics()
-    resource.schema.validate(config, diagnostics)
-    if not request.client_capabilities.write_only_attributes_allowed:
-        resource.schema.refuse_write_only(config, diagnostics)
-    resource.validate(config, diagnostics)
-    return pb.ValidateResourceConfig.Response(diagnostics=core.messages(request, diagnostics))
-
-
-def validate_data_source(
+def data_source(
     core: Core[Any], request: pb.ValidateDataResourceConfig.Request
 ) -> pb.ValidateDataResourceConfig.Response:
     """Check the configuration of a data source."""
-    schema = core.data_source(request.type_name).schema
+    schema = core.data_sources[request.type_name].schema
+    return pb.ValidateDataResourceConfig.Response(diagnostics=_check(core, request, schema))
+
+
+def search(core: Core[Any], request: pb.ValidateListResourceConfig.Request) -> pb.ValidateListResourceConfig.Response:
+    """Check the configuration of a search."""
+    schema = core.list_resources[request.type_name].schema
+    return pb.ValidateListResourceConfig.Response(diagnostics=_check(core, request, schema))
+
+
+def action(core: Core[Any], request: pb.ValidateActionConfig.Request) -> pb.ValidateActionConfig.Response:
+    """Check the configuration of an action."""
+    found = core.actions[request.type_name]
+    return pb.ValidateActionConfig.Response(diagnostics=_check(core, request, found.schema, found.validate))
+
+
+def resource(core: Core[Any], request: pb.ValidateResourceConfig.Request) -> pb.ValidateResourceConfig.Response:
+    """Check the configuration of a resource."""
+    found = core.resources[request.type_name]
+    rules = [] if request.client_capabilities.write_only_attributes_allowed else [found.schema.refuse_write_only]
+    return pb.ValidateResourceConfig.Response(diagnostics=_check(core, request, found.schema, *rules, found.validate))
+
+
+def _check(
+    core: Core[Any], request: Any, schema: Schema, *rules: Callable[[Object, Diagnostics], None]
+) -> list[pb.Diagnostic]:
+    """Check each attribute on its own, and then the rules."""
+    config = convert.value_from_pb(schema.type, request.config) or {}
     diagnostics = Diagnostics()
-    schema.validate(convert.value_from_pb(schema.type, request.config), diagnostics)
-    return pb.ValidateDataResourceConfig.Response(diagnostics=core.messages(request, diagnostics))
+    for check in (schema.validate, *rules):
+        check(config, diagnostics)
+    return core.messages(request, diagnostics)

@@ -1,10 +1,11 @@
-"""GetMetadata, GetProviderSchema and GetFunctions: what the provider offers."""
+"""The calls for the provider as a whole: what it offers, and the start and the early end of a session."""
 
 from collections.abc import Mapping
 from typing import Any
 
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework import convert
+from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.server.core import Core
 
 
@@ -20,10 +21,10 @@ def get_metadata(core: Core[Any], _request: pb.GetMetadata.Request) -> pb.GetMet
     """Return the names of all types."""
     return pb.GetMetadata.Response(
         server_capabilities=_capabilities(),
-        resources=[pb.GetMetadata.ResourceMetadata(type_name=name) for name in core.provider.resources],
-        data_sources=[pb.GetMetadata.DataSourceMetadata(type_name=name) for name in core.provider.data_sources],
-        list_resources=[pb.GetMetadata.ListResourceMetadata(type_name=name) for name in core.provider.list_resources],
-        actions=[pb.GetMetadata.ActionMetadata(type_name=name) for name in core.provider.actions],
+        resources=[pb.GetMetadata.ResourceMetadata(type_name=name) for name in core.resources],
+        data_sources=[pb.GetMetadata.DataSourceMetadata(type_name=name) for name in core.data_sources],
+        list_resources=[pb.GetMetadata.ListResourceMetadata(type_name=name) for name in core.list_resources],
+        actions=[pb.GetMetadata.ActionMetadata(type_name=name) for name in core.actions],
     )
 
 
@@ -47,3 +48,21 @@ def _schemas(types: Mapping[str, Any]) -> dict[str, pb.Schema]:
 def get_functions(_core: Core[Any], _request: pb.GetFunctions.Request) -> pb.GetFunctions.Response:
     """Return no functions."""
     return pb.GetFunctions.Response()
+
+
+def configure(core: Core[Any], request: pb.ConfigureProvider.Request) -> pb.ConfigureProvider.Response:
+    """Start a new session. In reattach mode, one process is configured many times."""
+    schema = core.provider.schema
+    diagnostics = Diagnostics()
+    core.session, core.is_stopping = None, False
+    core.session = core.provider.configure(convert.value_from_pb(schema.type, request.config), diagnostics)
+    return pb.ConfigureProvider.Response(diagnostics=core.messages(request, diagnostics))
+
+
+def stop(core: Core[Any], _request: pb.StopProvider.Request) -> pb.StopProvider.Response:
+    """Ask the calls in progress to finish. They still return a response."""
+    core.is_stopping = True
+    session = core.session
+    if session is not None:
+        core.provider.stop(session)
+    return pb.StopProvider.Response()

@@ -1,28 +1,35 @@
-"""ValidateListResourceConfig and ListResource: the search for existing objects."""
+"""ReadDataSource and ListResource: data about objects that Terraform need not manage."""
 
 from collections.abc import Iterator
 from typing import Any
 
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework import convert
-from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.provider import Context
-from clusterlink_provider.framework.server.core import Core
+from clusterlink_provider.framework.server.core import Core, run_and_report
 from clusterlink_provider.framework.server.resource_identity import identify
 
 
-def validate(core: Core[Any], request: pb.ValidateListResourceConfig.Request) -> pb.ValidateListResourceConfig.Response:
-    """Check the configuration of a search."""
-    schema = core.list_resource(request.type_name).schema
-    diagnostics = Diagnostics()
-    schema.validate(convert.value_from_pb(schema.type, request.config) or {}, diagnostics)
-    return pb.ValidateListResourceConfig.Response(diagnostics=core.messages(request, diagnostics))
+def read_data_source(core: Core[Any], request: pb.ReadDataSource.Request) -> pb.ReadDataSource.Response:
+    """Return the data of a data source."""
+    source = core.data_sources[request.type_name]
+    schema = source.schema
+    config = convert.value_from_pb(schema.type, request.config)
+    context = Context(core.session)
+    response = pb.ReadDataSource.Response()
+
+    def work() -> None:
+        response.state.CopyFrom(convert.value_to_pb(schema.type, source.read(context, config)))
+
+    run_and_report(context.diagnostics, work)
+    response.diagnostics.extend(core.messages(request, context.diagnostics))
+    return response
 
 
 def find(core: Core[Any], request: pb.ListResource.Request, _call: Any) -> Iterator[pb.ListResource.Event]:
     """Yield the objects that match the configuration of a search."""
-    searched = core.list_resource(request.type_name)
-    resource = core.resource(request.type_name)
+    searched = core.list_resources[request.type_name]
+    resource = core.resources[request.type_name]
     context = Context(core.session)
     config = convert.value_from_pb(searched.schema.type, request.config) or dict.fromkeys(searched.schema.attributes)
     found = searched.find(context, config)
