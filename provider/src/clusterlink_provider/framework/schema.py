@@ -171,14 +171,27 @@ class Schema:
         return (path[0], Key(step) if isinstance(step, str) else step)
 
 
-def computed(description: str, kind: Type) -> Attribute:
+def required(description: str, kind: Type, *validators: Validator, replace: bool = False) -> Attribute:
+    """Return an attribute that a configuration must set."""
+    return Attribute(description=description, type=kind, required=True, replace=replace, validators=validators)
+
+
+def optional(description: str, kind: Type, *validators: Validator, default: Any = NO_DEFAULT) -> Attribute:
+    """Return an attribute that a configuration may set. Terraform accepts a default only for a computed attribute."""
+    has_default = default is not NO_DEFAULT
+    return Attribute(
+        description=description, type=kind, optional=True, computed=has_default, default=default, validators=validators
+    )
+
+
+def computed(description: str, kind: Type, *, keep_prior: bool = False) -> Attribute:
     """Return an attribute that only the provider sets."""
-    return Attribute(description=description, type=kind, computed=True)
+    return Attribute(description=description, type=kind, computed=True, keep_prior=keep_prior)
 
 
-def computed_objects(description: str, nested: Mapping[str, Attribute], nesting: Nesting = Nesting.LIST) -> Attribute:
-    """Return an attribute with nested objects that only the provider sets."""
-    return Attribute(description=description, nested=nested, nesting=nesting, computed=True)
+def computed_objects(description: str, nested: Mapping[str, Attribute]) -> Attribute:
+    """Return an attribute with a list of nested objects that only the provider sets."""
+    return Attribute(description=description, nested=nested, nesting=Nesting.LIST, computed=True)
 
 
 def as_computed(attributes: Mapping[str, Attribute]) -> dict[str, Attribute]:

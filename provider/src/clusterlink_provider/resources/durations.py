@@ -8,7 +8,7 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
-from clusterlink_provider.framework.schema import Attribute
+from clusterlink_provider.framework.schema import Attribute, optional
 
 _UNITS: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)")
@@ -52,12 +52,11 @@ def timeouts_attribute(exceptions: Mapping[str, str] | None = None) -> Attribute
         computed=True,
         default=None,
         nested={
-            name: Attribute(
-                description=f"Time limit of {name}, including retries. Default `{default}`{(exceptions or {}).get(name, '')}. "
+            name: optional(
+                f"Time limit of {name}, including retries. Default `{default}`{(exceptions or {}).get(name, '')}. "
                 "A change only updates Terraform's state.",
-                type=cty.STRING,
-                optional=True,
-                validators=(valid_duration,),
+                cty.STRING,
+                valid_duration,
             )
             for name, default in DEFAULTS.items()
         },

@@ -15,7 +15,7 @@ from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Action, DataSource, ListResource, Resource
-from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.framework.schema import Attribute, Schema, optional
 from clusterlink_provider.resources.actions.check_link import CheckLinkAction
 from clusterlink_provider.resources.actions.failover import FailoverAction
 from clusterlink_provider.resources.actions.promote import PromoteAction
@@ -27,16 +27,13 @@ from clusterlink_provider.resources.data_sources.consumer_groups import Consumer
 from clusterlink_provider.resources.data_sources.engine import EngineDataSource
 from clusterlink_provider.resources.data_sources.link import LinkDataSource, LinksDataSource
 from clusterlink_provider.resources.data_sources.link_readiness import LinkReadinessDataSource
-from clusterlink_provider.resources.data_sources.mirror_topic import MirrorTopicDataSource
-from clusterlink_provider.resources.data_sources.mirror_topics import MirrorTopicsDataSource
+from clusterlink_provider.resources.data_sources.mirror_topic import MirrorTopicDataSource, MirrorTopicsDataSource
 from clusterlink_provider.resources.data_sources.route import RouteDataSource, RoutesDataSource
-from clusterlink_provider.resources.link.list_resource import LinkSearch
 from clusterlink_provider.resources.link.resource import LinkResource
-from clusterlink_provider.resources.mirror_topic.list_resource import MirrorTopicSearch
 from clusterlink_provider.resources.mirror_topic.resource import MirrorTopicResource
 from clusterlink_provider.resources.route.action import SwitchoverAction
-from clusterlink_provider.resources.route.list_resource import RouteSearch
 from clusterlink_provider.resources.route.resource import RouteResource
+from clusterlink_provider.resources.searches import LinkSearch, MirrorTopicSearch, RouteSearch
 from clusterlink_provider.resources.session import Session
 
 DEFAULT_ENDPOINT: Final = "127.0.0.1:7171"
@@ -65,12 +62,11 @@ class ClusterlinkProvider:
     schema = Schema(
         description="Manages the links, mirror topics and routes of a clusterlink engine.",
         attributes={
-            "endpoint": Attribute(
-                description=f"Address of the engine's API (`host:port`). Default: the environment variable "
+            "endpoint": optional(
+                f"Address of the engine's API (`host:port`). Default: the environment variable "
                 f"`{ENDPOINT_VARIABLE}`, or `{DEFAULT_ENDPOINT}` if that is not set.",
-                type=cty.STRING,
-                optional=True,
-                validators=(_valid_endpoint,),
+                cty.STRING,
+                _valid_endpoint,
             ),
             "token": Attribute(
                 description=f"Token for the engine's API. Create one with `clusterlink token new`. Except on the engine's own "
@@ -89,10 +85,9 @@ class ClusterlinkProvider:
                     ),
                     "certificate_pem": _pem("Client certificate (PEM) for the engine. Default: none."),
                     "key_pem": _pem("Private key (PEM) of `certificate_pem`. Required with it.", sensitive=True),
-                    "server_name": Attribute(
-                        description="Host name that the engine's certificate must have. Default: the host of `endpoint`.",
-                        type=cty.STRING,
-                        optional=True,
+                    "server_name": optional(
+                        "Host name that the engine's certificate must have. Default: the host of `endpoint`.",
+                        cty.STRING,
                     ),
                 },
             ),

@@ -9,7 +9,7 @@ from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.planning import is_known
-from clusterlink_provider.framework.schema import Attribute
+from clusterlink_provider.framework.schema import Attribute, optional
 from clusterlink_provider.resources import durations
 
 _MAX_QUIET_SECONDS: Final = 24 * 3600
@@ -26,28 +26,26 @@ def _valid_quiet_time(value: Value, path: Path, diagnostics: Diagnostics) -> Non
         )
 
 
-QUIET_FOR: Final = Attribute(
-    description="Time for which nothing may be written to the source topic, such as `30s` or `2m`. Choose more than the "
+QUIET_FOR: Final = optional(
+    "Time for which nothing may be written to the source topic, such as `30s` or `2m`. Choose more than the "
     "longest pause of its producers. Default: none.",
-    type=cty.STRING,
-    optional=True,
-    validators=(durations.valid_duration, _valid_quiet_time),
+    cty.STRING,
+    durations.valid_duration,
+    _valid_quiet_time,
 )
-IGNORE_GROUPS: Final = Attribute(
-    description="Whether to go on while consumer groups with members have not processed all records at the source. They "
+IGNORE_GROUPS: Final = optional(
+    "Whether to go on while consumer groups with members have not processed all records at the source. They "
     "process records again when they move. Default `false`.",
-    type=cty.BOOL,
-    optional=True,
+    cty.BOOL,
 )
 
 
 def block_producers_attribute(how_to_lift: str) -> Attribute:
     """Return the attribute `block_producers`."""
-    return Attribute(
-        description="Whether the source topic rejects producers from the end of the promote on, so that no record stays "
+    return optional(
+        "Whether the source topic rejects producers from the end of the promote on, so that no record stays "
         f"behind. This needs ALTER_CONFIGS and WRITE on the source topic. {how_to_lift} Default `false`.",
-        type=cty.BOOL,
-        optional=True,
+        cty.BOOL,
     )
 
 

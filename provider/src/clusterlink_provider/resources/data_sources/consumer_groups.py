@@ -5,7 +5,7 @@ from typing import Final
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Context
-from clusterlink_provider.framework.schema import Attribute, Schema, computed, computed_objects
+from clusterlink_provider.framework.schema import Schema, computed, computed_objects, optional, required
 from clusterlink_provider.resources.session import Session, require
 
 _GROUP: Final = {
@@ -30,11 +30,9 @@ class ConsumerGroupsDataSource:
     schema = Schema(
         description="The consumer groups whose offsets a link has copied, with the age of these offsets.",
         attributes={
-            "link": Attribute(description="Name of the link.", type=cty.STRING, required=True),
-            "mirror_topic": Attribute(
-                description="Name of a mirror topic, to get only the groups with offsets on it. Default: all groups.",
-                type=cty.STRING,
-                optional=True,
+            "link": required("Name of the link.", cty.STRING),
+            "mirror_topic": optional(
+                "Name of a mirror topic, to get only the groups with offsets on it. Default: all groups.", cty.STRING
             ),
             "groups": computed_objects(
                 "The groups, sorted by name. At most 1000, and fewer if they have more than 20000 offsets together.",

@@ -9,7 +9,7 @@ from clusterlink_provider.framework.cty import SetValue, Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Context
-from clusterlink_provider.framework.schema import Attribute, Schema, as_computed, computed, computed_objects
+from clusterlink_provider.framework.schema import Schema, as_computed, computed, computed_objects, required
 from clusterlink_provider.resources.enums import name_of
 from clusterlink_provider.resources.link import convert
 from clusterlink_provider.resources.link.attributes import attributes_of
@@ -50,7 +50,7 @@ class LinkDataSource:
     schema = Schema(
         description="The current state of a link. It can be read even if the remote cluster is unavailable.",
         attributes={
-            "name": Attribute(description="Name of the link.", type=cty.STRING, required=True),
+            "name": required("Name of the link.", cty.STRING),
             **_SUMMARY,
             **_SETTINGS,
             "tasks": computed_objects("Background tasks of the link, such as the sync of consumer offsets.", _TASK),

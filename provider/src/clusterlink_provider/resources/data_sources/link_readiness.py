@@ -6,7 +6,7 @@ from clusterlink_proto import v1
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Context
-from clusterlink_provider.framework.schema import Attribute, Schema, computed, computed_objects
+from clusterlink_provider.framework.schema import Schema, computed, computed_objects, optional, required
 from clusterlink_provider.resources.session import Session, require
 
 _MAX_LIMIT: Final = 2**62
@@ -33,18 +33,10 @@ class LinkReadinessDataSource:
     schema = Schema(
         description="Whether a link could be failed over now. It covers all mirror topics of the link, also automatic ones.",
         attributes={
-            "link": Attribute(description="Name of the link.", type=cty.STRING, required=True),
-            "max_lag_seconds": Attribute(
-                description="Longest lag that counts as ready. Default: 60.", type=cty.NUMBER, optional=True
-            ),
-            "max_lag_records": Attribute(
-                description="Most missing records that count as ready. Default: any.", type=cty.NUMBER, optional=True
-            ),
-            "ignore": Attribute(
-                description="Codes of checks that do not count for `ready` and `status`.",
-                type=cty.set_of(cty.STRING),
-                optional=True,
-            ),
+            "link": required("Name of the link.", cty.STRING),
+            "max_lag_seconds": optional("Longest lag that counts as ready. Default: 60.", cty.NUMBER),
+            "max_lag_records": optional("Most missing records that count as ready. Default: any.", cty.NUMBER),
+            "ignore": optional("Codes of checks that do not count for `ready` and `status`.", cty.set_of(cty.STRING)),
             "ready": computed("Whether `status` is `READY` or `WARNING`.", cty.BOOL),
             "status": computed(
                 "Worst status of the findings: `NOT_READY`, `UNKNOWN`, `WARNING` or `READY`.", cty.STRING

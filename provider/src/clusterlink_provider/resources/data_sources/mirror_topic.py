@@ -1,4 +1,4 @@
-"""The data source `clusterlink_mirror_topic`: the current state of a mirror topic, with its lag."""
+"""The data sources `clusterlink_mirror_topic` and `clusterlink_mirror_topics`: states of mirror topics, with their lag."""
 
 from typing import Final
 
@@ -8,7 +8,7 @@ from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Context
-from clusterlink_provider.framework.schema import Attribute, Schema, computed, computed_objects
+from clusterlink_provider.framework.schema import Schema, computed, computed_objects, optional, required
 from clusterlink_provider.resources.mirror_topic import convert
 from clusterlink_provider.resources.session import Session, require
 
@@ -39,8 +39,8 @@ _PARTITION: Final = {
     "state": computed("Current activity, by the name that the engine uses; null if there is none.", cty.STRING),
     "error": computed("Error code; null if there is no error.", cty.STRING),
 }
-# Attributes that both data sources for mirror topics contain.
-SUMMARY: Final = {
+# Attributes that both data sources contain.
+_SUMMARY: Final = {
     "source_topic": computed("Name of the topic on the remote cluster.", cty.STRING),
     "status": computed(
         "Desired status: `ACTIVE`, `PAUSED`, `PROMOTED` or `FAILED_OVER`; `FAILED` if the mirror topic cannot continue.",
@@ -86,10 +86,15 @@ SUMMARY: Final = {
         },
     ),
 }
+_MIRROR_TOPIC: Final = {
+    "id": computed("Id for an import: `<link>/<name>`.", cty.STRING),
+    "name": computed("Name of the mirror topic.", cty.STRING),
+    "link": computed("Name of the link.", cty.STRING),
+    **_SUMMARY,
+}
 
 
-def summary(topic: v1.MirrorTopic) -> dict[str, Value]:
-    """Return the values of `SUMMARY`."""
+def _summary(topic: v1.MirrorTopic) -> dict[str, Value]:
     lag = topic.lag
     is_known = lag.HasField("as_of")
     state = {
@@ -102,7 +107,7 @@ def summary(topic: v1.MirrorTopic) -> dict[str, Value]:
         "quiet_since": topic.quiet_since.ToJsonString() if topic.HasField("quiet_since") else None,
         "warnings": [{"code": warning.code, "message": warning.message} for warning in topic.warnings],
     }
-    return {name: state[name] for name in SUMMARY}
+    return {name: state[name] for name in _SUMMARY}
 
 
 class MirrorTopicDataSource:
@@ -112,9 +117,9 @@ class MirrorTopicDataSource:
     schema = Schema(
         description="The current state of a mirror topic, with the lag of each partition.",
         attributes={
-            "link": Attribute(description="Name of the link.", type=cty.STRING, required=True),
-            "name": Attribute(description="Name of the mirror topic.", type=cty.STRING, required=True),
-            **SUMMARY,
+            "link": required("Name of the link.", cty.STRING),
+            "name": required("Name of the mirror topic.", cty.STRING),
+            **_SUMMARY,
             "state_detail": computed(
                 "Explanation of what the mirror topic waits for; null if it does not wait.", cty.STRING
             ),
@@ -140,10 +145,37 @@ class MirrorTopicDataSource:
         return {
             "link": link,
             "name": name,
-            **summary(topic),
+            **_summary(topic),
             **{key: state[key] for key in ("replication_factor", "source_topic_id", "config")},
             "state_detail": topic.state_detail or None,
             "partitions": partitions,
+        }
+
+
+class MirrorTopicsDataSource:
+    """The mirror topics of one link or of all links, including those that links created automatically."""
+
+    type_name = "clusterlink_mirror_topics"
+    schema = Schema(
+        description="The current state of the mirror topics of one link, or of all links. It can be read even if the remote "
+        "cluster is unavailable.",
+        attributes={
+            "link": optional("Name of the link. Default: all links.", cty.STRING),
+            "mirror_topics": computed_objects("The mirror topics, sorted by link and name.", _MIRROR_TOPIC),
+        },
+    )
+
+    def read(self, context: Context[Session], config: Object) -> Object:
+        """Return the mirror topics."""
+        topics = sorted(
+            require(context).client.list_mirror_topics(config["link"] or ""), key=lambda topic: (topic.link, topic.name)
+        )
+        return {
+            "link": config["link"],
+            "mirror_topics": [
+                {"id": f"{topic.link}/{topic.name}", "name": topic.name, "link": topic.link, **_summary(topic)}
+                for topic in topics
+            ],
         }
 
 

@@ -7,7 +7,7 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Context
-from clusterlink_provider.framework.schema import Attribute, Schema, computed, computed_objects
+from clusterlink_provider.framework.schema import Attribute, Schema, computed, computed_objects, required
 from clusterlink_provider.resources.enums import name_of
 from clusterlink_provider.resources.route import convert
 from clusterlink_provider.resources.session import Session, require
@@ -48,7 +48,7 @@ class RouteDataSource:
     schema = Schema(
         description="The current state of a route, with its gateways and its last switchover.",
         attributes={
-            "name": Attribute(description="Name of the route.", type=cty.STRING, required=True),
+            "name": required("Name of the route.", cty.STRING),
             **_SUMMARY,
             "gateways": computed_objects("Gateways that serve the route.", _GATEWAY),
             "switchover": Attribute(
@@ -67,7 +67,7 @@ class RouteDataSource:
             raise DiagnosticError.of("Route not found", f"The engine has no route {name}. Check the name.", ("name",))
         return {
             **_summary(route),
-            "gateways": [{field: getattr(one, field) for field in _GATEWAY} for one in route.gateways],
+            "gateways": [{field: getattr(gateway, field) for field in _GATEWAY} for gateway in route.gateways],
             "switchover": _switchover(route.switchover) if route.switchover.attempt else None,
         }
 

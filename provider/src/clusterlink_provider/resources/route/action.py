@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import ActionContext, Context
-from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.framework.schema import Schema, optional, required
 from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.actions.running import Run, WithoutRules, timeout_attribute
 from clusterlink_provider.resources.route import switchover
@@ -21,22 +21,16 @@ class SwitchoverAction(WithoutRules):
         "its mirror topics. A route that is there already is not changed. Omit `active` in the `clusterlink_route`, or the "
         "next plan fails until it has the new side.",
         attributes={
-            "route": Attribute(
-                description="Name of the route.", type=cty.STRING, required=True, validators=(validators.legal_name,)
+            "route": required("Name of the route.", cty.STRING, validators.legal_name),
+            "to": required(
+                "Cluster of the link that the clients use afterwards: `REMOTE` or `LOCAL`.",
+                cty.STRING,
+                switchover.valid_side,
             ),
-            "to": Attribute(
-                description="Cluster of the link that the clients use afterwards: `REMOTE` or `LOCAL`.",
-                type=cty.STRING,
-                required=True,
-                validators=(switchover.valid_side,),
+            "max_pause": optional(
+                f"{switchover.MAX_PAUSE} Default: that of the route.", cty.STRING, switchover.valid_pause
             ),
-            "max_pause": Attribute(
-                description=f"{switchover.MAX_PAUSE} Default: that of the route.",
-                type=cty.STRING,
-                optional=True,
-                validators=(switchover.valid_pause,),
-            ),
-            "accept_risks": Attribute(description=switchover.ACCEPT_RISKS, type=cty.BOOL, optional=True),
+            "accept_risks": optional(switchover.ACCEPT_RISKS, cty.BOOL),
             "timeout": timeout_attribute(
                 switchover.DEFAULT_TIMEOUT,
                 "Longest time to wait for the end of the switchover. The engine continues afterwards.",

@@ -49,16 +49,16 @@ def _is_protected(context: PlanContext[Session], path: str) -> bool:
     return any(route.gateways for route in session.routes_of(prior["link"]) if route.name == prior["name"])
 
 
-def target(prior: Object, planned: Object) -> str:
-    """Return the side to which a plan moves the clients. Empty if they stay, or if that is not known yet."""
+def target(prior: Object, planned: Object) -> str | None:
+    """Return the side to which a plan moves the clients. None if they stay, or if that is not known yet."""
     to = planned["active"]
-    return to if isinstance(to, str) and to != prior["active"] else ""
+    return to if isinstance(to, str) and to != prior["active"] else None
 
 
-def why_not_at(wanted: Object, start: str) -> str:
-    """Return why a new route that starts at a side cannot be as wanted. Empty if it can."""
+def why_not_at(wanted: Object, start: str) -> str | None:
+    """Return why a new route that starts at a side cannot be as wanted. None if it can."""
     if not is_known(wanted["active"]) or wanted["active"] == start:
-        return ""
+        return None
     return (
         f"The topics of the route {wanted['name']} are written on the {start} cluster, and a switchover needs gateways. "
         f'Create the route with active = "{start}", start its gateways, and then change `active`.'
@@ -113,9 +113,8 @@ def _check_update(context: PlanContext[Session], session: Session, prior: Object
             session.client.update_route(message, ["topics"], seconds=READ_SECONDS, validate_only=True)
         except EngineError as error:
             _report(context, session, message, error)
-    if not (to := target(prior, planned)):
-        return
-    switchover.preview(session.client, switchover.request(prior["name"], to, planned), context.diagnostics)
+    if to := target(prior, planned):
+        switchover.preview(session.client, switchover.request(prior["name"], to, planned), context.diagnostics)
 
 
 def _report(context: PlanContext[Session], session: Session, wanted: v1.Route, error: EngineError) -> None:

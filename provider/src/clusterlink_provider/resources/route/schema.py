@@ -7,7 +7,7 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
-from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.framework.schema import Attribute, Schema, computed, optional, required
 from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.durations import timeouts_attribute
 from clusterlink_provider.resources.route import switchover
@@ -31,46 +31,40 @@ SCHEMA: Final = Schema(
     "clients in a switchover. The gateways are processes of their own (`clusterlink gateway serve`), and destroy fails "
     "until they are stopped. Destroy changes no topic.",
     attributes={
-        "id": Attribute(description="Same as `name`.", type=cty.STRING, computed=True, keep_prior=True),
-        "name": Attribute(
-            description='Name of the route, unique on the engine. It may contain ASCII letters and digits, ".", "_" and "-". '
+        "id": computed("Same as `name`.", cty.STRING, keep_prior=True),
+        "name": required(
+            'Name of the route, unique on the engine. It may contain ASCII letters and digits, ".", "_" and "-". '
             "A change replaces the route.",
-            type=cty.STRING,
-            required=True,
+            cty.STRING,
+            validators.legal_name,
             replace=True,
-            validators=(validators.legal_name,),
         ),
-        "link": Attribute(
-            description="Name of a `BIDIRECTIONAL` link. A change replaces the route.",
-            type=cty.STRING,
-            required=True,
+        "link": required(
+            "Name of a `BIDIRECTIONAL` link. A change replaces the route.",
+            cty.STRING,
+            validators.legal_name,
             replace=True,
-            validators=(validators.legal_name,),
         ),
-        "advertise": Attribute(
-            description="Address (`host:port`) at which clients reach the gateways. Each broker gets one of the next ports. "
+        "advertise": required(
+            "Address (`host:port`) at which clients reach the gateways. Each broker gets one of the next ports. "
             "A change replaces the route.",
-            type=cty.STRING,
-            required=True,
+            cty.STRING,
+            _valid_advertise,
             replace=True,
-            validators=(_valid_advertise,),
         ),
-        "topics": Attribute(
-            description="Names of the mirror topics that move together. Default: all mirror topics of the link. A change is "
+        "topics": optional(
+            "Names of the mirror topics that move together. Default: all mirror topics of the link. A change is "
             "made in place.",
-            type=cty.set_of(cty.STRING),
-            optional=True,
-            computed=True,
+            cty.set_of(cty.STRING),
+            validators.not_empty,
+            validators.legal_names,
             default=None,
-            validators=(validators.not_empty, validators.legal_names),
         ),
-        "max_pause": Attribute(
-            description=f"{switchover.MAX_PAUSE} Default `5s`. A change is made in place.",
-            type=cty.STRING,
-            optional=True,
-            computed=True,
+        "max_pause": optional(
+            f"{switchover.MAX_PAUSE} Default `5s`. A change is made in place.",
+            cty.STRING,
+            switchover.valid_pause,
             default="5s",
-            validators=(switchover.valid_pause,),
         ),
         "active": Attribute(
             description="Cluster of the link that the clients use: `REMOTE` or `LOCAL`. A new route starts at the cluster on "
@@ -82,22 +76,15 @@ SCHEMA: Final = Schema(
             keep_prior=True,
             validators=(switchover.valid_side,),
         ),
-        "accept_risks": Attribute(
-            description=f"{switchover.ACCEPT_RISKS} A change only updates Terraform's state.",
-            type=cty.BOOL,
-            optional=True,
-            computed=True,
-            default=False,
+        "accept_risks": optional(
+            f"{switchover.ACCEPT_RISKS} A change only updates Terraform's state.", cty.BOOL, default=False
         ),
         "timeouts": timeouts_attribute({"update": f", or `{switchover.DEFAULT_TIMEOUT}` for a switchover"}),
-        "broker_ports": Attribute(
-            description="Advertised ports by broker id, for the brokers of both clusters. A broker keeps its port.",
-            type=cty.map_of(cty.NUMBER),
-            computed=True,
+        "broker_ports": computed(
+            "Advertised ports by broker id, for the brokers of both clusters. A broker keeps its port.",
+            cty.map_of(cty.NUMBER),
             keep_prior=True,
         ),
-        "generation": Attribute(
-            description="1, plus the number of completed switchovers.", type=cty.NUMBER, computed=True, keep_prior=True
-        ),
+        "generation": computed("1, plus the number of completed switchovers.", cty.NUMBER, keep_prior=True),
     },
 )

@@ -138,7 +138,7 @@ def _result(route: v1.Route, diagnostics: Diagnostics) -> str:
             f"{sentence(ended.message)} The next apply tries again.",
         )
     if ended.warnings:
-        diagnostics.warning("Switchover has completed with warnings", "\n".join(f"- {one}" for one in ended.warnings))
+        diagnostics.warning("Switchover has completed with warnings", "\n".join(f"- {text}" for text in ended.warnings))
     return (
         f"The route {route.name} has moved to the {side(route.active)} cluster. Writes were held for "
         f"{ended.pause_ms / 1000:g} s."
@@ -158,4 +158,4 @@ def _refused(response: v1.SwitchoverResponse) -> DiagnosticError:
 
 
 def _listed(response: v1.SwitchoverResponse, *, refuses: bool) -> str:
-    return "\n".join(f"- {one.code}: {one.message}" for one in response.findings if one.refuses == refuses)
+    return "\n".join(f"- {found.code}: {found.message}" for found in response.findings if found.refuses == refuses)
