@@ -54,7 +54,7 @@ class Mirror:
         return f"{self.name} ({self.state}, from {self.source.side}{f': {why}' if why else ''})"
 
     @property
-    def orders(self):
+    def desired_state(self):
         """Everything that only a command may change."""
         message = self.message
         return {

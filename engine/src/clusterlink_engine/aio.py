@@ -182,9 +182,9 @@ class CallerTurns:
         self._began = loop.time()
 
 
-async def both(one: Coroutine[Any, Any, Result], other: Coroutine[Any, Any, Other]) -> tuple[Result, Other]:
+async def both(this: Coroutine[Any, Any, Result], other: Coroutine[Any, Any, Other]) -> tuple[Result, Other]:
     """Run two coroutines concurrently. If one fails, cancel the other, so that it has no later effect."""
-    first, second = asyncio.create_task(one), asyncio.create_task(other)
+    first, second = asyncio.create_task(this), asyncio.create_task(other)
     try:
         await asyncio.gather(first, second)
     finally:

@@ -130,7 +130,7 @@ def stalls() -> list[Stall]:
     now = time.monotonic()
     with _LOCK:
         found = [stall for trouble in _TROUBLES if (stall := trouble.stall(now)) is not None]
-    oldest = {(one.code, one.link, one.topic, one.activity): one for one in sorted(found, reverse=True)}
+    oldest = {(stall.code, stall.link, stall.topic, stall.activity): stall for stall in sorted(found, reverse=True)}
     return sorted(oldest.values())[:_MAX_STALLS]
 
 

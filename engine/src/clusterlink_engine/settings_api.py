@@ -202,18 +202,18 @@ class Http(Section):
         """Return the TLS settings that apply."""
         return self.tls or (None if self.is_local else api.tls)
 
-    def obstacle(self, api: Api) -> str:
-        """Return why the console and the API are not served over HTTP, and what to do. Empty if they are."""
+    def obstacle(self, api: Api) -> str | None:
+        """Return why the console and the API are not served over HTTP, and what to do. None if they are."""
         tls = self.tls_beside(api)
         if self.is_local:
             if api.socket is not None and not api.tokens and not api.certificates:
                 return "api.listen is a socket for one user, and there are no tokens; set api.tokens"
-            return ""
+            return None
         if tls is None:
             return f"{self.listen} is not a loopback address, so TLS is required; set api.tls or http.tls"
         if not api.tokens and not (api.certificates and tls.client_ca_file):
             return f"{self.listen} is not a loopback address, so authentication is required; set api.tokens"
-        return ""
+        return None
 
     def check(self, api: Api) -> None:
         """Check that the server offers something to other machines only if it is protected or meant for all.

@@ -192,15 +192,15 @@ def test_one_caller_leaves_slots_to_others() -> None:
 
 def test_one_response_of_any_size_is_always_accepted_and_others_while_there_is_room() -> None:
     unread = Unread(10, 6)
-    with unread.hold("a", 50):
-        with pytest.raises(TooManyCallsError, match="has not received 50 bytes"), unread.hold("a", 1):
+    with unread.reserve("a", 50):
+        with pytest.raises(TooManyCallsError, match="has not received 50 bytes"), unread.reserve("a", 1):
             pass
-        with unread.hold("b", 3), pytest.raises(TooManyCallsError), unread.hold("b", 1):
+        with unread.reserve("b", 3), pytest.raises(TooManyCallsError), unread.reserve("b", 1):
             pass
-    with unread.hold("a", 3), unread.hold("a", 3):
-        with pytest.raises(TooManyCallsError), unread.hold("a", 1):
+    with unread.reserve("a", 3), unread.reserve("a", 3):
+        with pytest.raises(TooManyCallsError), unread.reserve("a", 1):
             pass
-        with unread.hold("b", 2), unread.hold("b", 2):
+        with unread.reserve("b", 2), unread.reserve("b", 2):
             pass
     assert not unread._sizes
 

@@ -4,12 +4,12 @@ import pytest
 
 from clusterlink_engine.model.applications import Activity, GroupWatch, is_purged_by_streams
 
-_PATIENCE = 45
+_TIMEOUT = 45
 _STREAMS = {"in", "app-counts-repartition", "app-counts-changelog", "out"}
 
 
 def _judge(watch, groups, promoted, now=0, *, recent=(), live=()):
-    return watch.judge(groups, promoted, recent=recent, live=live, now=now, patience=_PATIENCE)
+    return watch.judge(groups, promoted, recent=recent, live=live, now=now, timeout=_TIMEOUT)
 
 
 def _app(offsets, **backlog):

@@ -117,10 +117,10 @@ async def refusal(call):
 
 
 async def test_a_new_route_has_all_that_a_gateway_needs(engine):
-    orders = convert_routes.orders(engine.route, 0)
+    orders = convert_routes.desired_state(engine.route, 0)
     assert (orders.active, orders.generation, orders.phase) == (v1.ROUTE_SIDE_REMOTE, 1, v1.ROUTE_PHASE_READY)
     assert (orders.cluster_id, list(orders.bootstrap_servers)) == ("id-remote", ["remote:9092"])
-    switched = convert_routes.orders(engine.route.changed(active=Side.LOCAL), 0)
+    switched = convert_routes.desired_state(engine.route.changed(active=Side.LOCAL), 0)
     assert (switched.cluster_id, switched.active_cluster_id) == ("id-remote", "id-local")
     assert dict(orders.broker_ports) == {1: 9193, 2: 9194, 5: 9195}
     assert list(orders.apis) == [v1.ApiRange(api_key=0, min_version=3, max_version=9)]
@@ -323,7 +323,7 @@ async def test_orders_have_a_time_limit_only_while_gateways_may_release(engine):
     route, limits = engine.route, []
     for phase in (RoutePhase.DRAINING, RoutePhase.HOLDING, RoutePhase.COMMITTING):
         route = route.entering(phase)
-        limits.append(convert_routes.orders(route, 4000).release_after_ms)
+        limits.append(convert_routes.desired_state(route, 4000).release_after_ms)
     assert limits == [3000, 3000, 0]
     with pytest.raises(ValueError, match="cannot follow"):
         route.entering(RoutePhase.READY)
@@ -343,7 +343,7 @@ async def test_the_record_of_a_route_is_read_as_it_was_written(engine):
     data = records.encode("route/apps", route)
     assert json.loads(data)["version"] == 10
     assert records.decode("route/apps", data) == route
-    orders = convert_routes.orders(route, 0)
+    orders = convert_routes.desired_state(route, 0)
     assert (orders.sequences[0].producer_id, orders.handovers[0].seat_member_id) == (1 << 60, "placeholder")
 
 

@@ -99,7 +99,7 @@ def test_a_token_is_replaced_before_its_end_and_kept_if_there_is_no_other() -> N
 
 async def test_a_good_token_is_not_waited_for_as_long(monkeypatch: pytest.MonkeyPatch) -> None:
     """An endpoint that hangs must not delay those who have a token; without one they are told at last."""
-    monkeypatch.setattr(tokens, "_SHORT_PATIENCE_SECONDS", 0.05)
+    monkeypatch.setattr(tokens, "_SHORT_WAIT_SECONDS", 0.05)
     let_go, first = threading.Event(), [Token("old", time.time() - 70, time.time() + 30)]
 
     def fetch() -> Token:
@@ -113,7 +113,7 @@ async def test_a_good_token_is_not_waited_for_as_long(monkeypatch: pytest.Monkey
     let_go.set()
     wait_until(lambda: source.token_now().value == "new", 10, "the new token")
     let_go.clear()
-    monkeypatch.setattr(tokens, "_PATIENCE_SECONDS", 0.05)
+    monkeypatch.setattr(tokens, "_WAIT_SECONDS", 0.05)
     source = TokenSource(fetch)
     for ask in (source.token, partial(asyncio.to_thread, source.token_now)):
         with pytest.raises(TokenError, match="did not respond within") as caught:
@@ -353,7 +353,7 @@ def test_an_endpoint_that_sends_a_byte_now_and_then_is_left_in_time(monkeypatch:
 
 
 def test_an_endpoint_that_hangs_has_one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tokens, "_PATIENCE_SECONDS", 0.05)
+    monkeypatch.setattr(tokens, "_WAIT_SECONDS", 0.05)
     let_go, fetches = threading.Event(), []
 
     def fetch() -> Token:

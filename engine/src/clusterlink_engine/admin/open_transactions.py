@@ -79,9 +79,7 @@ async def _topics(cluster: Cluster, node: int, names: Collection[str]) -> set[tu
 
 
 def described(names: Sequence[str]) -> str:
-    """Return a sentence about the transactions to wait for, or an empty text if there are none."""
-    if not names:
-        return ""
+    """Return a sentence about the transactions to wait for. There must be at least one."""
     quoted = [f'"{name}"' for name in names]
     return (
         f"the transaction of the transactional id {some_of(quoted, 1)} has not ended; if its producer has died, the "

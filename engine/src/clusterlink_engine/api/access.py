@@ -269,7 +269,7 @@ class Unread:
         self._sizes: Counter[str] = Counter()
 
     @contextmanager
-    def hold(self, caller: str, size: int) -> Iterator[None]:
+    def reserve(self, caller: str, size: int) -> Iterator[None]:
         """Count a response until its client has received it.
 
         Raises:

@@ -265,7 +265,7 @@ def _discarded(response: Any) -> int:
     """Return the number of offsets that a restore discards."""
     results: Iterable[v1.MirrorTopicResult] = getattr(response, "results", ())
     return int(getattr(response, "messages_truncated", 0)) + sum(
-        one.messages_truncated for result in results for one in result.truncations
+        truncation.messages_truncated for result in results for truncation in result.truncations
     )
 
 

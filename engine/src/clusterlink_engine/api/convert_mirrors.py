@@ -284,12 +284,12 @@ def truncations(mirror: v1.MirrorTopic, found: Sequence[Truncation]) -> v1.Trunc
 def _truncations(found: Iterable[Truncation]) -> list[v1.PartitionTruncation]:
     return [
         v1.PartitionTruncation(
-            partition=one.partition,
-            offset_truncated_to=one.offset,
-            messages_truncated=one.size,
-            before_log_start=one.is_before_log_start,
+            partition=truncation.partition,
+            offset_truncated_to=truncation.offset,
+            messages_truncated=truncation.size,
+            before_log_start=truncation.is_before_log_start,
         )
-        for one in found
+        for truncation in found
     ]
 
 

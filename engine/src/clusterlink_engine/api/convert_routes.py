@@ -114,7 +114,7 @@ def report(message: v1.GatewayReport) -> GatewayReport:
         abandoned_attempt=message.abandoned_attempt,
         is_leaving=message.is_leaving,
         connections=message.connections,
-        clients=tuple(_reported_client(one, message.name) for one in message.clients),
+        clients=tuple(_reported_client(client, message.name) for client in message.clients),
         has_more_clients=message.has_more_clients,
         arrived_members=frozenset(message.arrived_guests),
         pause_ms=message.pause_ms,
@@ -139,7 +139,7 @@ def _reported_client(message: v1.RouteClient, gateway: str) -> RouteClient:
     )
 
 
-def orders(stored: Route, now_ms: int) -> v1.GatewayOrders:
+def desired_state(stored: Route, now_ms: int) -> v1.GatewayOrders:
     """Return all that the gateways of a route need to know."""
     deadline = stored.switchover.deadline if stored.switchover and stored.phase in SELF_RELEASING else 0
     return v1.GatewayOrders(
@@ -166,14 +166,14 @@ def orders(stored: Route, now_ms: int) -> v1.GatewayOrders:
         ],
         sequences=[
             v1.ProducerSequence(
-                topic=one.topic,
-                partition=one.partition,
-                producer_id=one.producer_id,
-                epoch=one.epoch,
-                last_sequence=one.last_sequence,
-                has_continued=one.has_continued,
+                topic=sequence.topic,
+                partition=sequence.partition,
+                producer_id=sequence.producer_id,
+                epoch=sequence.epoch,
+                last_sequence=sequence.last_sequence,
+                has_continued=sequence.has_continued,
             )
-            for one in stored.tables.sequences
+            for sequence in stored.tables.sequences
         ],
         transactional_ids=map(_moved_id, stored.tables.transactional_ids),
         handovers=map(_handover, stored.handovers),

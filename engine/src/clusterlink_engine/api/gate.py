@@ -79,8 +79,8 @@ class Gate:
         return (self._gateway_slots if _is_gateway(caller, method) else self._slots).occupy(caller.name)
 
     def unread(self, caller: Caller, size: int) -> AbstractContextManager[None]:
-        """Return a context that counts a response while it is sent. See `Unread.hold`."""
-        return self._unread.hold(caller.name, size)
+        """Return a context that counts a response while it is sent. See `Unread.reserve`."""
+        return self._unread.reserve(caller.name, size)
 
     def authorize(self, caller: Caller, method: str, request: object) -> None:
         """Check that the role of the caller allows a request, and log changes with the caller's name.

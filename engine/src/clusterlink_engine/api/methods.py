@@ -266,7 +266,7 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         describe = partial(_mirror_topic, leader, partitions=request.include_partitions)
         results = await _described(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
         response = v1.ChangeMirrorTopicsResponse(results=results)
-        possible = [one.mirror for one in outcomes if one.mirror and not one.error]
+        possible = [outcome.mirror for outcome in outcomes if outcome.mirror and not outcome.error]
         if wanted.validate_only and wanted.action in Stop.__members__:
             is_orderly = wanted.action is not Action.FAILOVER
             _, findings = await asyncio.gather(
@@ -313,8 +313,13 @@ async def _add_groups(
 def _restore_methods(leader: Leader) -> dict[str, Method]:
     async def restore(request: v1.TruncateAndRestoreMirrorTopicRequest) -> v1.TruncateAndRestoreMirrorTopicResponse:
         saved = [
-            Truncation(one.partition, one.offset_truncated_to, one.messages_truncated, one.before_log_start)
-            for one in request.saved
+            Truncation(
+                truncation.partition,
+                truncation.offset_truncated_to,
+                truncation.messages_truncated,
+                truncation.before_log_start,
+            )
+            for truncation in request.saved
         ]
         outcome = await leader.commands.restores.truncate_and_restore(
             request.name,
@@ -348,9 +353,9 @@ async def _described(
     """Describe many objects."""
     descriptions = []
     async with turns:
-        for one in found:
+        for result in found:
             await turns.share()
-            descriptions.append(describe(one))
+            descriptions.append(describe(result))
     return descriptions
 
 

@@ -127,8 +127,8 @@ def _reader(field: Any) -> Callable[[Any], Any]:
     if _is_map(field):
         entry = _reader_of_one(field.message_type.fields_by_name["value"])
         return lambda found: {str(key): entry(found[key]) for key in sorted(found)}
-    one = _reader_of_one(field)
-    return (lambda found: [one(entry) for entry in found]) if field.is_repeated else one
+    read = _reader_of_one(field)
+    return (lambda found: [read(entry) for entry in found]) if field.is_repeated else read
 
 
 def _reader_of_one(field: Any) -> Callable[[Any], Any]:

@@ -99,6 +99,6 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         route = await leader.routing.enrollment.sync(convert_routes.report(request), request.wait_ms / 1000)
         if route is None:
             return v1.GatewayOrders(revision=request.known_revision)
-        return convert_routes.orders(route, now_ms())
+        return convert_routes.desired_state(route, now_ms())
 
     return {"Switchover": switch_over, "CancelSwitchover": cancel, "SyncGateway": sync}

@@ -56,7 +56,7 @@ def state_detail(
         rest = "the others continue" if len(failed) < mirror.partition_count else "nothing is mirrored"
         return f"{len(failed)} of {mirror.partition_count} partitions failed; {rest}"
     is_copied = state in (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED)
-    return _held(mirror, statuses) if is_copied else ""
+    return _blockage(mirror, statuses) if is_copied else ""
 
 
 def _seeding(mirror: MirrorTopic, statuses: Statuses, seconds: float | None) -> str:
@@ -101,7 +101,7 @@ def _blocked_by(blocker: Blocker, statuses: Statuses) -> list[int]:
     return sorted(index for index, status in statuses.items() if status.blocked_by is blocker)
 
 
-def _held(mirror: MirrorTopic, statuses: Statuses) -> str:
+def _blockage(mirror: MirrorTopic, statuses: Statuses) -> str:
     away = _blocked_by(Blocker.NO_MIRROR_LEADER, statuses)
     if away:
         side = Side.LOCAL if mirror.direction is Direction.REMOTE_TO_LOCAL else Side.REMOTE
@@ -113,10 +113,10 @@ def _held(mirror: MirrorTopic, statuses: Statuses) -> str:
     if refused:
         error = name_of(statuses[refused[0]].write_error)
         return f"the mirror's cluster rejects the next batch of {_partitions(refused)}: {error}"
-    held = _blocked_by(Blocker.OPEN_TRANSACTION, statuses)
-    if not held:
+    waiting = _blocked_by(Blocker.OPEN_TRANSACTION, statuses)
+    if not waiting:
         return ""
-    first, *others = held
+    first, *others = waiting
     offset = statuses[first].source_last_stable
     sentence = f"waiting for an open transaction at the last stable offset {offset:,} of partition {first}"
     return f"{sentence}; the same applies to {_partitions(others)}" if others else sentence

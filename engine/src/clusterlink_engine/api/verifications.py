@@ -69,13 +69,13 @@ def _message(found: Verification) -> v1.Verification:
             v1.RecordDifference(
                 mirror_topic=name,
                 partition=partition,
-                offset=one["offset"],
-                kind=one["kind"],
-                source=one["source"],
-                mirror=one["mirror"],
-                isolation=one["isolation"],
+                offset=difference["offset"],
+                kind=difference["kind"],
+                source=difference["source"],
+                mirror=difference["mirror"],
+                isolation=difference["isolation"],
             )
-            for name, partition, one in found.differences
+            for name, partition, difference in found.differences
         ],
         not_compared_count=len(found.uncompared),
         not_compared=[

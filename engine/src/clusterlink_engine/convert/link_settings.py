@@ -106,9 +106,9 @@ def _complete_sasl(draft: Draft) -> None:
     for field in link_properties.clear_unused(sasl).values():
         if sasl.mechanism not in field.needed_by:
             continue
-        holder, at = (getattr(sasl, field.name), f"{_SASL}.{field.name}") if field.is_group else (sasl, _SASL)
+        parent, at = (getattr(sasl, field.name), f"{_SASL}.{field.name}") if field.is_group else (sasl, _SASL)
         for part in [inner for inner in field.fields if inner.required] or [field]:
-            if not getattr(holder, part.name):
+            if not getattr(parent, part.name):
                 text = _DESCRIPTIONS.get((sasl.mechanism, part.name)) or _DESCRIPTIONS.get(part.name, part.meaning)
                 draft.inputs[f"{at}.{part.name}"] = described.get(f"{at}.{part.name}", text)
     if sasl.mechanism == OAUTHBEARER:
@@ -137,14 +137,14 @@ def _complete_tls(draft: Draft, found: client.Translation, *, has_key: bool) -> 
 def _hide_secrets(draft: Draft) -> None:
     """Replace values that are not meant to be secret, but contain a secret."""
     remote = draft.link.remote_cluster
-    for path, holder, signs in (
+    for path, parent, signs in (
         (CA, remote.tls, ("PRIVATE KEY",)),
         (CERTIFICATE, remote.tls, ("PRIVATE KEY",)),
         (f"{_SASL}.oauth.ca_pem", remote.sasl.oauth, ("PRIVATE KEY",)),
         (f"{_SASL}.oauth.token_endpoint_url", remote.sasl.oauth, ("@", "?")),
         ("remote_cluster.proxy.url", remote.proxy, ("@",)),
     ):
-        if any(sign in getattr(holder, path.rpartition(".")[2]) for sign in signs):
+        if any(sign in getattr(parent, path.rpartition(".")[2]) for sign in signs):
             draft.inputs[path] = "The value in the file is not shown, because it may contain a secret."
     if remote.proxy.username:
         draft.inputs["remote_cluster.proxy.password"] = "Password for the proxy."

@@ -111,12 +111,12 @@ def _link_attributes(draft: Draft, label: str, variables: _Variables) -> dict[st
         attributes["mode"] = v1.LinkMode.Name(draft.link.mode).removeprefix("LINK_MODE_")
     for path, description in draft.inputs.items():
         *groups, name = path.split(".")
-        holder = attributes
+        parent = attributes
         for group in groups:
-            holder = holder.setdefault(group, {})
+            parent = parent.setdefault(group, {})
         kind = "list(string)" if path == SERVERS else "string"
         variable = variables.add(f"{label}_{name}", description, kind, is_secret=path in SECRETS)
-        holder |= {f"{name}_wo": variable, f"{name}_wo_version": 1} if path in SECRETS else {name: variable}
+        parent |= {f"{name}_wo": variable, f"{name}_wo_version": 1} if path in SECRETS else {name: variable}
     return dict(_without_references(attributes, label, label, variables))
 
 

@@ -88,7 +88,7 @@ class GroupWatch:
         recent: Collection[str],
         live: Collection[str],
         now: float,
-        patience: float,
+        timeout: float,
     ) -> Verdict:
         """Judge all groups and topics at one moment.
 
@@ -96,10 +96,10 @@ class GroupWatch:
             groups: Synchronized groups with members. Their offsets were read before the log ends of `promoted`, or
                 these have not changed since.
             promoted: Topics that are being promoted or reversed.
-            recent: Those of them that may have been written within `patience`.
+            recent: Those of them that may have been written within `timeout`.
             live: Those of them that were written since their promote began.
             now: Time in seconds.
-            patience: Time in seconds to wait for a group that commits nothing.
+            timeout: Time in seconds to wait for a group that commits nothing.
         """
         verdict = Verdict()
         seen: dict[str, tuple[object, float]] = {}
@@ -110,7 +110,7 @@ class GroupWatch:
             if not group.backlog:
                 verdict.inputs.update(group.offsets)
                 continue
-            # Progress on other topics must not hold the promote for ever, if the group has stopped to read these.
+            # Progress on other topics must not delay the promote for ever, if the group has stopped to read these.
             progress = {
                 topic: offsets
                 for topic, offsets in group.offsets.items()
@@ -119,21 +119,21 @@ class GroupWatch:
             before, since = self._seen.get(group.name, (None, now))
             since = since if before == progress else now
             seen[group.name] = progress, since
-            if now - since >= patience:
+            if now - since >= timeout:
                 for topic in concerned:
                     stalled.setdefault(topic, []).append(group)
                 continue
             if not unread:
                 verdict.inputs.update(group.offsets)
             # A group that works on other topics can only be the writer of a topic that was written lately.
-            held = promoted if concerned else recent
+            delayed = promoted if concerned else recent
             is_futile = not unread or any(topic in live and not group.owns(topic) for topic in group.offsets)
-            for topic in held:
+            for topic in delayed:
                 if topic not in verdict.waits or not is_futile:
-                    verdict.waits[topic] = _working(group, unread, patience - (now - since), is_suspect=not concerned)
+                    verdict.waits[topic] = _working(group, unread, timeout - (now - since), is_suspect=not concerned)
                     (verdict.futile.add if is_futile else verdict.futile.discard)(topic)
         self._seen = seen
-        verdict.warnings = {topic: _stalled(some, patience) for topic, some in stalled.items()}
+        verdict.warnings = {topic: _stalled(some, timeout) for topic, some in stalled.items()}
         return verdict
 
 
@@ -146,10 +146,10 @@ def _working(group: Activity, unread: Collection[str], left: float, *, is_suspec
     return f"{text}; if it commits nothing, the wait ends in {duration(left)}"
 
 
-def _stalled(groups: Collection[Activity], patience: float) -> str:
+def _stalled(groups: Collection[Activity], timeout: float) -> str:
     names = some_of([f'"{group.name}" ({counted(sum(group.backlog.values()), "record")})' for group in groups])
     return (
         f"These consumer groups had members and unprocessed records at the source, but committed nothing for "
-        f"{duration(patience)}, so the promote went on: {names}. Whatever they process there from now on is processed "
+        f"{duration(timeout)}, so the promote went on: {names}. Whatever they process there from now on is processed "
         "again on this cluster. Stop them at the source."
     )

@@ -10,7 +10,7 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str | None:
     """Return who would receive the stored secret of a link for the first time because of an update.
 
     The mechanism and the token endpoint belong to `sasl`, which can only be changed together with
-    its secret. The same holds for the proxy and its password.
+    its secret. The same is true for the proxy and its password.
 
     Args:
         stored: Stored remote cluster. Its secret is also the one in `wanted`.

@@ -42,7 +42,7 @@ def check_acl_sync(link: LinkSpec, mirrors: Iterable[MirrorTopic]) -> None:
     """
     if not link.acl_sync.enable:
         return
-    if names := sorted(one.name for one in mirrors if one.renamed and one.phase is not Phase.STOPPED):
+    if names := sorted(mirror.name for mirror in mirrors if mirror.renamed and mirror.phase is not Phase.STOPPED):
         raise FailedPreconditionError(
             f'The link "{link.name}" cannot synchronize ACLs, because these mirror topics do not have the names of their '
             f"sources: {some_of(names)}. Move them to another link, or create the ACLs yourself.",

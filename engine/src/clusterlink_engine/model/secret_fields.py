@@ -25,21 +25,21 @@ SECRET_FIELDS: Mapping[type[Stored], tuple[SecretField, ...]] = {
 def secrets_of(value: Stored) -> dict[SecretField, str]:
     """Return the secrets of a record."""
     kind = type(value)
-    return {field: holder[name] for field, holder, name in _places(kind, value.model_dump(mode="json"))}
+    return {field: parent[name] for field, parent, name in _places(kind, value.model_dump(mode="json"))}
 
 
 def replace_secrets(kind: type[Stored], content: Any, how: Callable[[SecretField, Any], Any]) -> None:
     """Replace each secret in the JSON content of a record by `how(field, secret)`."""
-    for field, holder, name in _places(kind, content):
-        holder[name] = how(field, holder[name])
+    for field, parent, name in _places(kind, content):
+        parent[name] = how(field, parent[name])
 
 
 def _places(kind: type[Stored], content: Any) -> Iterator[tuple[SecretField, dict[str, Any], str]]:
     """Yield each secret with its field, its containing object and its key. Malformed content has no secrets."""
     for field in SECRET_FIELDS.get(kind, ()):
-        holder, name = place_of(content, field.path)
-        if holder.get(name):
-            yield field, holder, name
+        parent, name = place_of(content, field.path)
+        if parent.get(name):
+            yield field, parent, name
 
 
 def place_of(content: Any, path: str) -> tuple[dict[str, Any], str]:

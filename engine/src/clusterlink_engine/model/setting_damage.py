@@ -10,14 +10,14 @@ _LIMITS = ("retention.ms", "retention.bytes")
 _TIMESTAMPS = "message.timestamp.type"
 
 # Minimum retention of tombstones and of replaced records in a compacted topic.
-_PATIENCE = {
+_LAGS = {
     "delete.retention.ms": "tombstones may be gone before consumers have read them",
     "min.compaction.lag.ms": "records that were replaced may be gone before consumers have read them",
 }
 
 
-def damage_of(name: str, own: Mapping[str, str], present: Mapping[str, str], source: Mapping[str, str]) -> str:
-    """Return why records may be missing, judged by the settings that were found, or an empty text if none are.
+def damage_of(name: str, own: Mapping[str, str], present: Mapping[str, str], source: Mapping[str, str]) -> str | None:
+    """Return why records may be missing, judged by the settings that were found, or None if none are.
 
     Retention of a topic that is not compacted is ignored, because it moves the log start, which the
     engine compares anyway.
@@ -32,7 +32,7 @@ def damage_of(name: str, own: Mapping[str, str], present: Mapping[str, str], sou
     harms = []
     policy = own.get("cleanup.policy")
     if policy is None:
-        return ""
+        return None
     is_compacted = has_policy(present, "compact")
     if is_compacted and not has_policy(own, "compact"):
         harms.append(_found("cleanup.policy", present, policy, "Kafka may have removed records that the source has"))
@@ -40,15 +40,13 @@ def damage_of(name: str, own: Mapping[str, str], present: Mapping[str, str], sou
     if limited and has_policy(present, "delete") and not has_policy(own, "delete"):
         harms.append(_found("cleanup.policy", present, policy, f"{limited[0]} may have removed records"))
     if is_compacted and has_policy(own, "compact"):
-        harms += [
-            _found(lag, present, own[lag], harm) for lag, harm in _PATIENCE.items() if _is_lower(lag, present, own)
-        ]
+        harms += [_found(lag, present, own[lag], harm) for lag, harm in _LAGS.items() if _is_lower(lag, present, own)]
     if present.get(_TIMESTAMPS) == "LogAppendTime":
         harms.append(_found(_TIMESTAMPS, present, "CreateTime", "records may have the timestamp of the copy"))
     what = f"Another client changed settings of the mirror topic: {'; '.join(harms)}."
     if not harms:
         if not is_compacted or has_policy(source, "compact"):
-            return ""
+            return None
         what = (
             "The source topic is no longer compacted. Until now, the two clusters compacted their topics "
             "independently, so they removed different records."

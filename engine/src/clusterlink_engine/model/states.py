@@ -174,7 +174,7 @@ def link_state(facts: LinkFacts) -> LinkState:
         LinkState.PAUSED: facts.paused,
         LinkState.UNAVAILABLE: not facts.is_reachable,
     }
-    return next((state for state, holds in conditions.items() if holds), LinkState.ACTIVE)
+    return next((state for state, applies in conditions.items() if applies), LinkState.ACTIVE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,7 +224,7 @@ def mirror_topic_state(facts: MirrorTopicFacts) -> MirrorTopicState:
         MirrorTopicState.SEEDING: facts.is_seeding,
         MirrorTopicState.DEGRADED: facts.has_warnings,
     }
-    return next((state for state, holds in conditions.items() if holds), MirrorTopicState.ACTIVE)
+    return next((state for state, applies in conditions.items() if applies), MirrorTopicState.ACTIVE)
 
 
 S = TypeVar("S", LinkState, MirrorTopicState)

@@ -142,9 +142,9 @@ _LONGEST = 1000
 _NUMBER = re.compile(r"[+-]?\d{1,30}(\.\d{0,30})?([eE][+-]?\d{1,3})?")
 
 
-def same_value(one: str, other: str) -> bool:
+def same_value(value: str, other: str) -> bool:
     """Return whether Kafka treats two values of a topic setting as equal, for example `0.50` and `0.5`."""
-    return one == other or _meaning(one) == _meaning(other)
+    return value == other or _meaning(value) == _meaning(other)
 
 
 def _meaning(value: str) -> object:

@@ -254,7 +254,7 @@ async def _partitions(
         f"{', '.join(Blocker)}. A partition that can continue has no series.",
         labels=(*_PARTITION, "reason"),
     )
-    held = GaugeMetricFamily(
+    transactions = GaugeMetricFamily(
         "clusterlink_mirror_held_by_open_transaction",
         "Deprecated: use `clusterlink_mirror_blocked` with the reason OPEN_TRANSACTION. 1 while the mirror partition "
         "waits only for an open transaction at the source.",
@@ -304,7 +304,7 @@ async def _partitions(
         end.add_metric(labels, status.log_end)
         if (blocker := status.blocked_by) is not None:
             blocked.add_metric([*labels, blocker], 1)
-        held.add_metric(labels, int(status.waits_for_transaction))
+        transactions.add_metric(labels, int(status.waits_for_transaction))
         failed.add_metric(labels, int(status.has_failed))
         filled.add_metric(labels, status.offsets_filled)
         lost.add_metric(labels, view.progress(topic, mirror.topic_id, index).lost_offsets)
@@ -322,4 +322,4 @@ async def _partitions(
             size.add_metric(labels, byte_count)
     for link, heard_at in local_worker.heard_at().items():
         heard.add_metric([link], silence_ms(heard_at, now) / 1000)
-    return (lag, behind, heard, end, blocked, held, failed, filled, lost, records, size)
+    return (lag, behind, heard, end, blocked, transactions, failed, filled, lost, records, size)

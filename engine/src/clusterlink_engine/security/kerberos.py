@@ -17,7 +17,7 @@ from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.sasl import Sasl
 
 _DEFAULT_SERVICE = "kafka"
-_PATIENCE_SECONDS = 15.0
+_TIMEOUT_SECONDS = 15.0
 # The choice of no security layer, with a buffer size of 0. Kafka uses TLS instead.
 _NO_LAYER = b"\x01\0\0\0"
 # KRB5_KDC_UNREACH, KRB5_REALM_CANT_RESOLVE and KRB5KRB_AP_ERR_TKT_EXPIRED, as unsigned minor codes of GSSAPI. The
@@ -85,7 +85,7 @@ async def begin(sasl: Sasl, host: str) -> Exchange:
     # A thread of its own, because a KDC that hangs must delay neither other links nor the end of the process.
     threading.Thread(target=run, name="kerberos", daemon=True).start()
     try:
-        async with asyncio.timeout(_PATIENCE_SECONDS):
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
             return await asyncio.wrap_future(future)
     except TimeoutError:
         raise _too_slow() from None
@@ -109,7 +109,7 @@ def begin_now(sasl: Sasl, host: str) -> Exchange:
     cache = "MEMORY:" + hashlib.sha256(hashlib.sha256(keytab).digest() + sasl.username.encode()).hexdigest()
     with _locks_lock:
         lock = _locks.setdefault(cache, threading.Semaphore())
-    if not lock.acquire(timeout=_PATIENCE_SECONDS):
+    if not lock.acquire(timeout=_TIMEOUT_SECONDS):
         raise _too_slow()
     service = sasl.kerberos_service_name or _DEFAULT_SERVICE
     try:
@@ -141,4 +141,4 @@ def begin_now(sasl: Sasl, host: str) -> Exchange:
 
 
 def _too_slow() -> TokenError:
-    return TokenError(f"the Kerberos KDC did not respond within {_PATIENCE_SECONDS:g} s", is_passing=True)
+    return TokenError(f"the Kerberos KDC did not respond within {_TIMEOUT_SECONDS:g} s", is_passing=True)

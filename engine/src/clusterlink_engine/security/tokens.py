@@ -34,8 +34,8 @@ RENEW_AT = 0.6
 # Lifetime of a token that contains no expiry time.
 _ASSUMED_SECONDS = 300.0
 # Maximum time to wait for a token, without and with a previous token that is still valid.
-_PATIENCE_SECONDS = 15.0
-_SHORT_PATIENCE_SECONDS = 2.0
+_WAIT_SECONDS = 15.0
+_SHORT_WAIT_SECONDS = 2.0
 
 # Characters that are allowed in headers and SASL messages (RFC 6750 section 2.1).
 _TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")
@@ -98,7 +98,7 @@ class TokenSource:
         if fetching.done():
             return fetching.result()
         try:
-            async with asyncio.timeout(_patience(last)):
+            async with asyncio.timeout(_wait_seconds(last)):
                 return await asyncio.shield(asyncio.wrap_future(fetching))
         except TimeoutError as error:
             return self._instead(last, error)
@@ -113,7 +113,7 @@ class TokenSource:
         if fetching.done():
             return fetching.result()
         try:
-            return fetching.result(_patience(last))
+            return fetching.result(_wait_seconds(last))
         except FutureTimeoutError as error:
             return self._instead(last, error)
 
@@ -189,7 +189,7 @@ class TokenSource:
         """Return the last token because the new one is late. The thread continues to fetch it."""
         if last is not None:
             return last
-        text = f"the token endpoint did not respond within {_PATIENCE_SECONDS:g} s"
+        text = f"the token endpoint did not respond within {_WAIT_SECONDS:g} s"
         raise TokenError(text, is_passing=True) from error
 
 
@@ -199,8 +199,8 @@ def _done(token: Token) -> "Future[Token]":
     return future
 
 
-def _patience(last: Token | None) -> float:
-    return _PATIENCE_SECONDS if last is None else _SHORT_PATIENCE_SECONDS
+def _wait_seconds(last: Token | None) -> float:
+    return _WAIT_SECONDS if last is None else _SHORT_WAIT_SECONDS
 
 
 _sources: WeakValueDictionary[str, TokenSource] = WeakValueDictionary()

@@ -236,8 +236,8 @@ def _shorten_link(link: Link, content: dict[str, Any]) -> list[int]:
     versions = [PROPERTIES[name].since for name in link.config.keys() & PROPERTIES.keys()]
     chosen = link.model_dump(exclude_defaults=True)
     for path, field in FIELDS.items():
-        holder, name = place_of(chosen, stored_path(path))
-        if name in holder:
+        parent, name = place_of(chosen, stored_path(path))
+        if name in parent:
             versions.append(field.since)
         elif field.since:
             place_of(content, stored_path(path))[0].pop(name, None)

@@ -198,12 +198,12 @@ class _Connections:
 
     def _forget(self, connection: "_Connection", client: socket.socket, _: asyncio.Task[None]) -> None:
         self._open.pop(connection, None)
-        if not connection.has_begun:  # Its task was cancelled before it could take the socket.
+        if not connection.has_socket:  # Its task was cancelled before it could take the socket.
             client.close()
 
     async def _keep(self, connection: "_Connection", client: socket.socket) -> None:
         """Open a connection, and wait for its end."""
-        connection.has_begun = True
+        connection.has_socket = True
         options: dict[str, Any] = {}
         if self._certificates is not None:
             options = {
@@ -258,7 +258,7 @@ class _Connection(H11Protocol):
 
     Attributes:
         host: Client, see `network_of`.
-        has_begun: Whether the connection has taken the socket, and closes it.
+        has_socket: Whether the connection has taken the socket, and closes it.
         ended: Set when the connection is closed.
         waits_since: Time since which the connection waits for its client. 0 while a request is
             being handled.
@@ -267,7 +267,7 @@ class _Connection(H11Protocol):
     def __init__(self, config: Config, state: ServerState, app_state: dict[str, Any]) -> None:
         super().__init__(config, state, app_state)
         self.host = ""
-        self.has_begun = False
+        self.has_socket = False
         self.ended = asyncio.Event()
         self.waits_since = self.loop.time()
         self._reading: asyncio.TimerHandle | None = None

@@ -72,22 +72,22 @@ class Peers:
         self, requests: AsyncIterator[bytes], context: aio.ServicerContext[Any, Any]
     ) -> AsyncIterator[bytes]:
         coordinator = await self._leading(context)
-        orders: asyncio.Queue[Command] = asyncio.Queue()
-        send = orders.put_nowait
+        commands: asyncio.Queue[Command] = asyncio.Queue()
+        send = commands.put_nowait
         first = WorkerReport.decode(await anext(requests))
         try:
             coordinator.join(first, send)
         except NotLeadingError as error:
             await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
         reading = asyncio.create_task(_read(requests, coordinator))
-        getting = asyncio.create_task(orders.get())
+        getting = asyncio.create_task(commands.get())
         try:
             while True:
                 await asyncio.wait([getting, reading], return_when=asyncio.FIRST_COMPLETED)
                 if not getting.done():
                     break
-                order, getting = getting.result(), asyncio.create_task(orders.get())
-                yield order.encode()
+                command, getting = getting.result(), asyncio.create_task(commands.get())
+                yield command.encode()
         finally:
             reading.cancel()
             getting.cancel()

@@ -232,7 +232,7 @@ def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping
         text += f" {missing_records_of(lags)}"
         if more > 0:
             text += f" These are {more:,} more than in the preview, because the source has received records since then."
-    if verb.stop and (seals := describe_seals({one.name: one.mirror_topic.sealed_partitions for one in done})):
+    if verb.stop and (seals := describe_seals({result.name: result.mirror_topic.sealed_partitions for result in done})):
         text += f" {seals}"
     if blocked := [result.mirror_topic for result in done if result.mirror_topic.stop_options.block_producers]:
         command = command_line("mirror unblock-producers", link=blocked[0].link, all=True)

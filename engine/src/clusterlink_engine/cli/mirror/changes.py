@@ -154,8 +154,8 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
         return EXIT_FAILURE
     results = {result.name: result for result in found}
     before = {mirror.name: mirror for mirror in ready}
-    if begun := [mirror.name for mirror in ready if change_report.is_in_progress(what, mirror)]:
-        print(f"In progress already: {some_of(begun)}.", file=sys.stderr)
+    if running := [mirror.name for mirror in ready if change_report.is_in_progress(what, mirror)]:
+        print(f"In progress already: {some_of(running)}.", file=sys.stderr)
     results.update(_carry_out(channel, options, what, before))
     code = _finish(channel, options, v1.ChangeMirrorTopicsResponse(results=results.values()))
     if found:
@@ -269,7 +269,9 @@ def _preview(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTo
 def _asks(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:
     """Return whether a command needs a confirmation, because it loses something or is hard to undo."""
     if what is change_report.DELETE:
-        return bool(options.all or options.delete_topic or any(one.severe for one in preview.consequences))
+        return bool(
+            options.all or options.delete_topic or any(consequence.severe for consequence in preview.consequences)
+        )
     if what is change_report.FAILOVER:  # Unless all have begun already.
         return any(is_ready(result) and result.mirror_topic.stop != what.stop for result in preview.results)
     return bool(what.is_final and options.all)

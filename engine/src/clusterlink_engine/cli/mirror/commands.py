@@ -179,7 +179,7 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if options.mirror_status:
         state = v1.MirrorTopicState.Value(f"MIRROR_TOPIC_STATE_{options.mirror_status}")
         response = v1.ListMirrorTopicsResponse(
-            mirror_topics=[one for one in response.mirror_topics if one.state == state]
+            mirror_topics=[mirror for mirror in response.mirror_topics if mirror.state == state]
         )
     rows = [
         (

@@ -85,19 +85,19 @@ def _truncate_and_restore(channel: grpc.Channel, options: argparse.Namespace) ->
         _save(channel, found, options.save_to)
     if options.dry_run:
         return _show(options, previews)
-    begun = [
+    started = [
         found if found.mirror_topic.note else _ask(channel, options, found.mirror_topic.name, found)
         for found in previews
     ]
     if options.no_wait:
-        return _show(options, begun)
-    for found in begun:
+        return _show(options, started)
+    for found in started:
         found.mirror_topic.CopyFrom(_wait(channel, found.mirror_topic))
     if _is_single(options):
-        show_mirror(options, begun[0].mirror_topic)
+        show_mirror(options, started[0].mirror_topic)
     else:
-        _show(options, begun)
-    return EXIT_FAILURE if any(found.mirror_topic.error for found in begun) else 0
+        _show(options, started)
+    return EXIT_FAILURE if any(found.mirror_topic.error for found in started) else 0
 
 
 def _is_single(options: argparse.Namespace) -> bool:
@@ -183,21 +183,24 @@ def _header(options: argparse.Namespace) -> tuple[str, ...]:
 
 def _rows(options: argparse.Namespace, restores: Sequence[_Restore]) -> list[tuple[str, str, str]]:
     if _is_single(options):
-        return [(str(one.partition), _where(one), str(one.messages_truncated)) for one in restores[0].partitions]
+        return [
+            (str(partition.partition), _where(partition), str(partition.messages_truncated))
+            for partition in restores[0].partitions
+        ]
     return [
         (found.mirror_topic.name, name_of(v1.MirrorTopicState, found.mirror_topic.state), str(found.messages_truncated))
         for found in restores
     ]
 
 
-def _where(one: v1.PartitionTruncation) -> str:
-    end = one.offset_truncated_to + one.messages_truncated
-    return f"(offsets below {end})" if one.before_log_start else str(one.offset_truncated_to)
+def _where(partition: v1.PartitionTruncation) -> str:
+    end = partition.offset_truncated_to + partition.messages_truncated
+    return f"(offsets below {end})" if partition.before_log_start else str(partition.offset_truncated_to)
 
 
-def _wait(channel: grpc.Channel, begun: v1.MirrorTopic) -> v1.MirrorTopic:
+def _wait(channel: grpc.Channel, started: v1.MirrorTopic) -> v1.MirrorTopic:
     """Wait until the operation has finished, print what it waits for, and return the mirror topic."""
-    request, shown = v1.GetMirrorTopicRequest(name=begun.name, link=begun.link), ""
+    request, shown = v1.GetMirrorTopicRequest(name=started.name, link=started.link), ""
     while True:
         mirror: v1.MirrorTopic = mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS)
         if mirror.state in _RESTORED:

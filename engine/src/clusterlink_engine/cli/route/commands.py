@@ -156,7 +156,7 @@ def _clients(channel: grpc.Channel, options: argparse.Namespace) -> int:
     response: v1.ListRouteClientsResponse = routes(channel).ListRouteClients(request, timeout=CALL_SECONDS)
     rows = [
         (client.gateway or "BYPASSED", client.client_id, client.host, client.software, _usage(client))
-        for client in sorted(response.clients, key=lambda one: (one.gateway, one.client_id, one.host))
+        for client in sorted(response.clients, key=lambda client: (client.gateway, client.client_id, client.host))
     ]
     show(options, response, ("GATEWAY", "CLIENT ID", "HOST", "SOFTWARE", "USES"), rows)
     bypassing = sum(not client.gateway for client in response.clients)
@@ -197,8 +197,11 @@ def _show(options: argparse.Namespace, route: v1.Route) -> int:
         ("active cluster", side(route.active) if route.active else ""),
         ("phase", name_of(v1.RoutePhase, route.phase) if route.phase else ""),
         *(
-            ("gateway", f"{one.name}: {'silent' if one.is_silent else counted(one.connections, 'connection')}")
-            for one in route.gateways
+            (
+                "gateway",
+                f"{gateway.name}: {'silent' if gateway.is_silent else counted(gateway.connections, 'connection')}",
+            )
+            for gateway in route.gateways
         ),
         ("switchover", _switchover(route.switchover) if route.switchover.attempt else ""),
         ("why", route.switchover.message),

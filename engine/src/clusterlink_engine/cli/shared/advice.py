@@ -8,7 +8,7 @@ from clusterlink_proto import v1
 
 def ways_out(problem: v1.Problem) -> str:
     """Return the commands that help with a problem of a mirror topic, for a place that describes the topic already."""
-    return "; ".join(f"`{one.command}` {one.effect}" for one in problem.actions if one.code != "DESCRIBE")
+    return "; ".join(f"`{action.command}` {action.effect}" for action in problem.actions if action.code != "DESCRIBE")
 
 
 def action_lines(problem: v1.Problem) -> Iterator[str]:

@@ -51,14 +51,21 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         api.CancelVerification(v1.CancelVerificationRequest(id=found.id), timeout=CALL_SECONDS)
         raise
     rows = [
-        (one.mirror_topic, str(one.partition), str(one.offset), one.kind, one.source, one.mirror)
-        for one in found.differences
+        (
+            difference.mirror_topic,
+            str(difference.partition),
+            str(difference.offset),
+            difference.kind,
+            difference.source,
+            difference.mirror,
+        )
+        for difference in found.differences
     ]
     show(options, found, _HEADER if rows else None, rows)
     if not is_for_scripts(options):
         print(_summary(found))
-    for one in found.not_compared:
-        print(f"not compared: {printable(one.mirror_topic)}: {printable(one.reason)}", file=sys.stderr)
+    for skipped in found.not_compared:
+        print(f"not compared: {printable(skipped.mirror_topic)}: {printable(skipped.reason)}", file=sys.stderr)
     if found.state == v1.VERIFICATION_STATE_EQUAL:
         return 0
     return EXIT_DIFFERENCE if found.difference_count else EXIT_NOT_COMPARED

@@ -130,7 +130,9 @@ def run(options: argparse.Namespace) -> int:
             )
             for mirror in mirrors
         }
-        for name in _changed(loaded, [one for one in mirrors if any(report.count for report in reports[one.name])]):
+        for name in _changed(
+            loaded, [mirror for mirror in mirrors if any(report.count for report in reports[mirror.name])]
+        ):
             print(f"skipped: {name} {CHANGED}", file=sys.stderr)
             skipped[name] = CHANGED
             del reports[name]
@@ -270,9 +272,10 @@ def _print_table(mirrors: list[MirrorTopic], reports: Mapping[str, list[Partitio
             source, copy = f"{report.source.start}..{report.source.end}", f"{report.mirror.start}..{report.mirror.end}"
             cells = (mirror.name, report.partition, source, copy, report.records, report.lag, report.count)
             print("  ".join(str(cell).ljust(width) for cell, width in zip(cells, widths, strict=True)).rstrip())
-            for one in report.differences:
-                where = f"offset {one.offset}" + (f", {one.isolation}" if one.isolation else "")
-                print(f"    {where}: {one.kind}: source {printable(one.source)}; mirror {printable(one.mirror)}")
+            for difference in report.differences:
+                where = f"offset {difference.offset}" + (f", {difference.isolation}" if difference.isolation else "")
+                values = f"source {printable(difference.source)}; mirror {printable(difference.mirror)}"
+                print(f"    {where}: {difference.kind}: {values}")
             if report.count > len(report.differences):
                 print(f"    ... and {report.count - len(report.differences)} more")
     if seed is not None:

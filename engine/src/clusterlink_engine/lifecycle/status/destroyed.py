@@ -13,7 +13,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.printable import duration
 
 # Neither a partition without a leader nor the events topic may keep a command from its work.
-_PATIENCE_SECONDS = 2.0
+_TIMEOUT_SECONDS = 2.0
 
 # So many fit into the message of an event.
 _PARTITIONS_PER_EVENT = 25
@@ -74,7 +74,7 @@ class DestructionHistory:
             return
         parts = [("Its offsets could not be read.", 0)]
         with suppress(KafkaError, TimeoutError):
-            async with asyncio.timeout(_PATIENCE_SECONDS):
+            async with asyncio.timeout(_TIMEOUT_SECONDS):
                 parts = _offsets(await topics.log_starts(topic), await topics.log_ends(topic), shared)
         for text, lost in parts:
             event = Event(
@@ -87,7 +87,7 @@ class DestructionHistory:
                 records_lost=lost,
             )
             self._journal.add(event)
-        await self._journal.write_now(_PATIENCE_SECONDS)
+        await self._journal.write_now(_TIMEOUT_SECONDS)
 
 
 def _offsets(

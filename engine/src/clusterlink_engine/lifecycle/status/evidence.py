@@ -50,13 +50,13 @@ class Evidence:
         is_reachable = not any(copy.unwritable for copy in copies)
         is_complete = state in _MAY_REST and not lag.records and not lag.unknown_partitions
         # An open transaction at the source is no fault of the mirror. It makes the mirror late in the end.
-        is_held = state in _MAY_REST and 0 < lag.partitions <= sum(copy.behind_transactions for copy in copies)
+        is_blocked = state in _MAY_REST and 0 < lag.partitions <= sum(copy.behind_transactions for copy in copies)
         is_throttled |= any(copy.slowed for copy in copies)
         has_moved = proof is None or position != proof.position
         if (
             proof is None
             or state not in _WORKING
-            or (is_reachable and (has_moved or is_complete or is_held or is_throttled))
+            or (is_reachable and (has_moved or is_complete or is_blocked or is_throttled))
         ):
             proof = self._proofs[mirror.name] = _Proof(now, position)
         return proof.at

@@ -289,7 +289,7 @@ class Promotion:
             recent={mirror.source_topic for mirror in mirrors if self._silent_seconds(mirror) < timeout},
             live={mirror.source_topic for mirror in mirrors if self._progress[mirror.name].keeps_arriving},
             now=_now(),
-            patience=timeout,
+            timeout=timeout,
         )
 
     async def _rough_ends(self, name: str) -> Mapping[int, int]:
@@ -382,7 +382,8 @@ class Promotion:
             except KafkaError as error:
                 this.delay({mirror.name: error for mirror in reversed_ones})
             else:
-                this.delay_if(lambda mirror: described(found.get(mirror.source_topic, ())), reversed_ones)
+                waiting = [mirror for mirror in reversed_ones if found.get(mirror.source_topic)]
+                this.delay_if(lambda mirror: described(found[mirror.source_topic]), waiting)
 
     # Settings and offsets.
 

@@ -242,7 +242,7 @@ class Seeding:
     def _is_copied(self) -> bool:
         """Return whether each partition is copied up to its limit, if it has one."""
         statuses = self._working()
-        return statuses is not None and all(_has_head(status) and _is_held(status) for status in statuses.values())
+        return statuses is not None and all(_has_head(status) and _is_at_limit(status) for status in statuses.values())
 
     def _is_in_reserve(self, partitions: Collection[int]) -> bool:
         """Return whether partitions are copied, apart from the portions that wait for the cleaner."""
@@ -417,7 +417,7 @@ def _has_head(status: PartitionStatus) -> bool:
     return status.is_copying and not status.is_seeding
 
 
-def _is_held(status: PartitionStatus) -> bool:
+def _is_at_limit(status: PartitionStatus) -> bool:
     if status.write_limit < 0:
         return True
     if status.write_limit < status.bulk_until:

@@ -14,7 +14,7 @@ RESERVE = LIVE_TAIL // 2
 
 # Time after which the next portion is copied although the cleaner has made no progress. Not every portion closes a
 # segment: its records may be as old as those before it.
-_PATIENCE_SECONDS = 20.0
+_TIMEOUT_SECONDS = 20.0
 
 
 class TailRelease:
@@ -34,5 +34,5 @@ class TailRelease:
         """
         if behind <= RESERVE and has_horizon == self._had_horizon and now < self._overdue_at:
             return False
-        self._had_horizon, self._overdue_at = has_horizon, now + _PATIENCE_SECONDS
+        self._had_horizon, self._overdue_at = has_horizon, now + _TIMEOUT_SECONDS
         return True
