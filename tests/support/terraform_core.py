@@ -69,6 +69,16 @@ def read_schema(schema: pb.Schema) -> dict[str, Attribute]:
     return {item.name: _attribute(item) for item in schema.block.attributes}
 
 
+def read_type(data: Any) -> Type:
+    """Parse Terraform's notation of a type."""
+    if isinstance(data, str):
+        return Type(data)
+    kind, part = data
+    if kind == "object":
+        return cty.object_of({name: read_type(inner) for name, inner in part.items()})
+    return Type(kind, element=read_type(part))
+
+
 def _attribute(item: pb.Schema.Attribute) -> Attribute:
     nested = None
     if item.HasField("nested_type"):
@@ -79,7 +89,7 @@ def _attribute(item: pb.Schema.Attribute) -> Attribute:
             assert not any(part.computed or part.write_only or part.nested for part in nested.values())
             nested, kind = None, Type(_COLLECTIONS[item.nested_type.nesting], element=kind)
     else:
-        kind = Type.from_json(json.loads(item.type))
+        kind = read_type(json.loads(item.type))
     return Attribute(kind, nested, item.required, item.optional, item.computed, item.write_only, item.description)
 
 

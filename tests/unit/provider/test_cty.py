@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import UNKNOWN, InvalidValueError, SetValue, Type, Unknown
+from tests.support.terraform_core import read_type
 
 # Terraform normalizes all text to NFC.
 _TEXT = st.text(max_size=8).map(lambda text: unicodedata.normalize("NFC", text))
@@ -34,8 +35,6 @@ def _known(kind: Type) -> st.SearchStrategy[object]:
     if kind.attributes is not None:
         return st.fixed_dictionaries({name: _values(part) for name, part in kind.attributes.items()})
     numbers = _NUMBERS.map(lambda number: int(number) if number == int(number) else number)
-    if kind == cty.DYNAMIC:
-        return _TEXT.map(lambda text: cty.Dynamic(cty.STRING, text))
     return {"string": _TEXT, "bool": st.booleans(), "number": numbers}[kind.name]
 
 
@@ -60,7 +59,7 @@ def test_msgpack_round_trip(case: tuple[Type, object]) -> None:
 
 @given(_TYPES)
 def test_type_round_trip(kind: Type) -> None:
-    assert Type.from_json(json.loads(json.dumps(kind.to_json()))) == kind
+    assert read_type(json.loads(json.dumps(kind.to_json()))) == kind
 
 
 @pytest.mark.parametrize(
@@ -166,17 +165,6 @@ def test_json_fills_what_is_missing() -> None:
     assert decoded == {"a": None, "n": Decimal("1.1"), "s": SetValue(["a", "b"])}
 
 
-def test_dynamic() -> None:
-    value = cty.Dynamic(cty.list_of(cty.STRING), ["x", UNKNOWN])
-    assert cty.decode(cty.DYNAMIC, cty.encode(cty.DYNAMIC, value)) == value
-    assert not cty.is_wholly_known(value)
-
-
-def test_tuple() -> None:
-    kind = Type.from_json(["tuple", ["string", "number"]])
-    assert cty.decode(kind, cty.encode(kind, ["a", 1])) == ["a", 1]
-
-
 _PAIR = cty.object_of({"a": cty.STRING, "b": cty.STRING})
 
 
@@ -194,7 +182,6 @@ _PAIR = cty.object_of({"a": cty.STRING, "b": cty.STRING})
         (cty.map_of(cty.STRING), ["a"]),
         (cty.map_of(cty.STRING), {1: "a"}),
         (_PAIR, ["a", "b"]),
-        (cty.DYNAMIC, {"type": "string"}),
     ],
 )
 def test_wrong_type(kind: Type, raw: object) -> None:
@@ -233,33 +220,14 @@ def test_sets() -> None:
     assert unknown == SetValue([UNKNOWN, 1])
 
 
-@pytest.mark.parametrize(
-    ("spelled", "raw", "value"),
-    [
-        ('"string"', "x", cty.Dynamic(cty.STRING, "x")),
-        ('["list","number"]', [1, None], cty.Dynamic(cty.list_of(cty.NUMBER), [1, None])),
-        ('["object",{"a":["set","bool"]}]', {"a": [True]}, None),
-        ('["tuple",["string","dynamic"]]', ["x", None], None),
-    ],
-)
-def test_dynamic_vectors(spelled: str, raw: object, value: object) -> None:
-    """A value of a dynamic type is a pair of its type, as JSON bytes, and the value."""
-    encoded = msgpack.packb([spelled.encode(), raw])
-    decoded = cty.decode(cty.DYNAMIC, encoded)
-    assert value is None or decoded == value
-    assert cty.decode(cty.DYNAMIC, cty.encode(cty.DYNAMIC, decoded)) == decoded
-
-
 def test_nested_deeply() -> None:
     kind = cty.STRING
     value: object = "x"
     for _ in range(100):
         kind, value = cty.list_of(kind), [value]
     assert cty.decode(kind, cty.encode(kind, value)) == value
-    deep = b'["list",' * 100_000 + b'"string"' + b"]" * 100_000
-    for encoded in (msgpack.packb([deep, "x"]), b"\x91" * 100_000 + b"\xc0"):
-        with pytest.raises(InvalidValueError):
-            cty.decode(cty.DYNAMIC, encoded)
+    with pytest.raises(InvalidValueError):
+        cty.decode(kind, b"\x91" * 100_000 + b"\xc0")
     with pytest.raises(InvalidValueError, match="deep"):
         cty.decode_json(cty.list_of(cty.STRING), b"[" * 100_000)
 
@@ -275,10 +243,7 @@ def test_truncated_values(case: tuple[Type, object], data: st.DataObject) -> Non
         cty.decode(kind, encoded + b"\xc0")
 
 
-_ANY_TYPE = _TYPES | st.just(cty.DYNAMIC) | st.just(cty.object_of({"d": cty.DYNAMIC}))
-
-
-@given(_ANY_TYPE, st.binary(max_size=40))
+@given(_TYPES, st.binary(max_size=40))
 def test_any_bytes_are_a_value_or_a_named_error(kind: Type, data: bytes) -> None:
     for read in (cty.decode, cty.decode_json):
         try:
@@ -288,7 +253,7 @@ def test_any_bytes_are_a_value_or_a_named_error(kind: Type, data: bytes) -> None
         assert cty.decode(kind, cty.encode(kind, value)) == value
 
 
-@given(_ANY_TYPE.flatmap(lambda kind: st.tuples(st.just(kind), _values(kind))), st.data())
+@given(_TYPES.flatmap(lambda kind: st.tuples(st.just(kind), _values(kind))), st.data())
 def test_changed_bytes_are_a_value_or_a_named_error(case: tuple[Type, object], data: st.DataObject) -> None:
     kind, value = case
     encoded = bytearray(cty.encode(kind, value))
@@ -307,7 +272,7 @@ _JSON = st.recursive(
 )
 
 
-@given(_ANY_TYPE, _JSON)
+@given(_TYPES, _JSON)
 def test_any_msgpack_is_a_value_or_a_named_error(kind: Type, raw: object) -> None:
     try:
         data = msgpack.packb(raw)
@@ -322,14 +287,6 @@ def test_any_msgpack_is_a_value_or_a_named_error(kind: Type, raw: object) -> Non
 def test_half_surrogate_pairs() -> None:
     with pytest.raises(InvalidValueError):
         cty.decode_json(cty.STRING, b'"\\ud800"')
-
-
-@pytest.mark.parametrize(
-    "data", ['["list"]', '["object",["a"]]', '["tuple","string"]', '["map",1]', '"any"', "[{},1]", "1"]
-)
-def test_invalid_types(data: str) -> None:
-    with pytest.raises(InvalidValueError, match="not a Terraform type"):
-        Type.from_json(json.loads(data))
 
 
 def test_without_unknown() -> None:

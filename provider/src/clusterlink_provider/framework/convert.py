@@ -1,7 +1,7 @@
 """Conversion of values, schemas and diagnostics to protocol messages, and back."""
 
 import json
-from collections.abc import Iterable
+from collections.abc import Mapping
 from typing import Any
 
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
@@ -84,15 +84,15 @@ def schema_to_pb(schema: Schema) -> pb.Schema:
     """Encode a schema."""
     block = pb.Schema.Block(
         version=schema.version,
-        attributes=_attributes_to_pb(schema.attributes.items()),
+        attributes=_attributes_to_pb(schema.attributes),
         description=schema.description,
         description_kind=pb.MARKDOWN,
     )
     return pb.Schema(version=schema.version, block=block)
 
 
-def _attributes_to_pb(attributes: Iterable[tuple[str, Attribute]]) -> list[pb.Schema.Attribute]:
-    return [_attribute_to_pb(name, attribute) for name, attribute in attributes]
+def _attributes_to_pb(attributes: Mapping[str, Attribute]) -> list[pb.Schema.Attribute]:
+    return [_attribute_to_pb(name, attribute) for name, attribute in attributes.items()]
 
 
 def _attribute_to_pb(name: str, attribute: Attribute) -> pb.Schema.Attribute:
@@ -110,9 +110,7 @@ def _attribute_to_pb(name: str, attribute: Attribute) -> pb.Schema.Attribute:
         message.type = json.dumps(attribute.cty_type().to_json()).encode()
     else:
         message.nested_type.CopyFrom(
-            pb.Schema.Object(
-                nesting=_NESTINGS[attribute.nesting], attributes=_attributes_to_pb(attribute.nested.items())
-            )
+            pb.Schema.Object(nesting=_NESTINGS[attribute.nesting], attributes=_attributes_to_pb(attribute.nested))
         )
     return message
 
@@ -122,7 +120,7 @@ def identity_schema_to_pb(identity: Identity) -> pb.ResourceIdentitySchema:
     attributes = [
         pb.ResourceIdentitySchema.IdentityAttribute(
             name=name,
-            type=json.dumps(identity.type.attributes[name].to_json()).encode() if identity.type.attributes else b"",
+            type=json.dumps(cty.STRING.to_json()).encode(),
             required_for_import=part.required,
             optional_for_import=not part.required,
             description=part.description,

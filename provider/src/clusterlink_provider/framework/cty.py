@@ -3,7 +3,7 @@
 A value is a plain Python value: `None` (null), `str`, `bool`, `int` or `Decimal`, `list`, `dict`
 (map and object), `SetValue` or `Unknown`. Floats are not used, because they would change numbers.
 Text is in the normal form NFC, as in Terraform, so two spellings of one name are one element of a
-set.
+set. Tuples and dynamic types are missing, because no schema of the provider has them.
 
 The encoding follows "Wire Format for Terraform Objects" of the plugin protocol, which Terraform
 reads with go-cty's package msgpack.
@@ -57,7 +57,6 @@ class Type:
     name: str
     element: "Type | None" = None
     attributes: Mapping[str, "Type"] | None = None
-    elements: tuple["Type", ...] = ()
 
     def to_json(self) -> Any:
         """Return the form that `json.dumps` turns into Terraform's notation of the type."""
@@ -65,34 +64,12 @@ class Type:
             return [self.name, self.element.to_json()]
         if self.attributes is not None:
             return [self.name, {name: part.to_json() for name, part in self.attributes.items()}]
-        if self.name == "tuple":
-            return [self.name, [part.to_json() for part in self.elements]]
         return self.name
-
-    @classmethod
-    def from_json(cls, data: Any) -> "Type":
-        """Parse Terraform's notation of a type.
-
-        Raises:
-            InvalidValueError: This is not a type.
-        """
-        if isinstance(data, str) and data in {"string", "number", "bool", "dynamic"}:
-            return cls(data)
-        if isinstance(data, list) and len(data) >= 2:
-            kind, part = data[0], data[1]
-            if kind in ("list", "set", "map"):
-                return cls(kind, element=cls.from_json(part))
-            if kind == "object" and isinstance(part, dict):
-                return cls(kind, attributes={name: cls.from_json(inner) for name, inner in part.items()})
-            if kind == "tuple" and isinstance(part, list):
-                return cls(kind, elements=tuple(cls.from_json(inner) for inner in part))
-        raise InvalidValueError(f"not a Terraform type: {data!r:.100}")
 
 
 STRING = Type("string")
 NUMBER = Type("number")
 BOOL = Type("bool")
-DYNAMIC = Type("dynamic")
 
 
 def list_of(element: Type) -> Type:
@@ -113,14 +90,6 @@ def map_of(element: Type) -> Type:
 def object_of(attributes: Mapping[str, Type]) -> Type:
     """Return the type of an object."""
     return Type("object", attributes=dict(attributes))
-
-
-@dataclass(frozen=True, slots=True)
-class Dynamic:
-    """A value together with its type."""
-
-    type: Type
-    value: Value
 
 
 class SetValue:
@@ -170,7 +139,7 @@ def is_wholly_known(value: Value) -> bool:
         return all(map(is_wholly_known, value.values()))
     if isinstance(value, list | SetValue):
         return all(map(is_wholly_known, value))
-    return is_wholly_known(value.value) if isinstance(value, Dynamic) else True
+    return True
 
 
 def without_unknown(value: Value) -> Value:
@@ -194,11 +163,7 @@ def decode(kind: Type, data: bytes) -> Value:
     Raises:
         InvalidValueError: The data does not contain a value of this type.
     """
-
-    def read() -> Value:
-        return _from_raw(kind, msgpack.unpackb(data, strict_map_key=False, ext_hook=_extension), typed=True)
-
-    return _decoding(read)
+    return _decoding(lambda: _from_raw(kind, msgpack.unpackb(data, strict_map_key=False, ext_hook=_extension)))
 
 
 def encode(kind: Type, value: Value) -> bytes:
@@ -262,11 +227,6 @@ def _from_raw(kind: Type, raw: Any, *, typed: bool = True) -> Value:
         if typed and (extra := raw.keys() - kind.attributes.keys()):
             raise InvalidValueError(f"unexpected attributes: {sorted(map(str, extra))}")
         return {name: _from_raw(part, raw.get(name), typed=typed) for name, part in kind.attributes.items()}
-    if kind.name == "tuple":
-        _expect(kind, raw, list)
-        return [_from_raw(part, inner, typed=typed) for part, inner in zip(kind.elements, raw, strict=True)]
-    if kind.name == "dynamic":
-        return _dynamic(raw, typed)
     return _number(raw) if kind.name == "number" else _primitive(kind, raw)
 
 
@@ -277,18 +237,6 @@ def _collection(kind: Type, element: Type, raw: Any, typed: bool) -> Value:
     _expect(kind, raw, list)
     items = [_from_raw(element, inner, typed=typed) for inner in raw]
     return SetValue(items) if kind.name == "set" else items
-
-
-def _dynamic(raw: Any, typed: bool) -> Dynamic:
-    if typed:
-        _expect(DYNAMIC, raw, list)
-        spelled, inner = raw
-        spelled = json.loads(spelled)
-    else:
-        _expect(DYNAMIC, raw, dict)
-        spelled, inner = raw.get("type"), raw.get("value")
-    actual = Type.from_json(spelled)
-    return Dynamic(actual, _from_raw(actual, inner, typed=typed))
 
 
 def _name(raw: Any) -> str:
@@ -340,10 +288,6 @@ def _to_raw(kind: Type, value: Value) -> Any:
         return [_to_raw(kind.element, inner) for inner in items]
     if kind.attributes is not None:
         return {name: _to_raw(part, value.get(name)) for name, part in kind.attributes.items()}
-    if kind.name == "tuple":
-        return [_to_raw(part, inner) for part, inner in zip(kind.elements, value, strict=True)]
-    if kind.name == "dynamic":
-        return [json.dumps(value.type.to_json()).encode(), _to_raw(value.type, value.value)]
     return _number_to_raw(value) if kind.name == "number" else _primitive(kind, value)
 
 
