@@ -28,7 +28,7 @@ from tests.support import aging, produce
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.gate import Gate
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.terraform]
 
@@ -263,7 +263,7 @@ def test_each_action_in_the_middle(
         def interrupt() -> bool:
             running.send_signal(signal.SIGINT)
             # A check is one call, so that it would be complete.
-            return (ended if kind == "check_link" else stopped).wait(PATIENCE)
+            return (ended if kind == "check_link" else stopped).wait(MAX_WAIT)
 
         def kill() -> bool:
             process.kill()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from clusterlink_engine.devkit import cache, jars, java, kafka
 from tests.support.programs import require
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 # A machine may have only a Java runtime. Eclipse's compiler needs nothing else.
 _COMPILER = "org.eclipse.jdt:ecj:3.42.0"
@@ -35,14 +35,14 @@ class Program:
     def wait(self):
         """Return the exit code of a program that ends by itself."""
         try:
-            return self._process.wait(PATIENCE)
+            return self._process.wait(MAX_WAIT)
         finally:
             self.kill()
 
     def stop(self):
         """End the program as an operator would."""
         self._process.terminate()
-        self._process.wait(PATIENCE)
+        self._process.wait(MAX_WAIT)
 
     def kill(self):
         self._process.kill()

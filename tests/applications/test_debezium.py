@@ -10,7 +10,7 @@ import pytest
 from clusterlink_engine.devkit import jars
 from tests.applications import endings, programs
 from tests.support import kafka_scripts, topics
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 pytestmark = [pytest.mark.slow, pytest.mark.empty_topics]
 
@@ -74,6 +74,6 @@ def test_a_seal_stops_the_recovery_until_the_documented_record_follows(
     kafka_scripts.install(tmp_path)
     environment = {**os.environ, "PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}"}
     subprocess.run(
-        ["sh", "-c", command.replace("schema-history", topic_name)], env=environment, check=True, timeout=PATIENCE
+        ["sh", "-c", command.replace("schema-history", topic_name)], env=environment, check=True, timeout=MAX_WAIT
     )
     assert connector(destination_cluster) == _TABLES

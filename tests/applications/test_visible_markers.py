@@ -10,7 +10,7 @@ import pytest
 
 from tests.applications import endings, programs
 from tests.support import groups, produce, raw, reading, sources, topics
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.empty_topics]
 
@@ -33,7 +33,7 @@ def _read(library, cluster, topic, group=None):
         environment["PYTHONPATH"] = str(programs.installed(f"{name}=={version}", "six==1.17.0"))
     end = topics.log_ends(cluster.bootstrap_servers, topic)[0]
     command += [cluster.bootstrap_servers, topic, group or secrets.token_hex(8), str(end)]
-    printed = subprocess.check_output(command, env=environment, text=True, timeout=PATIENCE)
+    printed = subprocess.check_output(command, env=environment, text=True, timeout=MAX_WAIT)
     rows = (line.split(",") for line in printed.splitlines())
     return [(int(offset), bytes.fromhex(key), bytes.fromhex(value)) for offset, key, value in rows]
 
@@ -115,7 +115,7 @@ def test_the_markers_of_a_compacted_mirror_are_returned_until_new_records_let_th
         _write(source_cluster, topic_name, 1)
         return _records(source_cluster, topic_name)[0][0] == 300
 
-    wait_until(is_compacted, PATIENCE, "the cleaner of the source", pause=0.5)
+    wait_until(is_compacted, MAX_WAIT, "the cleaner of the source", pause=0.5)
     topics.alter(source, topic_name, _KAFKA_DEFAULTS)
     engine = start_engine()
     endings.mirror(engine, source_cluster, topic_name)
@@ -127,13 +127,13 @@ def test_the_markers_of_a_compacted_mirror_are_returned_until_new_records_let_th
         assert _without_markers(found) == written, library
 
     topics.alter(source, topic_name, _EAGER)
-    wait_until(lambda: topics.settings(mirror, topic_name).items() >= _EAGER.items(), PATIENCE, "the settings")
+    wait_until(lambda: topics.settings(mirror, topic_name).items() >= _EAGER.items(), MAX_WAIT, "the settings")
 
     def is_cleaned():
         _write(source_cluster, topic_name, 1)
         return not _markers(destination_cluster, topic_name)
 
-    wait_until(is_cleaned, PATIENCE, "the cleaner of the mirror", pause=0.5)
+    wait_until(is_cleaned, MAX_WAIT, "the cleaner of the mirror", pause=0.5)
     engine.kill()  # A new process judges the log by what is left of it.
     engine.start()
     _write(source_cluster, topic_name, 1)

@@ -20,7 +20,7 @@ from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.connection import MAX_RESPONSE_BYTES, Connection
 from clusterlink_engine.wire.frames import FramePool
 from tests.fake_broker.broker import FETCH, METADATA, FakeBroker, Request, frame, responding, sending, silent
-from tests.support.waiting import PATIENCE, wait_until_async
+from tests.support.waiting import MAX_WAIT, wait_until_async
 
 
 @asynccontextmanager
@@ -38,7 +38,7 @@ def ask(connection: Connection, body: bytes = b"x", timeout: float | None = None
 
 async def failure(future: "asyncio.Future[memoryview]") -> KafkaError:
     with pytest.raises(KafkaError) as caught:
-        await asyncio.wait_for(future, PATIENCE)
+        await asyncio.wait_for(future, MAX_WAIT)
     return caught.value
 
 
@@ -46,7 +46,7 @@ async def ended(broker: FakeBroker) -> None:
     async def closed() -> bool:
         return broker.closed == broker.opened
 
-    await wait_until_async(closed, PATIENCE, "the client to close the connection")
+    await wait_until_async(closed, MAX_WAIT, "the client to close the connection")
 
 
 async def test_responses_come_whole_whatever_the_pieces(broker: FakeBroker) -> None:
@@ -65,7 +65,7 @@ async def test_responses_come_whole_whatever_the_pieces(broker: FakeBroker) -> N
     broker.handlers[FETCH] = torn
     async with connected(broker) as connection:
         futures = [ask(connection) for _ in range(3)]
-        responses = await asyncio.wait_for(asyncio.gather(*futures), PATIENCE)
+        responses = await asyncio.wait_for(asyncio.gather(*futures), MAX_WAIT)
         assert [bytes(response) for response in responses] == [b"first", b"second", b"t" * 70_000]
         assert not any(response.readonly for response in responses)
         assert connection.is_open
@@ -85,7 +85,7 @@ async def test_requests_arrive_whole_however_many_parts_they_have(broker: FakeBr
             await may_read.wait()  # until then nothing more is read
 
     broker.handlers[FETCH] = late
-    async with connected(broker, timeout=PATIENCE) as connection:
+    async with connected(broker, timeout=MAX_WAIT) as connection:
         first = ask(connection)
         await first
         futures = [connection.send(FETCH, 12, parts, flexible=True) for parts in requests]
@@ -146,7 +146,7 @@ async def test_the_shorter_deadline_counts_behind_a_longer_one(broker: FakeBroke
 async def test_a_completed_requests_deadline_does_not_hide_a_shorter_one(broker: FakeBroker) -> None:
     broker.handlers[FETCH] = responding(b"\0")
     async with connected(broker, timeout=600) as connection:
-        await asyncio.wait_for(ask(connection), PATIENCE)
+        await asyncio.wait_for(ask(connection), MAX_WAIT)
         broker.handlers[FETCH] = silent
         assert isinstance(await failure(ask(connection, timeout=0.1)), ClusterTimeoutError)
 
@@ -157,7 +157,7 @@ async def test_a_response_in_time_is_no_timeout(broker: FakeBroker) -> None:
     async with connected(broker, timeout=0.2) as connection:
         deadline = asyncio.get_running_loop().time() + 0.5
         while asyncio.get_running_loop().time() < deadline:
-            await asyncio.wait_for(ask(connection), PATIENCE)
+            await asyncio.wait_for(ask(connection), MAX_WAIT)
         assert connection.is_open
 
 
@@ -184,7 +184,7 @@ async def test_a_response_that_cannot_be_decoded_ends_the_connection(broker: Fak
         with pytest.raises(
             ProtocolViolationError, match=f"{broker.address} sent an undecodable response to MetadataRequest"
         ):
-            await asyncio.wait_for(rpc.call(connection, request, MetadataResponse, 12), PATIENCE)
+            await asyncio.wait_for(rpc.call(connection, request, MetadataResponse, 12), MAX_WAIT)
         assert not connection.is_open
         await ended(broker)
 
@@ -209,7 +209,7 @@ async def test_a_cancelled_request_does_not_confuse_the_next(broker: FakeBroker)
         first, second = ask(connection), ask(connection)
         first.cancel()
         released.set()
-        assert bytes(await asyncio.wait_for(second, PATIENCE)) == b"2"
+        assert bytes(await asyncio.wait_for(second, MAX_WAIT)) == b"2"
         assert connection.is_open
 
 
@@ -242,7 +242,7 @@ async def test_a_buffer_can_be_reused_after_its_response_has_ended(broker: FakeB
     broker.handlers[FETCH] = (
         responding(bytes(10 << 20)) if is_complete else sending(lambda _: struct.pack(">i", 10 << 20), then_close=True)
     )
-    connection = await Connection.open(Side.REMOTE, "127.0.0.1", broker.port, timeout=PATIENCE, frames=pool)
+    connection = await Connection.open(Side.REMOTE, "127.0.0.1", broker.port, timeout=MAX_WAIT, frames=pool)
     try:
         await asyncio.wait([ask(connection)])
         assert not pool._free  # The response took the first buffer. Both together exceed the limit.

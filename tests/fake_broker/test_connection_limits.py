@@ -16,7 +16,7 @@ from clusterlink_engine.wire.connection_limits import ConnectionLimits
 from tests.fake_broker.broker import METADATA, NODE, FakeBroker, silent
 from tests.support.waiting import until
 
-_PATIENCE = 60.0
+_MAX_WAIT = 60.0
 
 
 async def test_a_bootstrap_server_that_does_not_respond_to_delays_the_next_one_only_a_little(
@@ -25,8 +25,8 @@ async def test_a_bootstrap_server_that_does_not_respond_to_delays_the_next_one_o
     monkeypatch.setattr(random, "shuffle", lambda _: None)
     async with FakeBroker() as dead:
         dead.handlers[METADATA] = silent
-        cluster = Cluster(Side.REMOTE, [dead.address, broker.address], Security(), timeout=_PATIENCE)
-        async with asyncio.timeout(_PATIENCE / 2):
+        cluster = Cluster(Side.REMOTE, [dead.address, broker.address], Security(), timeout=_MAX_WAIT)
+        async with asyncio.timeout(_MAX_WAIT / 2):
             await cluster.metadata([])
         assert dead.opened == 1
         assert cluster.last_responder == broker.address
@@ -51,7 +51,7 @@ async def test_connections_that_the_local_cluster_causes_have_no_limit(
     broker: FakeBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(connection_limits, "_MAX_CONNECTIONS", 0)
-    cluster = Cluster(Side.LOCAL, [broker.address], Security(), timeout=_PATIENCE)
+    cluster = Cluster(Side.LOCAL, [broker.address], Security(), timeout=_MAX_WAIT)
     await cluster.metadata([])
     cluster.close()
 
@@ -77,7 +77,7 @@ async def test_only_connections_that_the_cluster_ends_count_as_lost(broker: Fake
     share = Share()
 
     async def connect() -> Connection:
-        return await Connection.open(Side.REMOTE, "127.0.0.1", broker.port, timeout=_PATIENCE, share=share)
+        return await Connection.open(Side.REMOTE, "127.0.0.1", broker.port, timeout=_MAX_WAIT, share=share)
 
     (await connect()).close()
     assert share.losses == 0

@@ -17,7 +17,7 @@ from tests.fake_broker.broker import FakeBroker
 from tests.support.waiting import until
 
 _NAME = "broker.example"
-_PATIENCE = 20.0
+_MAX_WAIT = 20.0
 
 
 def _resolve_to(monkeypatch: pytest.MonkeyPatch, *addresses: str) -> None:
@@ -52,17 +52,17 @@ async def test_a_dead_address_of_a_name_does_not_keep_from_the_others(
     broker: FakeBroker, dead: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _resolve_to(monkeypatch, dead, "127.0.0.1")
-    connection = await Connection.open(Side.REMOTE, _NAME, broker.port, timeout=_PATIENCE)
+    connection = await Connection.open(Side.REMOTE, _NAME, broker.port, timeout=_MAX_WAIT)
     assert connection.is_open
     connection.close()
 
 
 async def test_addresses_that_refuse_are_passed_over(broker: FakeBroker, monkeypatch: pytest.MonkeyPatch) -> None:
     _resolve_to(monkeypatch, "127.0.0.3", "127.0.0.4", "127.0.0.1")
-    (await Connection.open(Side.REMOTE, _NAME, broker.port, timeout=_PATIENCE)).close()
+    (await Connection.open(Side.REMOTE, _NAME, broker.port, timeout=_MAX_WAIT)).close()
     _resolve_to(monkeypatch, "127.0.0.3", "127.0.0.4")
     with pytest.raises(ClusterUnavailableError, match=f"Cannot connect to {_NAME}:{broker.port}: Connection refused"):
-        await Connection.open(Side.REMOTE, _NAME, broker.port, timeout=_PATIENCE)
+        await Connection.open(Side.REMOTE, _NAME, broker.port, timeout=_MAX_WAIT)
 
 
 async def test_names_that_are_never_resolved_delay_only_their_own_cluster(
@@ -74,19 +74,19 @@ async def test_names_that_are_never_resolved_delay_only_their_own_cluster(
         if not host.endswith(".tarpit.example") or options.get("flags"):
             return real(host, *arguments, **options)
         asked.append(host)
-        release.wait(_PATIENCE)
+        release.wait(_MAX_WAIT)
         raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
 
     monkeypatch.setattr(socket, "getaddrinfo", slow)
     hostile = Dialer()
     names = [f"b{number}.tarpit.example" for number in range(40)]
     attempts = [
-        asyncio.ensure_future(Connection.open(Side.REMOTE, name, 9092, timeout=_PATIENCE, dialer=hostile))
+        asyncio.ensure_future(Connection.open(Side.REMOTE, name, 9092, timeout=_MAX_WAIT, dialer=hostile))
         for name in names * 2
     ]
     try:
         await until(lambda: asked, "a name to be looked up")
-        (await Connection.open(Side.LOCAL, "localhost", broker.port, timeout=_PATIENCE, dialer=Dialer())).close()
+        (await Connection.open(Side.LOCAL, "localhost", broker.port, timeout=_MAX_WAIT, dialer=Dialer())).close()
         await asyncio.to_thread(lambda: None)  # where large responses of all links are decoded
         assert len(asked) == 2
         assert not any(attempt.done() for attempt in attempts)
@@ -105,7 +105,7 @@ async def test_clients_that_come_and_go_leave_a_bounded_number_of_threads(
 
     def slow(host: str, *arguments: Any, **options: Any) -> Any:
         if host.endswith(".tarpit.example") and not options.get("flags"):
-            release.wait(_PATIENCE)
+            release.wait(_MAX_WAIT)
         return real(host, *arguments, **options)
 
     monkeypatch.setattr(socket, "getaddrinfo", slow)

@@ -43,8 +43,8 @@ from tests.fake_broker.broker import (
 from tests.fake_broker.mirroring import batch, cursor, fetch_response, offsets_response, source_of
 from tests.support import waiting
 
-_PATIENCE = 20.0
-until = partial(waiting.until, deadline=_PATIENCE)
+_MAX_WAIT = 20.0
+until = partial(waiting.until, deadline=_MAX_WAIT)
 _LIMIT = 1 << 24
 
 
@@ -300,7 +300,7 @@ def encoding_waits(monkeypatch: pytest.MonkeyPatch) -> tuple[threading.Event, th
 
     def slow(*arguments: Any) -> Any:
         began.set()
-        assert release.wait(_PATIENCE)
+        assert release.wait(_MAX_WAIT)
         return real(*arguments)
 
     monkeypatch.setattr(record, "recode", slow)
@@ -365,7 +365,7 @@ async def test_a_log_that_goes_back_is_not_read_for_ever(broker: FakeBroker, clu
     broker.handlers[FETCH] = fetched({}, bytes(batch(0)))
     with pytest.raises(ProtocolViolationError, match="batches below the requested offset"):
         await asyncio.wait_for(
-            single_batches.find_key(cluster, NODE, single_batches.LogOffset(TOPIC, "0" * 32, 0, 0), 10, b"?"), _PATIENCE
+            single_batches.find_key(cluster, NODE, single_batches.LogOffset(TOPIC, "0" * 32, 0, 0), 10, b"?"), _MAX_WAIT
         )
 
 

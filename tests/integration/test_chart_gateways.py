@@ -27,7 +27,7 @@ from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.kubernetes import needs_helm, rendered, run_helm
 from tests.support.pods import Manifest, Secrets, certificate_secret
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = [pytest.mark.slow, needs_helm]
 
@@ -277,17 +277,17 @@ def test_a_gateway_with_the_command_and_the_files_of_the_chart(
 
         def write() -> None:
             producer.produce(topic_name, b"order")
-            assert producer.flush(PATIENCE) == 0, log.read_text()
+            assert producer.flush(MAX_WAIT) == 0, log.read_text()
 
         # A pod is not ready before its first orders, and stays ready without the engine.
         engine.stop()
         gateway = start()
-        wait_until(lambda: "the gateway waits for it" in log.read_text(), PATIENCE, "the gateway to wait")
+        wait_until(lambda: "the gateway waits for it" in log.read_text(), MAX_WAIT, "the gateway to wait")
         assert not _accepts(port)
         engine.start()
-        wait_until(lambda: _accepts(port), PATIENCE, "the gateway to be ready")
+        wait_until(lambda: _accepts(port), MAX_WAIT, "the gateway to be ready")
         engine.stop()
-        wait_until(lambda: "clients keep working" in log.read_text(), PATIENCE, "the gateway to miss the engine")
+        wait_until(lambda: "clients keep working" in log.read_text(), MAX_WAIT, "the gateway to miss the engine")
         assert _accepts(port)
         write()
         engine.start()
@@ -296,7 +296,7 @@ def test_a_gateway_with_the_command_and_the_files_of_the_chart(
         gateway.kill()
         gateway.wait()
         gateway = start()
-        wait_until(lambda: _accepts(port), PATIENCE, "the successor to be ready")
+        wait_until(lambda: _accepts(port), MAX_WAIT, "the successor to be ready")
         assert gateways() == [(f"{_NAME}-0", False)]
         write()
         cutover.wait_for_state(engine, [topic_name], "ACTIVE")

@@ -18,7 +18,7 @@ from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.networks import Container, Network, needs_networks
 from tests.support.tutorial import FILE, SWITCHOVER_FILE, commands, services
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -81,23 +81,23 @@ def test_the_tutorial(start_cluster: Callable[..., KafkaCluster], tmp_path: Path
         stack.callback(engine.close)
         engine.start("engine")
         wait_until(
-            lambda: engine.run(*defined["engine"]["healthcheck"]["test"][2:]), PATIENCE, "the engine to be healthy"
+            lambda: engine.run(*defined["engine"]["healthcheck"]["test"][2:]), MAX_WAIT, "the engine to be healthy"
         )
 
         read: list[str] = []
         for verb, *arguments in commands():
             if verb == "pause":
                 clusters[arguments[0]].nodes[0].suspend()
-                wait_until(lambda: "SILENT" in engine.run("status", code=1), PATIENCE, "the status to show the failure")
+                wait_until(lambda: "SILENT" in engine.run("status", code=1), MAX_WAIT, "the status to show the failure")
             elif verb == "unpause":
                 clusters[arguments[0]].nodes[0].resume()
             elif arguments[:2] == ["engine", "clusterlink"]:
                 engine.run(*arguments[2:])
                 if "create" in arguments:
-                    wait_until(lambda: "ACTIVE" in engine.run("mirror", "list"), PATIENCE, "the mirror topic")
+                    wait_until(lambda: "ACTIVE" in engine.run("mirror", "list"), MAX_WAIT, "the mirror topic")
             elif verb == "exec":
                 with start_kafka_tool(subprocess.PIPE, *arguments[1:]) as tool:
-                    read.append(tool.communicate(timeout=PATIENCE)[0])
+                    read.append(tool.communicate(timeout=MAX_WAIT)[0])
         assert read[0] == read[1]
         assert [line.split()[0] for line in read[0].splitlines()] == [f"Offset:{offset}" for offset in range(5)]
         assert "STOPPED" in engine.run("mirror", "list")
@@ -129,7 +129,7 @@ def test_the_tutorial_of_the_switchover(
 
     def wait_for_orders(cluster: KafkaCluster) -> None:
         before = topics.log_ends(cluster.bootstrap_servers, "orders")[0]
-        wait_until(lambda: topics.log_ends(cluster.bootstrap_servers, "orders")[0] > before + 1, PATIENCE, "orders")
+        wait_until(lambda: topics.log_ends(cluster.bootstrap_servers, "orders")[0] > before + 1, MAX_WAIT, "orders")
 
     log = tmp_path / "services.log"
     with ExitStack() as stack:
@@ -147,7 +147,7 @@ def test_the_tutorial_of_the_switchover(
         )
         stack.callback(engine.close)
         engine.start()
-        wait_until(lambda: "Created topic" in log.read_text(), PATIENCE, "the topic")
+        wait_until(lambda: "Created topic" in log.read_text(), MAX_WAIT, "the topic")
         moves = 0
         for verb, *arguments in commands(SWITCHOVER_FILE):
             if verb == "exec":

@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.kafka]
 
@@ -28,7 +28,7 @@ def test_applications_move_there_and_back_and_ctrl_c_leaves_nothing(tmp_path: Pa
             assert demo.poll() is None, printed
             started = psutil.Process(demo.pid).children(recursive=True)
             demo.send_signal(signal.SIGINT)
-            assert demo.wait(PATIENCE) == 0, output.read_text()
+            assert demo.wait(MAX_WAIT) == 0, output.read_text()
         finally:
             demo.kill()
 

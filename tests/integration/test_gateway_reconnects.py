@@ -10,7 +10,7 @@ from contextlib import suppress
 import pytest
 
 from clusterlink_engine.devkit import ports
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 pytestmark = pytest.mark.slow
 
@@ -22,7 +22,7 @@ _HANDSHAKE = bytes.fromhex("000000 04 00 00000000 000000 04 01 00000000")
 def listener() -> Iterator[socket.socket]:
     """Provide the socket at which a starting gateway expects its engine."""
     with socket.create_server(("127.0.0.1", 0)) as server:
-        server.settimeout(PATIENCE)
+        server.settimeout(MAX_WAIT)
         command = [sys.executable, "-P", "-m", "clusterlink_engine", "gateway", "serve", "--route=apps"]
         command += [f"--listen=127.0.0.1:{ports.free_port()}", f"--engine=127.0.0.1:{server.getsockname()[1]}"]
         with subprocess.Popen(command) as gateway:

@@ -12,7 +12,7 @@ from clusterlink_engine.replication.lease import Lease
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from tests.support import topics
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 
 async def test_a_busy_state_topic_rarely_puts_the_lease_in_doubt(
@@ -25,19 +25,19 @@ async def test_a_busy_state_topic_rarely_puts_the_lease_in_doubt(
     cluster, lease = Cluster(Side.LOCAL, servers.split(","), Security()), Lease()
     task = asyncio.create_task(TakeoverWatch(cluster, topic_name, lease).run())
     try:
-        await asyncio.wait_for(lease.doubted.wait(), PATIENCE)
+        await asyncio.wait_for(lease.doubted.wait(), MAX_WAIT)
         began, doubts = time.monotonic(), 0
         for _ in range(200):
             lease.doubted.clear()
             producer.produce(topic_name, b"progress")
-            assert await asyncio.to_thread(producer.flush, PATIENCE) == 0
+            assert await asyncio.to_thread(producer.flush, MAX_WAIT) == 0
             doubts += lease.doubted.is_set()
         assert 1 <= doubts <= 5 + 2 * (time.monotonic() - began)
 
         # The event loop stands still from here on, as if the machine were stopped. A successor writes once.
         producer.produce(topic_name, b"successor")
-        assert producer.flush(PATIENCE) == 0
-        wait_until(lease.has_news, PATIENCE, "the response to arrive")
+        assert producer.flush(MAX_WAIT) == 0
+        wait_until(lease.has_news, MAX_WAIT, "the response to arrive")
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)

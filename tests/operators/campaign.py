@@ -15,7 +15,7 @@ _STEPS = 30  # Of one play.
 _SHRINKING_SECONDS = 600
 
 # While shrinking, a wait that ends too early only makes a play look as if it still failed.
-_SHORT_PATIENCE = 15
+_SHORT_MAX_WAIT = 15
 
 
 def draw(stage, seed, *, max_plays):
@@ -40,7 +40,7 @@ def explain(stage, play, violation):
     def fails(lines):
         if time.monotonic() > end:
             return False
-        again = Play(stage, _SHORT_PATIENCE)
+        again = Play(stage, _SHORT_MAX_WAIT)
         try:
             again.perform(lines)
         except Violation as other:

@@ -100,7 +100,7 @@ def _dry_run(play, words, command):
     if command.name == "switchover" and command.options.cancel:
         return None
     elsewhere = ["--save-to", "dry-run"] * bool(getattr(command.options, "save_to", None))
-    dry = play.stage.run([*words, *elsewhere, "--dry-run", "-o", "json"], play.patience)
+    dry = play.stage.run([*words, *elsewhere, "--dry-run", "-o", "json"], play.max_wait)
     command.preview, command.text = _json(dry), dry.stderr
     if play.was_at_rest:
         after = play.stage.look()
@@ -124,7 +124,7 @@ def _seconds(play, command):
         is_blocked = not scene.is_connected
     else:
         is_blocked = not scene.is_connected or any(rest.may_wait(scene, mirror) for mirror in command.named)
-    return _GLANCE_SECONDS if is_patient or is_blocked else play.patience
+    return _GLANCE_SECONDS if is_patient or is_blocked else play.max_wait
 
 
 def _compare(dry, command):

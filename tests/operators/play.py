@@ -6,7 +6,7 @@ import time
 
 from tests.operators import commands, effects, events, pipeline, recovery, rest
 from tests.operators.ledger import Ledger
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 # After these steps, the effect of an earlier command is still due.
 _HARMLESS = ("wait", "kill engine", "cut network", "mend network", "kill remote", "start remote")
@@ -23,7 +23,7 @@ class Play:
 
     Attributes:
         stage: Real parts.
-        patience: Seconds after which something that has not happened is a violation.
+        max_wait: Seconds after which something that has not happened is a violation.
         ledger: Oracle for records and settings.
         scene: Latest state.
         was_at_rest: Whether the engine had come to rest in that scene.
@@ -33,9 +33,9 @@ class Play:
         transcript: All lines with the messages of the commands as comments. It is a play, too.
     """
 
-    def __init__(self, stage, patience=PATIENCE):
+    def __init__(self, stage, max_wait=MAX_WAIT):
         stage.begin()
-        self.stage, self.patience = stage, patience
+        self.stage, self.max_wait = stage, max_wait
         self.ledger = Ledger()
         self.scene = self.before = stage.look()
         self.command = None
@@ -85,7 +85,7 @@ class Play:
 
     def come_to_rest(self):
         """Wait until the engine has done everything that is due."""
-        end = time.monotonic() + self.patience
+        end = time.monotonic() + self.max_wait
         while True:
             self._look()
             found = [

@@ -20,7 +20,7 @@ def recover(play):
     """Repair the machines, end all pauses, follow the advice, and show that each mirror topic copies again."""
     _repair(play)
     tried, first_seen = set(), {}
-    end = time.monotonic() + play.patience
+    end = time.monotonic() + play.max_wait
     while problems := _problems(play):
         problem, now = problems[0], time.monotonic()
         advised = [
@@ -29,7 +29,7 @@ def recover(play):
         if advised and now - first_seen.setdefault((advised[0][0].code, advised[0][1]), now) > _THINKING_SECONDS:
             tried.add((advised[0][0].code, advised[0][1]))
             play.do(advised[0][1], note=f"advice for {advised[0][0].code}")
-            end = time.monotonic() + play.patience
+            end = time.monotonic() + play.max_wait
         elif now > end:
             raise Violation(4, f"no way out of {problem.code}", f"{problem.title}. {problem.reason} {problem.help}")
         else:

@@ -23,7 +23,7 @@ from tests.operators.scene import LINK, LOCAL, REMOTE, ROUTE, Mirror, Place, Sce
 from tests.support import clusters, topics
 from tests.support.engine import EngineProcess
 from tests.support.proxy import Proxy
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 from tests.switchover.gateway import GatewayProcess
 
 # Retention and compaction act within the step that causes them.
@@ -106,7 +106,7 @@ class Stage:
         self.start_remote()
         self.mend()
         for cluster in self.clusters.values():
-            for name in topics.admin(cluster.bootstrap_servers).list_topics(timeout=PATIENCE).topics:
+            for name in topics.admin(cluster.bootstrap_servers).list_topics(timeout=MAX_WAIT).topics:
                 if not name.startswith("__"):
                     topics.delete(cluster.bootstrap_servers, name)
         self.directory = Path(mkdtemp(prefix="play-", dir=self._log_directory))
@@ -203,13 +203,13 @@ class Stage:
         running = {side for side, cluster in self.clusters.items() if cluster.nodes[0].running}
         found = {Place(name, side): log for side in running for name, log in logs.read(self.clusters[side]).items()}
         # The engine is asked last, so that it already shows the operation that has changed a log.
-        link, mirrors, route = wait_until(self._ask_engine, PATIENCE, "the engine to respond")
+        link, mirrors, route = wait_until(self._ask_engine, MAX_WAIT, "the engine to respond")
         properties = {entry.name: entry.value for entry in link_properties.read(link)} if link else {}
         is_cut, remote_id = self._proxy is None, self.clusters[REMOTE].cluster_id
         return Scene(link, properties, mirrors, route, found, running, is_cut, remote_id)
 
     def _ask_engine(self):
-        links = self.engine.links.ListLinks(v1.ListLinksRequest(), timeout=PATIENCE).links
-        listed = self.engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest(), timeout=PATIENCE)
+        links = self.engine.links.ListLinks(v1.ListLinksRequest(), timeout=MAX_WAIT).links
+        listed = self.engine.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest(), timeout=MAX_WAIT)
         mirrors = {message.name: Mirror(message) for message in listed.mirror_topics}
         return next(iter(links), None), mirrors, next(iter(self.engine.status().routes), None)

@@ -9,7 +9,7 @@ from tests.operators.play import Play, lines_of
 from tests.operators.scene import LOCAL, REMOTE, Violation
 from tests.operators.stage import Stage
 from tests.support import seed, topics
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = [pytest.mark.kafka, pytest.mark.terraform]
 
@@ -43,11 +43,11 @@ def test_the_ledger_notices_what_happens_behind_its_back(stage):
     play = Play(stage)
     play.perform(lines_of(_MIRRORED))
 
-    play.patience = 0
+    play.max_wait = 0
     topics.alter(stage.clusters[REMOTE].bootstrap_servers, "shop-1", {"retention.bytes": "5000000"})
     wait_until(
         lambda: topics.settings(stage.clusters[REMOTE].bootstrap_servers, "shop-1")["retention.bytes"] == "5000000",
-        PATIENCE,
+        MAX_WAIT,
         "the broker to learn of the setting",
     )
     with pytest.raises(Violation, match=r"shop-1 on remote \(normal\) has retention.bytes=5000000, not -1"):

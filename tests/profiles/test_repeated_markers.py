@@ -14,7 +14,7 @@ from tests.profiles.scenario import KINDS
 from tests.profiles.test_limited_destinations import NO_MARKERS
 from tests.support import calls, cutover, produce, sources, topics
 from tests.support.compare import assert_mirrors, compare_topics
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -32,7 +32,7 @@ def _holding_a_fill(is_held, may_pass):
         async def respond(self, name, version, request, forward):
             if name == "EndTxn" and b"-gaps-" in request and next(fills) == _HELD_FILL:
                 is_held.set()
-                await asyncio.to_thread(may_pass.wait, PATIENCE)
+                await asyncio.to_thread(may_pass.wait, MAX_WAIT)
             return await super().respond(name, version, request, forward)
 
     return Holding
@@ -70,7 +70,7 @@ def _disturb_a_gap(limited_destination, disturb):
     scenario.mirror()
     try:
         sources.abort(source.bootstrap_servers, topic, partitions=1, records=_GAP)
-        assert is_held.wait(PATIENCE), "the engine does not fill the gap"
+        assert is_held.wait(MAX_WAIT), "the engine does not fill the gap"
         disturb(scenario.destination, topic)
     finally:
         may_pass.set()

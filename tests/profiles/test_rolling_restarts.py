@@ -18,7 +18,7 @@ from clusterlink_proto import v1
 from tests.support import topics
 from tests.support.clusters import DESTINATION
 from tests.support.compare import compare_topics
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -37,7 +37,7 @@ def test_rolling_restarts_under_transactional_load(source_cluster, start_cluster
     )
     there, here = source_cluster.bootstrap_servers, cluster.bootstrap_servers
     engine.create_link("link", there)
-    rows = engine.links.CheckLink(v1.CheckLinkRequest(name="link"), timeout=PATIENCE).checks
+    rows = engine.links.CheckLink(v1.CheckLinkRequest(name="link"), timeout=MAX_WAIT).checks
     assert any("a restart of a broker" in row.detail for row in rows), "`link check` does not warn"
     counts = []
     for number in range(1, _RESTARTS + 1):
@@ -51,7 +51,7 @@ def test_rolling_restarts_under_transactional_load(source_cluster, start_cluster
                 _wait_for_copying(engine, there, topic)
                 so_far.append(len(_failed(engine, topic)))
                 node.restart()
-                wait_until(lambda: _is_in_sync(cluster), PATIENCE, "all replicas to be in sync", pause=0.5)
+                wait_until(lambda: _is_in_sync(cluster), MAX_WAIT, "all replicas to be in sync", pause=0.5)
         failed = _exact_or_failed(engine, there, here, topic)
         counts.append([after - before for before, after in itertools.pairwise([0, *so_far[1:], len(failed)])])
         print(f"\nrolling restart {number}: failed partitions by restarted broker {counts[-1]}")  # noqa: T201
@@ -68,14 +68,14 @@ def _transactional_load(bootstrap, topic):
 
     def write():
         writer = Producer({"bootstrap.servers": bootstrap, "transactional.id": topic, "linger.ms": 5})
-        writer.init_transactions(PATIENCE)
-        writer.list_topics(topic, PATIENCE)
+        writer.init_transactions(MAX_WAIT)
+        writer.list_topics(topic, MAX_WAIT)
         for number in itertools.count(1):
             writer.begin_transaction()
             for index in range(_PARTITIONS * _RECORDS):
                 writer.produce(topic, b"%d-%d" % (number, index), partition=index % _PARTITIONS)
-            writer.flush(PATIENCE)
-            (writer.commit_transaction if number % _ABORT_EVERY else writer.abort_transaction)(PATIENCE)
+            writer.flush(MAX_WAIT)
+            (writer.commit_transaction if number % _ABORT_EVERY else writer.abort_transaction)(MAX_WAIT)
             if ends.wait(_INTERVAL_SECONDS):
                 return
 

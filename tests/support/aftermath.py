@@ -5,12 +5,12 @@ next restart. If its topic has got the defaults of the other cluster, it loses r
 """
 
 from tests.support import topics
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 
 def settings_of(bootstrap, names):
     """Return the effective settings and the number of partitions of topics."""
-    found = topics.admin(bootstrap).list_topics(timeout=PATIENCE).topics
+    found = topics.admin(bootstrap).list_topics(timeout=MAX_WAIT).topics
     return {name: {**topics.settings(bootstrap, name), "partitions": len(found[name].partitions)} for name in names}
 
 
@@ -47,4 +47,4 @@ def assert_settle(faults, what):
         assert not found, found
         return True
 
-    wait_until(are_gone, PATIENCE, what, 0.5)
+    wait_until(are_gone, MAX_WAIT, what, 0.5)

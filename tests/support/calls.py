@@ -10,7 +10,7 @@ from kio.schema.errors import ErrorCode
 from kio.schema.find_coordinator.v2.request import FindCoordinatorRequest
 from kio.serial import entity_reader, entity_writer
 
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 GROUP, TRANSACTION = 0, 1
 
@@ -28,7 +28,7 @@ def coordinator_of(cluster, key, kind):
 
 def call(address, request):
     """Send a request until no part of its response has an error that passes by itself."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + MAX_WAIT
     while errors := set(_errors(response := send(address, request))):
         is_passing = all(error.retriable or error is ErrorCode.concurrent_transactions for error in errors)
         assert is_passing, response
@@ -57,7 +57,7 @@ def send(address, request):
     buffer = BytesIO()
     for part in (header, request):
         entity_writer(type(part))(buffer, part)
-    with socket.create_connection(address, PATIENCE) as connection, connection.makefile("rb") as stream:
+    with socket.create_connection(address, MAX_WAIT) as connection, connection.makefile("rb") as stream:
         connection.sendall(struct.pack(">i", buffer.tell()) + buffer.getvalue())
         frame = stream.read(*struct.unpack(">i", stream.read(4)))
     module = import_module(kind.__module__.replace(".request", ".response"))

@@ -26,7 +26,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
 from tests.support import offline, topics
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 _CALL_SECONDS = 60.0
 _TOLD = 8_000  # characters at the end of a log that a failed test shows
@@ -131,8 +131,8 @@ class EngineProcess(engine.EngineProcess):
             os.kill(pid, signal.SIGCONT)
 
     def wait(self, deadline: float) -> int:
-        """Wait until the process has ended by itself, at least for `PATIENCE`, and return the exit code."""
-        return super().wait(max(deadline, PATIENCE))
+        """Wait until the process has ended by itself, at least for `MAX_WAIT`, and return the exit code."""
+        return super().wait(max(deadline, MAX_WAIT))
 
     def close(self) -> None:
         """Leaves nothing behind."""

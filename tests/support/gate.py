@@ -9,7 +9,7 @@ import grpc
 
 from clusterlink_proto import rpc, v1
 from clusterlink_proto.channel import open_channel
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 
 class Gate:
@@ -67,5 +67,5 @@ class Gate:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._server.stop(0).wait(PATIENCE)
+        self._server.stop(0).wait(MAX_WAIT)
         self._channel.close()

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import namespace
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 _ROOT = Path(__file__).parents[2]
 _FORWARD = Path(__file__).with_name("forward.py")
@@ -153,7 +153,7 @@ class Container:
         own = ["nsenter", "--all", f"--target={self._pid}", "setpriv", f"--reuid={namespace.UID}", "--clear-groups"]
         variables = [f"{name}={value}" for name, value in self._environment.items()]
         command = [*own, "env", "-i", *variables, *_PROGRAM, *arguments]
-        result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=PATIENCE)
+        result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=MAX_WAIT)
         assert result.returncode == code, result.stdout + result.stderr
         return result.stdout + result.stderr
 

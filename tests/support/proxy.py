@@ -16,7 +16,7 @@ from typing import Self
 
 from clusterlink_engine.devkit import ports
 from tests.support.listening import listening
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, WRITE_MARKERS = 0, 1, 2, 3, 27
 INIT_PRODUCER_ID, END_TRANSACTION = 22, 26
@@ -118,7 +118,7 @@ class Proxy:
 
     def __enter__(self) -> Self:
         self._thread.start()
-        assert self._ready.wait(PATIENCE), "the proxy does not start"
+        assert self._ready.wait(MAX_WAIT), "the proxy does not start"
         return self
 
     def __exit__(

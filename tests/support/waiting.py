@@ -7,7 +7,7 @@ from typing import TypeVar
 
 # A deadline ends a test that hangs, and says nothing about speed. On a machine with other work everything can take many times
 # as long as usual, so no test gives up earlier than after this time, in seconds.
-PATIENCE = 120.0
+MAX_WAIT = 120.0
 
 _PAUSE_SECONDS = 0.05
 
@@ -19,11 +19,11 @@ def wait_until(condition: Callable[[], T], deadline: float, what: str, pause: fl
 
     Args:
         condition: What is asked; an exception counts as no, and is shown if it stays.
-        deadline: Seconds from now; at least `PATIENCE`.
+        deadline: Seconds from now; at least `MAX_WAIT`.
         what: What is waited for, for the message.
         pause: Seconds between two calls; longer where a response costs much.
     """
-    deadline = max(deadline, PATIENCE)
+    deadline = max(deadline, MAX_WAIT)
     end = time.monotonic() + deadline
     while True:
         response, trouble = None, None
@@ -40,7 +40,7 @@ def wait_until(condition: Callable[[], T], deadline: float, what: str, pause: fl
 
 async def wait_until_async(condition: Callable[[], Awaitable[T]], deadline: float, what: str) -> T:
     """Wait like `wait_until`, for a condition that is awaited."""
-    deadline = max(deadline, PATIENCE)
+    deadline = max(deadline, MAX_WAIT)
     end = time.monotonic() + deadline
     while True:
         response, trouble = None, None
@@ -55,7 +55,7 @@ async def wait_until_async(condition: Callable[[], Awaitable[T]], deadline: floa
         await asyncio.sleep(_PAUSE_SECONDS)
 
 
-async def until(condition: Callable[[], object], what: str, deadline: float = PATIENCE) -> None:
+async def until(condition: Callable[[], object], what: str, deadline: float = MAX_WAIT) -> None:
     """Let other tasks work until a condition of this process is true."""
 
     async def asked() -> object:

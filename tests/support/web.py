@@ -18,7 +18,7 @@ from clusterlink_engine.settings import Settings
 from clusterlink_engine.web.server import WebServer
 from clusterlink_engine.web.site import Site
 from clusterlink_proto import v1
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 
 class Response(NamedTuple):
@@ -98,9 +98,9 @@ def ask(
     """Send a request to a server with this URL."""
     host, port = place(address)
     connection = (
-        http.client.HTTPConnection(host, port, timeout=PATIENCE)
+        http.client.HTTPConnection(host, port, timeout=MAX_WAIT)
         if tls is None
-        else http.client.HTTPSConnection(host, port, timeout=PATIENCE, context=tls)
+        else http.client.HTTPSConnection(host, port, timeout=MAX_WAIT, context=tls)
     )
     try:
         given = {name.replace("_", "-"): value for name, value in (headers or {}).items()}

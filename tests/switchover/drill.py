@@ -22,7 +22,7 @@ from clusterlink_engine.devkit import ports
 from clusterlink_proto import v1
 from tests.support import aftermath, aging, calls, clusters, cutover, groups, reading, topics
 from tests.support.equality import caught_up
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 from tests.switchover import judge
 from tests.switchover.applications import PARTITIONS
 from tests.switchover.gateway import GatewayProcess
@@ -82,7 +82,7 @@ class Drill:
         remote = self.clusters["remote"]
         client = topics.admin(remote.bootstrap_servers)
         for created in client.create_topics([NewTopic(name, partitions) for name in names]).values():
-            created.result(PATIENCE)
+            created.result(MAX_WAIT)
         for node in remote.nodes:
             known = topics.admin(node.address).list_topics
             wait_until(lambda known=known: known(timeout=10).topics.keys() >= {*names}, 60, "the topics")
@@ -217,14 +217,14 @@ class Drill:
     def records(self, side, names):
         """Yield the committed records of topics as tuples. Only those of one partition are in order."""
         with reading.consumer(self.clusters[side].bootstrap_servers, "read_committed") as reader:
-            found = reader.list_topics(timeout=PATIENCE).topics
+            found = reader.list_topics(timeout=MAX_WAIT).topics
             unread = {(topic, index) for topic in names for index in found[topic].partitions}
             # All at once, because each assignment takes half a second.
             reader.assign([TopicPartition(*place, OFFSET_BEGINNING) for place in unread])
-            deadline = time.monotonic() + PATIENCE
+            deadline = time.monotonic() + MAX_WAIT
             while unread:
                 if lump := reader.consume(_LUMP, 0.05):
-                    deadline = time.monotonic() + PATIENCE
+                    deadline = time.monotonic() + MAX_WAIT
                 assert time.monotonic() < deadline, f"nothing comes from {unread}"
                 for message in lump:
                     if (error := message.error()) is None:
@@ -354,7 +354,7 @@ def _delete(cluster, names):
     client = topics.admin(cluster.bootstrap_servers)
     for deleted in client.delete_topics(list(names)).values():
         with suppress(KafkaException):  # The test may have ended before the mirror was created.
-            deleted.result(PATIENCE)
+            deleted.result(MAX_WAIT)
 
 
 def _now():

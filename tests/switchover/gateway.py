@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 _READY = "Serving the route"
 
@@ -37,7 +37,7 @@ class GatewayProcess:
 
     def stop(self):
         self._process.terminate()
-        assert self._process.wait(PATIENCE) == 0, self.log()
+        assert self._process.wait(MAX_WAIT) == 0, self.log()
 
     def kill(self):
         if self._process is not None:

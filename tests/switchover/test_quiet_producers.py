@@ -6,21 +6,21 @@ import pytest
 from confluent_kafka import Producer
 
 from tests.support import topics
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 pytestmark = pytest.mark.slow
 
 
 def _producer(bootstrap, name):
     producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": name, "log_level": 0})
-    producer.init_transactions(PATIENCE)
+    producer.init_transactions(MAX_WAIT)
     return producer
 
 
 def _commit(producer, topic, value):
     producer.begin_transaction()
     producer.produce(topic, value, partition=0)
-    producer.commit_transaction(PATIENCE)
+    producer.commit_transaction(MAX_WAIT)
 
 
 def _restart_gateway(drill):

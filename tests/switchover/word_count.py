@@ -12,7 +12,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from tests.applications.application import PARTITIONS
 from tests.applications.streams import Streams
 from tests.support import aging
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 _LINES, _FEED_SECONDS = 6, 0.5
 
@@ -60,7 +60,7 @@ class WordCount(Streams):
         self._wait(lambda: len(self.times) > before, "Kafka Streams to count")
 
     def _wait(self, condition, what):
-        wait_until(lambda: self._faults or condition(), PATIENCE, what, 0.1)
+        wait_until(lambda: self._faults or condition(), MAX_WAIT, what, 0.1)
         assert not self._faults, self._faults[:10]
 
     def _feed_and_follow(self):
@@ -74,7 +74,7 @@ class WordCount(Streams):
             for message in consumer.consume(100_000, 0):
                 self._follow(message)
         consumer.close()
-        assert self._producer.flush(PATIENCE) == 0
+        assert self._producer.flush(MAX_WAIT) == 0
 
     def _follow(self, message):
         if not message.error() and aging.is_old(message.key().decode()):

@@ -25,7 +25,7 @@ from clusterlink_engine.settings import Peers as PeerSettings
 from clusterlink_proto import v1
 from clusterlink_proto.channel import open_channel
 from clusterlink_proto.rpc import Stub
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 from tests.support.web import serving
 
 _TOKENS = [{"name": name, "role": name, "sha256": hash_of(name)} for name in ("viewer", "admin")]
@@ -97,7 +97,7 @@ async def test_a_call_that_waits_for_events_does_not_delay_the_end_of_a_process(
                 with open_channel(other.address, token="viewer") as channel:  # noqa: S106
                     try:
                         stub = Stub(channel, v1.DESCRIPTOR, "EngineService")
-                        stub.ListEvents(v1.ListEventsRequest(wait_ms=30_000), timeout=PATIENCE)
+                        stub.ListEvents(v1.ListEventsRequest(wait_ms=30_000), timeout=MAX_WAIT)
                     except grpc.RpcError as error:
                         failure: Any = error
                         code: grpc.StatusCode = failure.code()
@@ -106,7 +106,7 @@ async def test_a_call_that_waits_for_events_does_not_delay_the_end_of_a_process(
 
             following = asyncio.create_task(asyncio.to_thread(follow))
             await is_waiting.wait()
-            await other.refuse(PATIENCE)
+            await other.refuse(MAX_WAIT)
             assert await following is grpc.StatusCode.UNAVAILABLE
 
 

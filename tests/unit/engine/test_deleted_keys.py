@@ -8,7 +8,7 @@ import pytest
 from clusterlink_engine.core.lost_tombstones import LostTombstones
 from clusterlink_engine.replication import deleted_keys
 from clusterlink_engine.replication.deleted_keys import DeletedKeys
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import MAX_WAIT, until
 
 NOW = 100 * 24 * 3_600_000
 
@@ -65,7 +65,7 @@ def test_the_warning_stays_until_remembered_tombstones_are_written(monkeypatch: 
         assert warnings[-1]
         assert lost.proven_at == 0
         cursor.core.log_end = 1000
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(MAX_WAIT):
             await task
         assert warnings[-1] == ""
         assert lost.proven_at == lost.complete_at > 0
@@ -89,7 +89,7 @@ async def test_a_retention_that_may_not_be_read_is_assumed_with_a_warning(monkey
     await until(lambda: len(warnings) > 1, "the setting to be read again")
     assert "Grant DESCRIBE_CONFIGS" in warnings[-1]
     settings["orders"] = {"cleanup.policy": "compact", "delete.retention.ms": "3600000"}
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(MAX_WAIT):
         await task
     assert warnings[-1] == ""
     assert not cursor.core.lost_tombstones.is_sought

@@ -16,7 +16,7 @@ import pytest
 from clusterlink_engine.api import gate
 from clusterlink_engine.web import backend, protection, server, shared
 from clusterlink_proto import v1
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 from tests.support.web import FakeProcess, place, serving
 
 pytestmark = pytest.mark.lengthy
@@ -26,7 +26,7 @@ HEAD = b"POST /api/EngineService/GetEngine HTTP/1.1\r\nHost: localhost\r\nConten
 
 async def connected(process: FakeProcess, data: bytes = b"", source: str = "127.0.0.1") -> socket.socket:
     address = place(process.server.address)
-    client = await asyncio.to_thread(socket.create_connection, address, PATIENCE, (source, 0))
+    client = await asyncio.to_thread(socket.create_connection, address, MAX_WAIT, (source, 0))
     await asyncio.to_thread(client.sendall, data)
     return client
 
@@ -77,7 +77,7 @@ async def test_bytes_that_trickle_do_not_prolong_the_deadline(monkeypatch: pytes
             return False
 
         with client:
-            await asyncio.to_thread(wait_until, is_closed, PATIENCE, "the server to close the connection")
+            await asyncio.to_thread(wait_until, is_closed, MAX_WAIT, "the server to close the connection")
 
 
 async def test_who_does_not_take_a_response_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,11 +87,11 @@ async def test_who_does_not_take_a_response_is_disconnected(monkeypatch: pytest.
         large = v1.Engine(warnings=["x" * 1000] * 20_000)
         process.response = large
         client = await connected(process, HEAD + b"Content-Length: 2\r\n\r\n{}")
-        await asyncio.to_thread(wait_until, lambda: process.asked, PATIENCE, "the call")
+        await asyncio.to_thread(wait_until, lambda: process.asked, MAX_WAIT, "the call")
         process.response = v1.Engine()
         refused = await process.post("EngineService/GetEngine")
         assert refused.status == 429
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(MAX_WAIT):
             while (await process.post("EngineService/GetEngine")).status == 429:
                 pass
         assert len(await rest(client)) < 20_000_000
@@ -103,7 +103,7 @@ async def test_large_requests_that_never_end_take_memory_only_for_a_few(monkeypa
     async with serving() as process:
         begun = HEAD + b"Content-Length: 200000\r\n\r\n" + b" " * 100_000
         clients = [await connected(process, begun) for _ in range(5)]
-        refused: Any = await asyncio.to_thread(select.select, clients, [], [], PATIENCE)
+        refused: Any = await asyncio.to_thread(select.select, clients, [], [], MAX_WAIT)
         assert b"429 Too Many Requests" in await asyncio.to_thread(refused[0][0].recv, 1000)
         assert (await process.post("EngineService/GetEngine")).status == 200
         assert not process.asked[1:]
@@ -117,13 +117,13 @@ async def test_unread_responses_take_memory_only_for_a_few(monkeypatch: pytest.M
         process.response = v1.Engine(warnings=["x" * 1000] * 20_000)
         client = await connected(process, HEAD + b"Content-Length: 2\r\n\r\n{}")
         with client:
-            await asyncio.to_thread(wait_until, lambda: process.asked, PATIENCE, "the call")
-            async with asyncio.timeout(PATIENCE):
+            await asyncio.to_thread(wait_until, lambda: process.asked, MAX_WAIT, "the call")
+            async with asyncio.timeout(MAX_WAIT):
                 while (refused := await process.post("EngineService/GetEngine")).status == 200:
                     pass  # The first response is still being made.
             assert refused.status == 429
             assert "has not received" in refused.text
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(MAX_WAIT):
             while (await process.post("EngineService/GetEngine")).status == 429:
                 pass
 
@@ -250,7 +250,7 @@ async def test_silent_connections_do_not_keep_others_out() -> None:
 async def test_requests_that_never_end_do_not_keep_others_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """A client needs no token to send more requests than get a response at once."""
     monkeypatch.setattr(protection, "_MAX_PER_SECOND", 30)
-    monkeypatch.setattr(protection, "_WAIT_SECONDS", 10 * PATIENCE)
+    monkeypatch.setattr(protection, "_WAIT_SECONDS", 10 * MAX_WAIT)
     request = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n"
     async with crowd(300, (request + b"\r\n") * 20) as process:
         others = [await connected(process, request + b"\r\n", "127.0.0.2") for _ in range(30)]
@@ -274,7 +274,7 @@ async def crowd(size: int, data: bytes = b"") -> AsyncIterator[FakeProcess]:
 
 async def test_a_client_with_too_many_requests_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(protection, "_MAX_PER_SECOND", 1)
-    monkeypatch.setattr(protection, "_WAIT_SECONDS", PATIENCE)
+    monkeypatch.setattr(protection, "_WAIT_SECONDS", MAX_WAIT)
     async with serving() as process:
         assert (await process.get("/healthz")).status == 200
         client = await connected(process, b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n" * 5)

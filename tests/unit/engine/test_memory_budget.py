@@ -3,7 +3,7 @@
 import asyncio
 
 from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame, Part
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 
 async def is_open(budget: Budget) -> bool:
@@ -34,7 +34,7 @@ async def test_who_waits_for_room_is_woken() -> None:
     await asyncio.sleep(0)
     assert not waiting.done()
     budget.release(1)
-    await asyncio.wait_for(waiting, PATIENCE)
+    await asyncio.wait_for(waiting, MAX_WAIT)
 
 
 def test_a_frame_counts_until_its_last_holder_let_go() -> None:

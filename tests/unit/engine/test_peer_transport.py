@@ -23,7 +23,7 @@ from clusterlink_engine.settings import Peers as Settings
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import Stub
 from tests.support.certificates import Authority, Certificate
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 _NO_LEADER = "There is no leader at the moment; try again in a few seconds."
 _MAX_DIRECTORY_BYTES = MAX_SOCKET_PATH_BYTES - len(f"/clusterlink-{os.getuid()}/1-01234567.sock")
@@ -63,7 +63,7 @@ async def asked(channel: aio.Channel) -> tuple[str, str]:
     async with channel:
         stub = Stub(channel, v1.DESCRIPTOR, "EngineService")
         try:
-            await stub.GetEngine(v1.GetEngineRequest(), timeout=PATIENCE)
+            await stub.GetEngine(v1.GetEngineRequest(), timeout=MAX_WAIT)
         except aio.AioRpcError as error:
             return error.code().name, error.details() or ""
     raise AssertionError("there is no leader, but a process responded")

@@ -12,7 +12,7 @@ from clusterlink_engine.errors import StateFencedError
 from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.state.view import View
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 
 class _Cursor:
@@ -55,7 +55,7 @@ def test_a_partition_that_moved_takes_nothing_from_those_that_did_not() -> None:
         for cursor in cursors:
             keeper.warned(cursor, MirrorWarning.RECORDS_MAY_BE_MISSING, f"{cursor.index}: the log start moved.")
         keeper.failed(cursors[4], FailureReason(MirrorError.FOREIGN_WRITE, "another client wrote"))
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(MAX_WAIT):
             await cursors[4].settled.wait()
             while len(stored) < 4:  # noqa: ASYNC110 - of a fake store
                 await asyncio.sleep(0)

@@ -14,7 +14,7 @@ from clusterlink_engine.lifecycle.step import Step, alone
 from clusterlink_engine.lifecycle.steps.table import all_steps
 from clusterlink_engine.model.mirrors import Phase
 from tests.support.stored import mirror_topic, parts_of, state_of, with_fields
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import MAX_WAIT, until
 
 _AWAY = ClusterUnavailableError("Away.", side=Side.LOCAL)
 _BLOCK = {"max.message.bytes": "1"}
@@ -41,7 +41,7 @@ class _Scene:
 @pytest.fixture
 async def scene():
     scene = _Scene()
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(MAX_WAIT):
         yield scene
     await scene.tasks.cancel()
     assert not scene.fatal

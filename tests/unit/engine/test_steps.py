@@ -40,7 +40,7 @@ from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from tests.support.statuses import STATUS
 from tests.support.stored import LINK, mirror_topic, parts_of, state_of
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import MAX_WAIT
 
 _REFUSAL = BrokerRefusedError(
     "Topic deletion is disabled.", side=Side.LOCAL, code=73, name="TOPIC_DELETION_DISABLED", retriable=False
@@ -169,7 +169,7 @@ async def test_a_reverse_that_waits_for_a_dead_cluster_delays_no_failover(monkey
     reverse = asyncio.ensure_future(
         stops.stop_when_equal(["t"], "", OrderlyStop(Stop.REVERSE_AND_START), validate_only=validate_only)
     )
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(MAX_WAIT):
         await waits.wait()
         (outcome,) = await stops.failover(["t"], "", validate_only=False)
         responds.set()

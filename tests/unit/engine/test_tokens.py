@@ -24,7 +24,7 @@ from clusterlink_engine.settings import SettingsError, load
 from tests.support import ways
 from tests.support.certificates import Authority
 from tests.support.token_server import TokenServer
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 AUTHORITY = Authority("whom to trust")
 
@@ -48,7 +48,7 @@ async def test_one_fetch_is_for_all_who_wait_and_the_loop_does_not() -> None:
 
     def fetch() -> Token:
         fetched.append(threading.current_thread())
-        assert let_go.wait(PATIENCE)
+        assert let_go.wait(MAX_WAIT)
         return good()
 
     source = TokenSource(fetch)
@@ -105,7 +105,7 @@ async def test_a_good_token_is_not_waited_for_as_long(monkeypatch: pytest.Monkey
     def fetch() -> Token:
         if first:
             return first.pop()
-        assert let_go.wait(PATIENCE)
+        assert let_go.wait(MAX_WAIT)
         return good("new")
 
     source = TokenSource(fetch)
@@ -358,7 +358,7 @@ def test_an_endpoint_that_hangs_has_one_thread(monkeypatch: pytest.MonkeyPatch) 
 
     def fetch() -> Token:
         fetches.append(1)
-        assert let_go.wait(PATIENCE)
+        assert let_go.wait(MAX_WAIT)
         return good()
 
     source = TokenSource(fetch)

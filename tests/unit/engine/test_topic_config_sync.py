@@ -119,7 +119,7 @@ class _Mirrors:
 
 
 @pytest.fixture(autouse=True)
-def _without_patience(monkeypatch: pytest.MonkeyPatch) -> None:
+def _without_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(topic_configs, "_COMPACTED_SECONDS", 0.0)
     monkeypatch.setattr(topic_configs, "_KNOWN_SECONDS", 0.0)
 

@@ -24,7 +24,7 @@ from clusterlink_provider.resources.provider import ClusterlinkProvider
 from tests.acceptance.resident import ResidentProvider
 from tests.support import fake_advice
 from tests.support.fake_engine import FakeEngine, Fault
-from tests.support.waiting import PATIENCE, wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 _ACTIONS = ClusterlinkProvider({}).actions
 _REVERSED = v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
@@ -51,7 +51,7 @@ class Client:
 
     def call(self, name: str, **fields: Any) -> Any:
         """Call a method."""
-        return self._method(name, "unary_unary")(getattr(pb, name).Request(**fields), timeout=PATIENCE)
+        return self._method(name, "unary_unary")(getattr(pb, name).Request(**fields), timeout=MAX_WAIT)
 
     def plan(self, action: str, **config: Any) -> str:
         """Return what the plan says. It never fails, because the same run may change the reason."""
@@ -62,7 +62,7 @@ class Client:
     def begin(self, action: str, **config: Any) -> Any:
         """Start an action, and return its stream."""
         request = pb.InvokeAction.Request(action_type=f"clusterlink_{action}", config=_config(action, config))
-        return self._method("InvokeAction", "unary_stream")(request, timeout=PATIENCE)
+        return self._method("InvokeAction", "unary_stream")(request, timeout=MAX_WAIT)
 
     def invoke(self, action: str, **config: Any) -> tuple[str, str]:
         """Run an action, and return its progress and its errors."""
@@ -226,7 +226,7 @@ def test_no_progress_after_an_interrupt(
     _prepare(engine, action)
     interrupted = threading.Event()
     call = CALLS[action]
-    engine.inject(call, Fault(change=lambda response: response if interrupted.wait(PATIENCE) else None))
+    engine.inject(call, Fault(change=lambda response: response if interrupted.wait(MAX_WAIT) else None))
     stream = client.begin(action, **config)
     if action == "check_link":
         next(stream)  # It is sent before the call.
