@@ -1,0 +1,56 @@
+"""Rules for a later failback."""
+
+from collections.abc import Iterator, Sequence
+
+from clusterlink_engine.checks.facts.known import dated, unchecked
+from clusterlink_engine.checks.facts.move import Failover
+from clusterlink_engine.checks.facts.preview import CutoverRequest
+from clusterlink_engine.checks.finding import Finding, Severity
+from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action
+from clusterlink_engine.model.links import Link, LinkMode
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.printable import command_line, some_of
+from clusterlink_proto import v1
+
+
+@rule(CutoverRequest, "NO_FAILBACK", "FAILBACK_NEEDS_MODE")
+def failback_is_possible(facts: CutoverRequest) -> Iterator[Finding]:
+    """Check that the mode and prefix of the link, and the names of its topics, allow a failback."""
+    if facts.action in (Action.PROMOTE, Action.FAILOVER):
+        inbound = [mirror for mirror in facts.mirrors if mirror.direction != v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE]
+        for link in sorted({mirror.link for mirror in inbound}):
+            yield from _obstacles(facts.links[link], [mirror for mirror in inbound if mirror.link == link])
+
+
+@rule(Failover, "FAILBACK")
+def failback_would_work(facts: Failover) -> Iterator[Finding]:
+    """Check that the mode, prefix and permissions of the link, and the names of its topics, allow a failback."""
+    code, link, known = "FAILBACK", facts.link, facts.failback_needs
+    if not facts.topics:
+        return
+    yield from (found._replace(code=code) for found in _obstacles(link, [topic.mirror for topic in facts.topics]))
+    if link.mode is not LinkMode.BIDIRECTIONAL:
+        return
+    if known.value is None:
+        yield unchecked(code, "permissions for a failback", known)
+    elif known.value:
+        text = f"A failback lacks these permissions on the remote cluster: {some_of(known.value)}."
+        yield dated(Finding(code, Severity.WARNING, text, command_line("link check", [link.name]), known.value), known)
+    else:
+        text = "The link is BIDIRECTIONAL, and no permission is known to be missing."
+        yield dated(Finding(code, Severity.OK, text), known)
+
+
+def _obstacles(link: Link, mirrors: Sequence[MirrorTopic | v1.MirrorTopic]) -> Iterator[Finding]:
+    if link.topic_prefix:
+        text = f"There is no failback on the link {link.name}, because it has a topic prefix."
+        yield Finding("NO_FAILBACK", Severity.WARNING, text)
+        return
+    if renamed := sorted(mirror.name for mirror in mirrors if mirror.name != mirror.source_topic):
+        text = f"There is no failback for mirror topics with other names than their sources: {some_of(renamed)}."
+        yield Finding("NO_FAILBACK", Severity.WARNING, text, subject=renamed)
+    if link.mode is not LinkMode.BIDIRECTIONAL and len(renamed) < len(mirrors):
+        update = command_line("link update", [link.name], mode="BIDIRECTIONAL")
+        text = f'A failback needs `{update}`, which you can also run afterwards. In Terraform, set `mode = "BIDIRECTIONAL"`.'
+        yield Finding("FAILBACK_NEEDS_MODE", Severity.WARNING, text, update)
