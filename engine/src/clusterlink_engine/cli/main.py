@@ -4,7 +4,8 @@ import argparse
 import gc
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from importlib import import_module
 from io import TextIOWrapper
 
 from clusterlink_engine import __version__
@@ -69,16 +70,9 @@ def make_parser() -> Parser:
     return parser
 
 
-def _status(parser: Parser) -> None:
-    from clusterlink_engine.cli import status
-
-    status.add(parser)
-
-
-def _events(parser: Parser) -> None:
-    from clusterlink_engine.cli import events
-
-    events.add(parser)
+def _of(module: str) -> Callable[[Parser], None]:
+    """Return the function `add` of a command's module, without importing it yet."""
+    return lambda parser: import_module(f"{__package__}.{module}").add(parser)
 
 
 def _link(parser: Parser) -> None:
@@ -100,56 +94,6 @@ def _mirror(parser: Parser) -> None:
     changes.add(verbs)
     restore.add(verbs)
     confluent.add_options(parser)
-
-
-def _route(parser: Parser) -> None:
-    from clusterlink_engine.cli.route import commands
-
-    add_global_options(parser, is_shown=False)
-    commands.add(parser.add_commands())
-
-
-def _switchover(parser: Parser) -> None:
-    from clusterlink_engine.cli.route import switchover
-
-    switchover.add(parser)
-
-
-def _gateway(parser: Parser) -> None:
-    from clusterlink_engine.cli.route import gateway
-
-    add_global_options(parser, is_shown=False)
-    gateway.add_commands(parser)
-
-
-def _verify(parser: Parser) -> None:
-    from clusterlink_engine.cli.verification import command
-
-    command.add(parser)
-
-
-def _convert(parser: Parser) -> None:
-    from clusterlink_engine.cli import convert
-
-    convert.add(parser)
-
-
-def _health(parser: Parser) -> None:
-    from clusterlink_engine.cli import health
-
-    health.add(parser)
-
-
-def _serve(parser: Parser) -> None:
-    from clusterlink_engine.cli import serve
-
-    serve.add(parser)
-
-
-def _token(parser: Parser) -> None:
-    from clusterlink_engine.cli import token
-
-    token.add(parser.add_commands())
 
 
 def _state_key(parser: Parser) -> None:
@@ -192,19 +136,19 @@ def _help(parser: Parser) -> None:
 
 # In the order in which the help lists them: what operators need first comes first.
 _COMMANDS = (
-    ("status", "show what needs attention, the worst first", _status),
-    ("events", "show what happened to links and mirror topics, and who did it", _events),
+    ("status", "show what needs attention, the worst first", _of("status")),
+    ("events", "show what happened to links and mirror topics, and who did it", _of("events")),
     ("mirror", "create, show, pause, promote, fail over and reverse mirror topics", _mirror),
     ("link", "create, change, pause, delete and show links", _link),
-    ("route", "create, change, delete and show routes, whose clients can move between clusters", _route),
-    ("switchover", "move the running clients of a route to the other cluster", _switchover),
-    ("verify", "compare mirror topics with their sources", _verify),
-    ("health", "check whether the engine responds", _health),
-    ("serve", "run the engine", _serve),
-    ("gateway", "run a gateway, through which the clients of a route reach its cluster", _gateway),
-    ("token", "create API tokens", _token),
+    ("route", "create, change, delete and show routes, whose clients can move between clusters", _of("route.commands")),
+    ("switchover", "move the running clients of a route to the other cluster", _of("route.switchover")),
+    ("verify", "compare mirror topics with their sources", _of("verification.command")),
+    ("health", "check whether the engine responds", _of("health")),
+    ("serve", "run the engine", _of("serve")),
+    ("gateway", "run a gateway, through which the clients of a route reach its cluster", _of("route.gateway")),
+    ("token", "create API tokens", _of("token")),
     ("state-key", "create keys that encrypt the secrets in the state topic", _state_key),
-    ("convert", "print Terraform for the files of MirrorMaker 2 or Cluster Linking", _convert),
+    ("convert", "print Terraform for the files of MirrorMaker 2 or Cluster Linking", _of("convert")),
     ("demo", "run two Kafka clusters and the engine on this machine, and mirror a topic", _demo),
     ("completion", "complete commands, options and names in bash, zsh or fish", _completion),
     ("help", "show the arguments of a command, and examples", _help),

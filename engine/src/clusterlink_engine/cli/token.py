@@ -4,21 +4,21 @@ import argparse
 import json
 import secrets
 import sys
-from typing import Any
 
 from pydantic import ValidationError
 
 from clusterlink_engine.api.access import hash_of
 from clusterlink_engine.cli.shared.output import print_error
+from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_engine.settings import Role, Token
 
 _PREFIX = "clusterlink-"  # The prefix lets secret scanners find tokens.
 _BYTES = 32
 
 
-def add(commands: Any) -> None:
+def add(parser: Parser) -> None:
     """Add the command to the parser."""
-    new = commands.add_parser(
+    new = parser.add_commands().add_parser(
         "new",
         help="create a token",
         description="Prints a new token on standard output, and the matching line for the settings of the engine on "

@@ -9,6 +9,7 @@ import grpc
 
 from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, milliseconds, routes, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_dry_run, show
+from clusterlink_engine.cli.shared.parser import Parser, add_global_options
 from clusterlink_engine.printable import counted, some_of
 from clusterlink_proto import v1
 
@@ -17,8 +18,10 @@ COLUMNS = ("LINK", "ADDRESS", "ACTIVE", "PHASE", "GATEWAYS")
 _MAX_TOPICS = 20  # Maximum number of topics in the description of a route. JSON has all of them.
 
 
-def add(route: Any) -> None:
+def add(parser: Parser) -> None:
     """Add the commands."""
+    add_global_options(parser, is_shown=False)
+    route = parser.add_commands()
     verb(route, "list", "list all routes", _list)
     describe = verb(
         route, "describe", "show one route, with its ports, its gateways and its last switchover", _describe

@@ -22,8 +22,9 @@ _CHANNEL_OPTIONS = (
 )
 
 
-def add_commands(parser: Parser) -> None:
+def add(parser: Parser) -> None:
     """Add the commands below `gateway`."""
+    add_global_options(parser, is_shown=False)
     serve = parser.add_commands().add_parser(
         "serve",
         help="run a gateway",
