@@ -31,10 +31,10 @@ def refuse_unasked_replacement(context: PlanContext[Session], what: str, advice:
 
 def refuse_destroy_of_route(context: PlanContext[Session], route: v1.Route, advice: str = "") -> None:
     """Report an error if a route has gateways. The engine would refuse only after apply has destroyed other objects."""
-    if route.gateways:
+    if names := [gateway.name for gateway in route.gateways]:
         context.diagnostics.error(
             "Route has gateways",
-            f"The gateways of the route {route.name} ({some_of([one.name for one in route.gateways])}) are its clients' only "
+            f"The gateways of the route {route.name} ({some_of(names)}) are its clients' only "
             f"way to Kafka, so neither the route nor its link {route.link} can be destroyed or replaced. Stop the gateways "
             f"first. If they are dead, run `clusterlink route delete {route.name} --force`. {advice}".strip(),
         )

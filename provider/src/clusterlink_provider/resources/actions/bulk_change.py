@@ -7,10 +7,10 @@ from typing import Final
 from clusterlink_proto import v1
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object
-from clusterlink_provider.framework.schema import Attribute
+from clusterlink_provider.framework.schema import optional
 from clusterlink_provider.resources import stop_options
 from clusterlink_provider.resources.actions.mirror_changes import AT_ONCE, MirrorTopicAction, Preview, Start
-from clusterlink_provider.resources.actions.running import Run
+from clusterlink_provider.resources.actions.running import Run, topics_attribute
 from clusterlink_provider.resources.mirror_topic.convert import STARTING
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import some_of
@@ -20,11 +20,14 @@ _CHANGE_SECONDS: Final = 60.0
 # The engine has started the change, but it takes longer than the engine waits.
 _UNFINISHED: Final = "UNFINISHED"
 
-TOGETHER: Final = Attribute(
-    description="Whether all mirror topics change at one moment, or none does. They must have the same direction. Default "
+TOGETHER: Final = optional(
+    "Whether all mirror topics change at one moment, or none does. They must have the same direction. Default "
     "`false`: each one changes as soon as it can.",
-    type=cty.BOOL,
-    optional=True,
+    cty.BOOL,
+)
+TOPICS_TO_STOP: Final = topics_attribute(
+    "Names of mirror topics of the link. Default: all mirror topics of the link, including those that the link "
+    "created automatically."
 )
 
 
@@ -80,5 +83,6 @@ def caution_of_stop(session: Session, names: Sequence[str], status: str) -> str:
 
 def _starts(response: v1.ChangeMirrorTopicsResponse) -> list[Start]:
     return [
-        Start(result.name, "" if result.reason in ("", _UNFINISHED) else result.message) for result in response.results
+        Start(result.name, None if result.reason in ("", _UNFINISHED) else result.message)
+        for result in response.results
     ]

@@ -7,9 +7,9 @@ from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import try_read
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Schema
-from clusterlink_provider.resources.actions.bulk_change import BulkAction, caution_of_stop
+from clusterlink_provider.resources.actions.bulk_change import TOPICS_TO_STOP, BulkAction, caution_of_stop
 from clusterlink_provider.resources.actions.mirror_changes import AT_ONCE, Progress
-from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
+from clusterlink_provider.resources.actions.running import LINK, timeout_attribute
 from clusterlink_provider.resources.session import Session
 
 
@@ -28,10 +28,7 @@ class FailoverAction(BulkAction):
         "`clusterlink_mirror_topic` to `FAILED_OVER` instead. Otherwise their next plan wants to undo the failover.",
         attributes={
             "link": LINK,
-            "mirror_topics": topics_attribute(
-                "Names of mirror topics of the link. Default: all mirror topics of the link, including those that the link "
-                "created automatically."
-            ),
+            "mirror_topics": TOPICS_TO_STOP,
             "timeout": timeout_attribute(
                 default_timeout,
                 "Longest time to wait until all topics are normal topics. The engine continues afterwards.",

@@ -17,7 +17,7 @@ from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
-from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.framework.schema import Schema, optional, required
 from clusterlink_provider.resources import cutover_texts, validators
 from clusterlink_provider.resources.actions.running import Run, WithoutRules, names_in
 from clusterlink_provider.resources.mirror_topic.convert import FORWARD, REVERSED
@@ -27,19 +27,17 @@ from clusterlink_provider.resources.texts import counted, some_of
 # By default the engine accepts requests of 512 KiB, and a name has up to 249 characters.
 AT_ONCE: Final = 2_000
 
-DIRECTION: Final = Attribute(
-    description=f"Direction of mirroring after the action: `{REVERSED}` (the topic on the remote cluster is the mirror) or "
+DIRECTION: Final = required(
+    f"Direction of mirroring after the action: `{REVERSED}` (the topic on the remote cluster is the mirror) or "
     f"`{FORWARD}` (the topic on the local cluster is the mirror). Mirror topics that have this direction already are not "
     "changed, so it is safe to invoke the action again.",
-    type=cty.STRING,
-    required=True,
-    validators=(validators.one_of(FORWARD, REVERSED),),
+    cty.STRING,
+    validators.one_of(FORWARD, REVERSED),
 )
-IGNORE_TRANSACTIONS: Final = Attribute(
-    description="Whether to go on although the link may not describe all transactional ids, so that the engine cannot wait for "
+IGNORE_TRANSACTIONS: Final = optional(
+    "Whether to go on although the link may not describe all transactional ids, so that the engine cannot wait for "
     "open transactions. If such a transaction ends later, the new mirror fails. Default `false`.",
-    type=cty.BOOL,
-    optional=True,
+    cty.BOOL,
 )
 
 
@@ -57,13 +55,13 @@ class Start:
 
     Attributes:
         name: Name of the mirror topic.
-        refusal: Why the operation is not possible. Empty if it is.
+        refusal: Why the operation is not possible. None if it is.
         lost: Records that it loses.
         report: What was done before the start, as a sentence for the user. Empty if nothing was.
     """
 
     name: str
-    refusal: str = ""
+    refusal: str | None = None
     lost: v1.MirrorLag = field(default_factory=v1.MirrorLag)
     report: str = ""
 

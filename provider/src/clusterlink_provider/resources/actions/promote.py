@@ -6,9 +6,9 @@ from clusterlink_proto import v1
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Schema
 from clusterlink_provider.resources import stop_options
-from clusterlink_provider.resources.actions.bulk_change import TOGETHER, OrderlyAction, caution_of_stop
+from clusterlink_provider.resources.actions.bulk_change import TOGETHER, TOPICS_TO_STOP, OrderlyAction, caution_of_stop
 from clusterlink_provider.resources.actions.mirror_changes import Progress
-from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
+from clusterlink_provider.resources.actions.running import LINK, timeout_attribute
 from clusterlink_provider.resources.mirror_topic.schema import PROMOTE_TIMEOUT
 from clusterlink_provider.resources.session import Session
 
@@ -34,10 +34,7 @@ class PromoteAction(OrderlyAction):
         "wants to undo the promote.",
         attributes={
             "link": LINK,
-            "mirror_topics": topics_attribute(
-                "Names of mirror topics of the link. Default: all mirror topics of the link, including those that the link "
-                "created automatically."
-            ),
+            "mirror_topics": TOPICS_TO_STOP,
             "together": TOGETHER,
             "quiet_for": stop_options.QUIET_FOR,
             "block_producers": stop_options.block_producers_attribute(

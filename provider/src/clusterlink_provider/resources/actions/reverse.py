@@ -3,7 +3,7 @@
 from clusterlink_proto import v1
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object
-from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.framework.schema import Schema, optional
 from clusterlink_provider.resources import stop_options
 from clusterlink_provider.resources.actions.bulk_change import TOGETHER, OrderlyAction
 from clusterlink_provider.resources.actions.mirror_changes import DIRECTION, IGNORE_TRANSACTIONS, Progress
@@ -33,11 +33,7 @@ class ReverseAction(OrderlyAction):
             "mirror_topics": topics_attribute(
                 "Names of mirror topics of the link. Default: all mirror topics of the link."
             ),
-            "paused": Attribute(
-                description="Whether the new mirror topics start as paused. Default `false`.",
-                type=cty.BOOL,
-                optional=True,
-            ),
+            "paused": optional("Whether the new mirror topics start as paused. Default `false`.", cty.BOOL),
             "together": TOGETHER,
             "quiet_for": stop_options.QUIET_FOR,
             "ignore_groups": stop_options.IGNORE_GROUPS,

@@ -9,7 +9,7 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext
-from clusterlink_provider.framework.schema import Attribute
+from clusterlink_provider.framework.schema import Attribute, optional, required
 from clusterlink_provider.resources import durations, stop_options, validators
 from clusterlink_provider.resources.session import Session, require
 
@@ -19,29 +19,20 @@ _LINE_SECONDS: Final = 5.0
 # Time for which the engine may be unavailable. Another process takes over meanwhile.
 _ABSENT_SECONDS: Final = 60.0
 
-LINK: Final = Attribute(
-    description="Name of the link.", type=cty.STRING, required=True, validators=(validators.legal_name,)
-)
+LINK: Final = required("Name of the link.", cty.STRING, validators.legal_name)
 
 
-def topics_attribute(description: str, *, required: bool = False) -> Attribute:
+def topics_attribute(description: str) -> Attribute:
     """Return an attribute for names of topics."""
-    return Attribute(
-        description=description,
-        type=cty.set_of(cty.STRING),
-        required=required,
-        optional=not required,
-        validators=(validators.not_empty,),
-    )
+    return optional(description, cty.set_of(cty.STRING), validators.not_empty)
 
 
 def timeout_attribute(default: str, description: str, *, has_quiet_time: bool = False) -> Attribute:
     """Return the attribute `timeout`. Read it with `Run`."""
-    return Attribute(
-        description=f"{description} Default `{default}`{' plus `quiet_for`' if has_quiet_time else ''}.",
-        type=cty.STRING,
-        optional=True,
-        validators=(durations.valid_duration,),
+    return optional(
+        f"{description} Default `{default}`{' plus `quiet_for`' if has_quiet_time else ''}.",
+        cty.STRING,
+        durations.valid_duration,
     )
 
 
@@ -85,11 +76,11 @@ class Run:
         """Whether the user, or Terraform, does not want to wait any more."""
         return self._cancelled.is_set() or self.session.client.wait(0)
 
-    def why_ended(self) -> str:
-        """Return why the action must end before it is complete, as a part of a sentence. Empty if it may go on."""
+    def why_ended(self) -> str | None:
+        """Return why the action must end before it is complete, as a part of a sentence. None if it may go on."""
         if self.is_interrupted:
             return "before it was interrupted"
-        return "" if self.seconds_left else f"within {self.seconds:g} s (timeout)"
+        return None if self.seconds_left else f"within {self.seconds:g} s (timeout)"
 
     def pause(self) -> None:
         """Wait until the next look at the engine."""

@@ -12,7 +12,7 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.planning import Object
-from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.framework.schema import Schema, optional
 from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.actions.mirror_changes import (
     DIRECTION,
@@ -63,26 +63,22 @@ class TruncateAndRestoreAction(MirrorTopicAction):
             "mirror_topics": topics_attribute(
                 "Names of mirror topics of the link that were failed over or promoted. Required unless `all` is set."
             ),
-            "all": Attribute(
-                description="Whether to restore all mirror topics of the link that were failed over or promoted. Default "
-                "`false`.",
-                type=cty.BOOL,
-                optional=True,
+            "all": optional(
+                "Whether to restore all mirror topics of the link that were failed over or promoted. Default `false`.",
+                cty.BOOL,
             ),
-            "save_to": Attribute(
-                description="Folder on the machine that runs Terraform, in which the records that would be lost are saved "
+            "save_to": optional(
+                "Folder on the machine that runs Terraform, in which the records that would be lost are saved "
                 "first: one file of JSON lines for each topic, as `clusterlink mirror truncate-and-restore --save-to` writes "
                 "it. This needs the role `admin`. Default: they are not saved.",
-                type=cty.STRING,
-                optional=True,
-                validators=(validators.not_blank,),
+                cty.STRING,
+                validators.not_blank,
             ),
             "ignore_transactions": IGNORE_TRANSACTIONS,
-            "start_offset": Attribute(
-                description="Start of the copies: `earliest`, `latest` or an RFC 3339 time. Default `earliest`.",
-                type=cty.STRING,
-                optional=True,
-                validators=(validators.start_offset,),
+            "start_offset": optional(
+                "Start of the copies: `earliest`, `latest` or an RFC 3339 time. Default `earliest`.",
+                cty.STRING,
+                validators.start_offset,
             ),
             "timeout": timeout_attribute(
                 default_timeout, "Longest time to wait until the copies are complete. The engine continues afterwards."
@@ -198,5 +194,5 @@ def _ask(
 def _described(topic: v1.MirrorTopic, response: v1.TruncateAndRestoreMirrorTopicResponse) -> Start:
     if response.mirror_topic.note:  # An earlier call has started it, and its response was lost.
         return Start(topic.name, lost=v1.MirrorLag(unknown_partitions=topic.partition_count))
-    partitions = len({one.partition for one in response.partitions if one.messages_truncated})
+    partitions = len({part.partition for part in response.partitions if part.messages_truncated})
     return Start(topic.name, lost=v1.MirrorLag(records=response.messages_truncated, partitions=partitions))

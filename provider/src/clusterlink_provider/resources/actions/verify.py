@@ -12,7 +12,7 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnost
 from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
-from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.framework.schema import Schema, optional
 from clusterlink_provider.resources.actions.running import (
     LINK,
     Run,
@@ -48,17 +48,13 @@ class VerifyAction(WithoutRules):
             "mirror_topics": topics_attribute(
                 "Names of mirror topics of the link. Default: all mirror topics of the link."
             ),
-            "sample_percent": Attribute(
-                description="Percentage of the offsets to compare, in random ranges. Default `100`.",
-                type=cty.NUMBER,
-                optional=True,
-                validators=(_percentage,),
+            "sample_percent": optional(
+                "Percentage of the offsets to compare, in random ranges. Default `100`.", cty.NUMBER, _percentage
             ),
-            "at_rest": Attribute(
-                description="Whether records that have not arrived yet are a difference. Only use this while nothing is "
+            "at_rest": optional(
+                "Whether records that have not arrived yet are a difference. Only use this while nothing is "
                 "written to the source topics. Default `false`.",
-                type=cty.BOOL,
-                optional=True,
+                cty.BOOL,
             ),
             "timeout": timeout_attribute(_DEFAULT_TIMEOUT, "Time limit of the verification. Then the engine ends it."),
         },
@@ -152,14 +148,14 @@ def _count(found: v1.Verification | None) -> str:
 
 def _refuse_differences(found: v1.Verification) -> None:
     """Raise DiagnosticError unless everything was compared and is equal."""
-    uncompared = [f"{one.mirror_topic} ({one.reason.rstrip('.')})" for one in found.not_compared]
+    uncompared = [f"{topic.mirror_topic} ({topic.reason.rstrip('.')})" for topic in found.not_compared]
     rest = f" Not compared: {some_of(uncompared)}." if uncompared else ""
     rest += f" {sentence(found.detail)}" if found.detail else ""
     if found.state == v1.VERIFICATION_STATE_DIFFERENT:
         lines = [
-            f"* {one.mirror_topic}, partition {one.partition}, offset {one.offset}: {one.kind} (source: {one.source}; "
-            f"mirror: {one.mirror})"
-            for one in found.differences[:_MAX_DIFFERENCES]
+            f"* {difference.mirror_topic}, partition {difference.partition}, offset {difference.offset}: "
+            f"{difference.kind} (source: {difference.source}; mirror: {difference.mirror})"
+            for difference in found.differences[:_MAX_DIFFERENCES]
         ]
         raise DiagnosticError.of(
             f"{counted(found.difference_count, 'difference')} found",

@@ -30,7 +30,7 @@ def require_other_copy(session: Session, topic: v1.MirrorTopic, planned: Object,
     reasons = ["The engine is too old to tell whether the source still has the records."]
     if topic.allowed_actions:  # An older engine would ignore `validate_only`.
         preview = session.client.rebuild_mirror_topic(topic.name, topic.link, seconds=seconds, validate_only=True)
-        reasons = [one.text for one in preview.consequences if one.code == "MAY_BE_ONLY_COPY"]
+        reasons = [effect.text for effect in preview.consequences if effect.code == "MAY_BE_ONLY_COPY"]
     if reasons:
         text = f'{reasons[0]} Apply changed nothing. on_failed = "{REBUILD_ONLY_COPY}" rebuilds it all the same.'
         raise DiagnosticError.of("Mirror topic may be the only copy", f"{topic.link}/{topic.name}: {text}", ("status",))
@@ -38,7 +38,7 @@ def require_other_copy(session: Session, topic: v1.MirrorTopic, planned: Object,
 
 def advice(problem: v1.Problem, planned: Object) -> str:
     """Return the sentences of the engine on what to do."""
-    sentences = [problem.help, *(f"{one.terraform} {one.effect}." for one in problem.actions if one.terraform)]
+    sentences = [problem.help, *(f"{step.terraform} {step.effect}." for step in problem.actions if step.terraform)]
     if planned.get("on_failed") == REBUILD and is_protected(problem, planned):
         sentences.append(f'on_failed = "{REBUILD}" does not delete such a topic; "{REBUILD_ONLY_COPY}" would.')
     return " ".join(filter(None, sentences)) or "`clusterlink status` shows what helps."

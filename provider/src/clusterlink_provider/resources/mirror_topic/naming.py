@@ -44,9 +44,8 @@ def is_renamed(session: Session | None, state: Object) -> bool:
 
 def report_second_mirror(context: PlanContext[Session], session: Session, planned: Object, error: EngineError) -> None:
     """Report that the link mirrors the source topic under another name, unless this plan replaces that mirror topic."""
-    names = [
-        one.name for one in session.mirror_topics_of(planned["link"]) if one.source_topic == planned["source_topic"]
-    ]
+    topics = session.mirror_topics_of(planned["link"])
+    names = [topic.name for topic in topics if topic.source_topic == planned["source_topic"]]
     if any(map(session.replaced_mirrors.contains, names)):
         return
     if not any(map(session.mirror_names.contains, names)):

@@ -96,15 +96,11 @@ def _plan_status(context: PlanContext[Session], planned: Object) -> None:
     if wanted == FAILED:
         _plan_accepted_failure(context, planned, prior)
     elif found in FINAL:
-        may_fail_over = (found, wanted) == ("PROMOTED", "FAILED_OVER") and prior.get(
-            "observed_status"
-        ) == stop_plan.PENDING
+        is_pending = prior.get("observed_status") == stop_plan.PENDING
+        may_fail_over = is_pending and (found, wanted) == ("PROMOTED", "FAILED_OVER")
         if wanted != found and not may_fail_over:
             _report_impossible(
-                context,
-                wanted,
-                "Mirror topic is permanently stopped",
-                permanent_stop(prior, found, wanted),
+                context, wanted, "Mirror topic is permanently stopped", permanent_stop(prior, found, wanted)
             )
         else:
             stop_plan.check_begun_stop(context, prior, planned)
@@ -165,9 +161,7 @@ def _is_left_over(context: PlanContext[Session], planned: Object) -> bool:
     if session is None or not _is_config_known(context) or not session.links.is_unchanged(link):
         return False
     try:
-        session.client.create_mirror_topic(
-            convert.to_message(planned), token="", seconds=_CHECK_SECONDS, validate_only=True
-        )
+        _try_create(session, planned)
     except EngineError as error:
         return error.code is grpc.StatusCode.ALREADY_EXISTS and error.reason != naming.SOURCE_ALREADY_MIRRORED
     return False
@@ -264,14 +258,16 @@ def _validate_create(context: PlanContext[Session], session: Session, planned: O
             )
         return
     try:
-        session.client.create_mirror_topic(
-            convert.to_message(planned),
-            token="",
-            seconds=_CHECK_SECONDS,
-            validate_only=True,
-        )
+        _try_create(session, planned)
     except EngineError as error:
         _report_create_error(context, session, planned, error)
+
+
+def _try_create(session: Session, planned: Object) -> None:
+    """Raise EngineError if the engine would refuse the create."""
+    session.client.create_mirror_topic(
+        convert.to_message(planned), token="", seconds=_CHECK_SECONDS, validate_only=True
+    )
 
 
 def _report_create_error(context: PlanContext[Session], session: Session, planned: Object, error: EngineError) -> None:

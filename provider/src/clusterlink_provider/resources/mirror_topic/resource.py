@@ -112,8 +112,8 @@ class MirrorTopicResource(identities.Importable):
     def _update(self, context: ApplyContext[Session]) -> None:
         session, planned, prior = require(context), context.planned, context.prior or {}
         seconds = timeout(planned, "update")
-        name, link = prior["name"], prior["link"]
-        topic = session.client.get_mirror_topic(name, link)
+        client, name, link = session.client, prior["name"], prior["link"]
+        topic = client.get_mirror_topic(name, link)
         if topic is None:
             context.state = None
             raise DiagnosticError.of(
@@ -127,9 +127,8 @@ class MirrorTopicResource(identities.Importable):
             raise DiagnosticError.of(
                 stop_history.TITLE, f"The direction of {prior['id']} was reversed after the plan was made. Plan again."
             )
-        stop_history.store_unseen_stop(
-            context.private, prior, topic
-        )  # A saved plan can be older than a whole failback.
+        # A saved plan can be older than a whole failback.
+        stop_history.store_unseen_stop(context.private, prior, topic)
         # Always store the values that only Terraform knows. For example, a failed mirror topic may
         # need another `on_destroy` before it can be replaced.
         context.state = convert.from_message(topic, planned)
@@ -139,25 +138,21 @@ class MirrorTopicResource(identities.Importable):
             last_applied.store_unfinished(context.private, False)
             if last_applied.will_rebuild(prior, planned) and not failure.is_protected(topic.problem, planned):
                 failure.require_other_copy(session, topic, planned, seconds)
-                topic = self._change(context, lambda: session.client.rebuild_mirror_topic(name, link, seconds=seconds))
+                topic = _change(context, lambda: client.rebuild_mirror_topic(name, link, seconds=seconds))
                 stop_history.store_mirror_id(context.private, topic)
             else:
                 _refuse_failed(topic, planned)
         message = convert.to_message(planned)
         if not is_stopped and (planned.get("config") or {}) != dict(topic.config):
-            topic = self._change(
-                context, lambda: session.client.update_mirror_topic(message, ["config"], seconds=seconds)
-            )
+            topic = _change(context, lambda: client.update_mirror_topic(message, ["config"], seconds=seconds))
         if not is_stopped and message.retention_ms != topic.retention_ms:
-            topic = self._change(
-                context, lambda: session.client.update_mirror_topic(message, ["retention_ms"], seconds=seconds)
-            )
+            topic = _change(context, lambda: client.update_mirror_topic(message, ["retention_ms"], seconds=seconds))
         if is_stopped or planned["status"] in FINAL:
             stopping.stop(context, session, topic)
             return
         if topic.paused != message.paused and planned["status"] != FAILED:
-            topic = self._change(
-                context, lambda: session.client.set_mirror_topic_paused(name, link, message.paused, seconds=seconds)
+            topic = _change(
+                context, lambda: client.set_mirror_topic_paused(name, link, message.paused, seconds=seconds)
             )
         context.state = convert.from_message(topic, planned)
         _refuse_failed(topic, planned)
@@ -166,22 +161,8 @@ class MirrorTopicResource(identities.Importable):
             # Do this last, because the engine refuses it and explains the steps, unless the
             # replicas were moved already.
             mask = ["replication_factor"]
-            topic = self._change(context, lambda: session.client.update_mirror_topic(message, mask, seconds=seconds))
+            topic = _change(context, lambda: client.update_mirror_topic(message, mask, seconds=seconds))
             context.state = convert.from_message(topic, planned)
-
-    @staticmethod
-    def _change(context: ApplyContext[Session], change: Callable[[], v1.MirrorTopic]) -> v1.MirrorTopic:
-        """Make one change. After an error, read the state from the engine."""
-        session, prior = require(context), context.prior or {}
-        try:
-            topic = change()
-        except EngineError:
-            found = try_read(lambda: session.client.get_mirror_topic(prior["name"], prior["link"]))
-            if found is not None:
-                context.state = convert.from_message(found, prior)
-            raise
-        context.state = convert.from_message(topic, prior)
-        return topic
 
     def delete(self, context: ApplyContext[Session]) -> None:
         """Detach the mirror topic or delete its topic, depending on `on_destroy`."""
@@ -193,6 +174,20 @@ class MirrorTopicResource(identities.Importable):
     def chosen(self, session: Session | None, state: Object) -> Object:
         """Return the name, unless it is known to be the default."""
         return {"name": state["name"]} if naming.is_renamed(session, state) else {}
+
+
+def _change(context: ApplyContext[Session], change: Callable[[], v1.MirrorTopic]) -> v1.MirrorTopic:
+    """Make one change. After an error, read the state from the engine."""
+    session, prior = require(context), context.prior or {}
+    try:
+        topic = change()
+    except EngineError:
+        found = try_read(lambda: session.client.get_mirror_topic(prior["name"], prior["link"]))
+        if found is not None:
+            context.state = convert.from_message(found, prior)
+        raise
+    context.state = convert.from_message(topic, prior)
+    return topic
 
 
 def _find(session: Session, wanted: v1.MirrorTopic) -> v1.MirrorTopic | None:

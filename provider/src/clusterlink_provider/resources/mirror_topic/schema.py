@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from clusterlink_provider.framework import cty
-from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.framework.schema import Attribute, Schema, computed, optional, required
 from clusterlink_provider.resources import state_upgrades, stop_options, validators
 from clusterlink_provider.resources.durations import timeouts_attribute
 from clusterlink_provider.resources.mirror_topic import retention
@@ -23,21 +23,16 @@ SCHEMA = Schema(
     description="A mirror topic: a read-only copy of a topic on the remote cluster, with the same records at the same "
     "offsets.",
     attributes={
-        "id": Attribute(description="`<link>/<name>`.", type=cty.STRING, computed=True, keep_prior=True),
-        "link": Attribute(
-            description="Name of the link. A change replaces the mirror topic.",
-            type=cty.STRING,
-            required=True,
-            replace=True,
-            validators=(validators.legal_name,),
+        "id": computed("`<link>/<name>`.", cty.STRING, keep_prior=True),
+        "link": required(
+            "Name of the link. A change replaces the mirror topic.", cty.STRING, validators.legal_name, replace=True
         ),
-        "source_topic": Attribute(
-            description="Name of the topic on the remote cluster, or on the local one with `initial_direction`. A change "
+        "source_topic": required(
+            "Name of the topic on the remote cluster, or on the local one with `initial_direction`. A change "
             "replaces the mirror topic.",
-            type=cty.STRING,
-            required=True,
+            cty.STRING,
+            validators.legal_name,
             replace=True,
-            validators=(validators.legal_name,),
         ),
         "name": Attribute(
             description="Whole name of the mirror topic on the local cluster. Default: the `topic_prefix` of the link followed "
@@ -62,18 +57,16 @@ SCHEMA = Schema(
             create_only=True,
             validators=(validators.one_of("REMOTE_TO_LOCAL", "LOCAL_TO_REMOTE"),),
         ),
-        "status": Attribute(
-            description="Desired status: `ACTIVE`, `PAUSED`, `PROMOTED` (become a normal topic after all records of the source "
+        "status": optional(
+            "Desired status: `ACTIVE`, `PAUSED`, `PROMOTED` (become a normal topic after all records of the source "
             "have arrived, and the consumer groups there have processed them) or `FAILED_OVER` (become a normal topic "
             "immediately). Terraform cannot undo `PROMOTED` and "
             "`FAILED_OVER`; on a BIDIRECTIONAL link the command line can. The state shows `FAILED` if the mirror topic cannot "
             "continue without help; `FAILED` in the configuration accepts that and changes nothing. Default `ACTIVE`. A change "
             "is made in place.",
-            type=cty.STRING,
-            optional=True,
-            computed=True,
+            cty.STRING,
+            validators.one_of(*STATUSES),
             default="ACTIVE",
-            validators=(validators.one_of(*STATUSES),),
         ),
         "promote": Attribute(
             description='Options for `status = "PROMOTED"`. You can set them in advance. A change only updates Terraform\'s '
@@ -100,91 +93,69 @@ SCHEMA = Schema(
             keep_prior=True,
             validators=(validators.at_least(1),),
         ),
-        "config": Attribute(
-            description="Settings of the mirror topic that the link does not copy from the source, with string values. "
+        "config": optional(
+            "Settings of the mirror topic that the link does not copy from the source, with string values. "
             "Default: none. A change is made in place, and a setting that is removed returns to its default.",
-            type=cty.map_of(cty.STRING),
-            optional=True,
-            computed=True,
+            cty.map_of(cty.STRING),
+            validators.no_null_values,
             default=None,
-            validators=(validators.no_null_values,),
         ),
-        "retention_ms": Attribute(
-            description="Time in milliseconds for which the mirror keeps records, longer or shorter than its source; `-1` for "
+        "retention_ms": optional(
+            "Time in milliseconds for which the mirror keeps records, longer or shorter than its source; `-1` for "
             "no limit. It also applies after a promote or failover. Default: none, so the mirror deletes records when its "
             "source does. A change is made in place, and can delete old records at once.",
-            type=cty.NUMBER,
-            optional=True,
-            validators=(retention.valid,),
+            cty.NUMBER,
+            retention.valid,
         ),
-        "on_destroy": Attribute(
-            description="Effect of destroy on the topic. `KEEP_TOPIC` stops mirroring and keeps the topic with its data, "
+        "on_destroy": optional(
+            "Effect of destroy on the topic. `KEEP_TOPIC` stops mirroring and keeps the topic with its data, "
             "and with unlimited retention unless it was promoted or failed over; if its first copy is incomplete, the "
             "topic is deleted, even if the mirror topic is paused or has failed. `DELETE_TOPIC` deletes the topic, but refuses "
             "if it is `PROMOTED` or `FAILED_OVER`, because other clients may have written to it. `DELETE_TOPIC_WITH_DATA` "
             "deletes it even then. If the mirror topic was reversed, this concerns the topic on the remote cluster. Default "
             "`KEEP_TOPIC`. A change only updates Terraform's state.",
-            type=cty.STRING,
-            optional=True,
-            computed=True,
+            cty.STRING,
+            validators.one_of("KEEP_TOPIC", "DELETE_TOPIC", "DELETE_TOPIC_WITH_DATA"),
             default="KEEP_TOPIC",
-            validators=(validators.one_of("KEEP_TOPIC", "DELETE_TOPIC", "DELETE_TOPIC_WITH_DATA"),),
         ),
-        "on_failed": Attribute(
-            description="Behavior of apply if the mirror topic has failed. `REFUSE`: apply fails with the reason and changes "
+        "on_failed": optional(
+            "Behavior of apply if the mirror topic has failed. `REFUSE`: apply fails with the reason and changes "
             "nothing. `REBUILD`: apply deletes the topic with its data and mirrors it again from the start; the plan warns of "
             "that. It refuses if the source has lost records, because the topic may be their only copy. "
             "`REBUILD_EVEN_IF_ONLY_COPY` rebuilds it then, too. Default `REFUSE`. A change only updates Terraform's state.",
-            type=cty.STRING,
-            optional=True,
-            computed=True,
+            cty.STRING,
+            validators.one_of("REFUSE", "REBUILD", "REBUILD_EVEN_IF_ONLY_COPY"),
             default="REFUSE",
-            validators=(validators.one_of("REFUSE", "REBUILD", "REBUILD_EVEN_IF_ONLY_COPY"),),
         ),
         "timeouts": timeouts_attribute({"update": f", and for a promote `{PROMOTE_TIMEOUT}` plus `promote.quiet_for`"}),
-        "partitions": Attribute(
-            description="Number of partitions, the same as in the source topic.",
-            type=cty.NUMBER,
-            computed=True,
-            keep_prior=True,
-        ),
-        "source_topic_id": Attribute(
-            description="Id of the source topic on the remote cluster.", type=cty.STRING, computed=True, keep_prior=True
-        ),
-        "observed_status": Attribute(
-            description="Last known state in the engine: `CREATING`, `SEEDING` (offsets that the source deleted are being "
+        "partitions": computed("Number of partitions, the same as in the source topic.", cty.NUMBER, keep_prior=True),
+        "source_topic_id": computed("Id of the source topic on the remote cluster.", cty.STRING, keep_prior=True),
+        "observed_status": computed(
+            "Last known state in the engine: `CREATING`, `SEEDING` (offsets that the source deleted are being "
             "filled; do not read the topic yet), `ACTIVE`, `PAUSED`, `LINK_PAUSED`, `SOURCE_UNAVAILABLE`, `DEGRADED`, "
             "`FAILED`, `LINK_FAILED`, `PENDING_STOPPED` (being promoted or failed over), `STOPPED`, `PENDING_SYNCHRONIZE` or "
             "`PENDING_MIRROR` (being reversed), `PENDING_SETUP_FOR_RESTORE` or `PENDING_RESTORE` (being restored). It can "
             "change at any time. It only causes a planned change if the last apply did not see the end of its promote or "
             "failover, so that the next apply waits again.",
-            type=cty.STRING,
-            computed=True,
+            cty.STRING,
         ),
-        "direction": Attribute(
-            description="Direction of mirroring: `REMOTE_TO_LOCAL`, or `LOCAL_TO_REMOTE` if the mirror topic was created so, "
+        "direction": computed(
+            "Direction of mirroring: `REMOTE_TO_LOCAL`, or `LOCAL_TO_REMOTE` if the mirror topic was created so, "
             "or was reversed with the command line or the API. It never causes a planned change.",
-            type=cty.STRING,
-            computed=True,
+            cty.STRING,
             keep_prior=True,
         ),
-        "deleted_on_destroy": Attribute(
-            description="Topic that a destroy or a replacement deletes with its data, and its cluster; null if the topic is "
+        "deleted_on_destroy": computed(
+            "Topic that a destroy or a replacement deletes with its data, and its cluster; null if the topic is "
             "kept. A plan with `-replace` shows it, because Terraform shows no warning there. It never causes a planned "
             "change.",
-            type=cty.STRING,
-            computed=True,
+            cty.STRING,
         ),
-        "producers_blocked": Attribute(
-            description="Whether the engine has blocked the producers of the source topic, for `promote.block_producers` or "
+        "producers_blocked": computed(
+            "Whether the engine has blocked the producers of the source topic, for `promote.block_producers` or "
             "during a reverse. It never causes a planned change, so a block that an operator has lifted stays lifted.",
-            type=cty.BOOL,
-            computed=True,
+            cty.BOOL,
         ),
-        "error": Attribute(
-            description="Last known error with its explanation; null if there is none.",
-            type=cty.STRING,
-            computed=True,
-        ),
+        "error": computed("Last known error with its explanation; null if there is none.", cty.STRING),
     },
 )

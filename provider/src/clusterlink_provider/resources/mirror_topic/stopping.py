@@ -123,9 +123,7 @@ def _require_possible(context: ApplyContext[Session], topic: v1.MirrorTopic) -> 
     is_pending = topic.state == v1.MIRROR_TOPIC_STATE_PENDING_STOPPED
     if found in FINAL and wanted != found and not (is_pending and wanted == "FAILED_OVER"):
         raise DiagnosticError.of(
-            "Mirror topic is permanently stopped",
-            permanent_stop(prior, found, wanted),
-            ("status",),
+            "Mirror topic is permanently stopped", permanent_stop(prior, found, wanted), ("status",)
         )
     if stop_history.repeats_old_stop(context.private, found, wanted):
         state = convert.from_message(topic, prior)
