@@ -484,7 +484,7 @@ class FakeEngine:
     def _stop(self, request: Any, stop: v1.MirrorTopicStop.ValueType) -> v1.MirrorTopic:
         topic = self._topic(request.name, request.link)
         if topic.state == v1.MIRROR_TOPIC_STATE_STOPPED and topic.stop == stop:
-            return _noted(topic, "it was a normal topic already")
+            return _with_note(topic, "it was a normal topic already")
         self._live(request)
         if topic.state == v1.MIRROR_TOPIC_STATE_FAILED and stop == v1.MIRROR_TOPIC_STOP_PROMOTE:
             raise RefusedError(
@@ -514,7 +514,7 @@ class FakeEngine:
         if topic.stop and topic.state != v1.MIRROR_TOPIC_STATE_STOPPED:
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "STOPPING", f"{topic.name} is being stopped.")
         if not topic.producers_blocked:
-            return _noted(topic, "its producers were not blocked")
+            return _with_note(topic, "its producers were not blocked")
         topic.producers_blocked = topic.stop_options.block_producers = False
         return topic
 
@@ -539,7 +539,9 @@ class FakeEngine:
     ) -> v1.TruncateAndRestoreMirrorTopicResponse:
         topic = self._topic(request.name, request.link)
         if topic.state in (v1.MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE, v1.MIRROR_TOPIC_STATE_PENDING_RESTORE):
-            return v1.TruncateAndRestoreMirrorTopicResponse(mirror_topic=_noted(topic, "this is in progress already"))
+            return v1.TruncateAndRestoreMirrorTopicResponse(
+                mirror_topic=_with_note(topic, "this is in progress already")
+            )
         self._check_failback(topic, request)
         if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED:
             raise RefusedError(
@@ -714,7 +716,7 @@ def _copy_field(source: Any, target: Any, path: str) -> None:
     target.MergeFrom(part)
 
 
-def _noted(topic: v1.MirrorTopic, note: str) -> v1.MirrorTopic:
+def _with_note(topic: v1.MirrorTopic, note: str) -> v1.MirrorTopic:
     """Return the response to a command that had nothing to do."""
     copy: v1.MirrorTopic = _copy(topic)
     copy.note = note
