@@ -171,6 +171,7 @@ def test_topics_that_are_reversed_together_never_have_different_phases(
         add_records(destination_cluster, name, 5)
         engine.wait_until_caught_up(name, destination_cluster)
         assert len(reading.visible(source_cluster.bootstrap_servers, name)) == visible + 5
+        assert not engine.mirror(name).lag.source_is_mirror, "its source was the mirror, but this is not a chain"
 
 
 @pytest.mark.slow

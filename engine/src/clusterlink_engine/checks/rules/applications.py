@@ -21,11 +21,11 @@ _RECENT_MS = 60_000
 @rule(Applications, "LAST_WRITE", "PRODUCERS_MAY_RUN")
 def producers_have_stopped(facts: Applications) -> Iterator[Finding]:
     """Check that the sources of a promote were not written recently, unless it blocks producers or waits for silence."""
-    action, terms = facts.change.action, facts.change.options
+    action, options = facts.change.action, facts.change.options
     if action is not Action.FAILOVER:
         yield Finding("LAST_WRITE", Severity.OK, _last_write(facts.mirrors, facts.at))
     is_recent = any(facts.at - mirror.last_write_at.ToMilliseconds() <= _RECENT_MS for mirror in facts.mirrors)
-    if action is Action.PROMOTE and is_recent and not (terms.quiet_ms or terms.blocks_producers):
+    if action is Action.PROMOTE and is_recent and not (options.quiet_ms or options.blocks_producers):
         text = (
             "If a producer still runs, its later records stay behind. `--quiet-for` or `--block-producers` prevents that "
             "(in Terraform, `quiet_for` or `block_producers`)."
