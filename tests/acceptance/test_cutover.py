@@ -155,15 +155,17 @@ def test_a_link_becomes_bidirectional_after_a_failover(
 ) -> None:
     _fill(engine, topic_name)
     groups.commit(engine.remote_bootstrap, topic_name, topic_name, {0: 70})
-    terraform.write(link(engine, topic_name) + mirror("o", topic_name))
-    terraform.apply()
-    _wait_for_records(engine, topic_name)
-    wait_until(lambda: client.list_consumer_groups("old", "").groups, 60, "the offsets to be copied")
-    stopped = mirror("o", topic_name, 'status = "FAILED_OVER"')
-    terraform.write(
-        link(engine, topic_name) + stopped + 'data "clusterlink_consumer_groups" "all" {\n  link = "old"\n}\n'
-    )
-    said = warnings(terraform.apply())
+    # A group without members at the source repeats nothing.
+    with groups.member(engine.remote_bootstrap, topic_name, topic_name):
+        terraform.write(link(engine, topic_name) + mirror("o", topic_name))
+        terraform.apply()
+        _wait_for_records(engine, topic_name)
+        wait_until(lambda: client.list_consumer_groups("old", "").groups, 60, "the offsets to be copied")
+        stopped = mirror("o", topic_name, 'status = "FAILED_OVER"')
+        terraform.write(
+            link(engine, topic_name) + stopped + 'data "clusterlink_consumer_groups" "all" {\n  link = "old"\n}\n'
+        )
+        said = warnings(terraform.apply())
     assert f"{topic_name} may process up to 30 records again; its offsets are" in said
     assert "A failback needs `clusterlink link update old --mode BIDIRECTIONAL`" in said
     (group,) = terraform.state["data.clusterlink_consumer_groups.all"]["groups"]

@@ -81,11 +81,13 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     wait_until(
         lambda: groups.committed(destination_cluster.bootstrap_servers, group, names[0], 1) == {0: 25}, 60, "the group"
     )
-    browser.open(f"{engine.http_address}/#/links/dr")
-    browser.wait_for(" s old")
-    browser.evaluate("window.scrollTo(0, 9999)")
-    browser.click("Fail over all …")
-    browser.wait_for(f"{group} may process up to 15 records again; its offsets are")
+    # A group without members at the source repeats nothing.
+    with groups.member(source, group, names[0]):
+        browser.open(f"{engine.http_address}/#/links/dr")
+        browser.wait_for(" s old")
+        browser.evaluate("window.scrollTo(0, 9999)")
+        browser.click("Fail over all …")
+        browser.wait_for(f"{group} may process up to 15 records again; its offsets are")
     browser.wait_for("A failback needs clusterlink link update dr --mode BIDIRECTIONAL")
     # The engine reports these only while an output or a coordinator is stuck, so they are put into its responses.
     unknown = {"code": "GROUPS_UNKNOWN", "text": "Not all consumer groups are known: no coordinator"}
