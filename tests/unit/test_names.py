@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 _ROOT = Path(__file__).resolve().parent.parent.parent
-_SOURCES = ("engine/src", "proto/src")
+_SOURCES = ("engine/src", "proto/src", "provider/src")
 
 # Names that would fit many classes, and the only module that may use each of them.
 _HOMES = {

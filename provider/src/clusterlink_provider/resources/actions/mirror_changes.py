@@ -332,13 +332,15 @@ class _Operation:
         again = "Invoke the action again to continue: it does not repeat what is done."
         if self._names is None:
             return f"Nothing was changed. {again}"
-        begun = [
+        running_names = [
             f"{name} ({why.rstrip('.')})" if why else name for name, why in self._open.items() if name in self._lost
         ]
         unknown = [name for name in self._open if name not in self._lost]
         texts = [self._count()]
-        if begun:
-            texts.append(f"Started, and continued by the engine: {some_of(begun)}. {self._action.advice}".strip())
+        if running_names:
+            texts.append(
+                f"Started, and continued by the engine: {some_of(running_names)}. {self._action.advice}".strip()
+            )
         if unknown:
             texts.append(f"Not started, as far as is known: {some_of(unknown)}.")
         if self._failed:

@@ -103,7 +103,7 @@ def _plan_status(context: PlanContext[Session], planned: Object) -> None:
                 context, wanted, "Mirror topic is permanently stopped", permanent_stop(prior, found, wanted)
             )
         else:
-            stop_plan.check_begun_stop(context, prior, planned)
+            stop_plan.check_running_stop(context, prior, planned)
     elif wanted in FINAL:
         _plan_stop(context, prior, planned)
     elif found == FAILED:
@@ -284,7 +284,7 @@ def _report_create_error(context: PlanContext[Session], session: Session, planne
         context.diagnostics.warning(
             "Source topic does not exist yet",
             f"{sentence(error.message)} If this run creates the topic, apply waits for it, for up to "
-            f"{source_wait.PATIENCE_SECONDS:g} s.",
+            f"{source_wait.WAIT_SECONDS:g} s.",
             ("source_topic",),
         )
         return

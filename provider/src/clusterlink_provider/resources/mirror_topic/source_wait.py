@@ -19,8 +19,8 @@ SOURCE_TOPIC_NOT_FOUND: Final = "SOURCE_TOPIC_NOT_FOUND"
 # Terraform works on ten resources at a time, and a waiting one takes the place of the resource that
 # would create the topic. So after one topic has not appeared, the others get less time. That also
 # makes a run short whose source topics are all missing.
-PATIENCE_SECONDS: Final = 30.0
-_LATER_PATIENCE_SECONDS: Final = 3.0
+WAIT_SECONDS: Final = 30.0
+_LATER_WAIT_SECONDS: Final = 3.0
 _LOOK_SECONDS: Final = 1.0
 
 
@@ -39,7 +39,7 @@ def create(session: Session, wanted: v1.MirrorTopic, seconds: float) -> v1.Mirro
     """
     token = str(uuid.uuid4())
     started = time.monotonic()
-    patience = min(_LATER_PATIENCE_SECONDS if session.source_was_missing else PATIENCE_SECONDS, seconds)
+    timeout = min(_LATER_WAIT_SECONDS if session.source_was_missing else WAIT_SECONDS, seconds)
     while True:
         left = started + seconds - time.monotonic()
         try:
@@ -47,10 +47,10 @@ def create(session: Session, wanted: v1.MirrorTopic, seconds: float) -> v1.Mirro
         except EngineError as error:
             if error.reason != SOURCE_TOPIC_NOT_FOUND:
                 raise
-            left = started + patience - time.monotonic()
+            left = started + timeout - time.monotonic()
             if left <= 0:
                 session.source_was_missing = True
-                raise _missing(error, f"Apply waited {patience:g} s for it.") from error
+                raise _missing(error, f"Apply waited {timeout:g} s for it.") from error
             if session.client.wait(min(left, _LOOK_SECONDS)):
                 raise _missing(error, "Apply was interrupted while it waited for the topic.") from error
 

@@ -51,7 +51,7 @@ def check_new_stop(context: PlanContext[Session], prior: Object, planned: Object
         recovery.refuse_end_of_mirroring(context, session, request)
 
 
-def check_begun_stop(context: PlanContext[Session], prior: Object, planned: Object) -> None:
+def check_running_stop(context: PlanContext[Session], prior: Object, planned: Object) -> None:
     """Plan a mirror topic that is stopped, or is about to be."""
     is_pending = prior.get("observed_status") == PENDING
     if planned["status"] != prior["status"]:
