@@ -261,7 +261,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
 def listing(mirrors: Sequence[v1.MirrorTopic]) -> v1.ListMirrorTopicsResponse:
     """Describe a list of mirror topics."""
     lost = [mirror.missing_at_failover for mirror in mirrors if mirror.HasField("missing_at_failover")]
-    return v1.ListMirrorTopicsResponse(mirror_topics=mirrors, failover_text=missing_records_of(lost) if lost else "")
+    return v1.ListMirrorTopicsResponse(mirror_topics=mirrors, failover_text=missing_records_of(lost) if lost else None)
 
 
 def _add_silence(message: v1.MirrorTopic, statuses: Mapping[int, PartitionStatus]) -> None:

@@ -96,8 +96,8 @@ function preview(response, { to, max_pause_ms: limit }) {
       h(
         "p",
         null,
-        `Producers wait meanwhile. If the write stall reaches ${shortDuration(limit || route.max_pause_ms)} before the `,
-        "point of no return, the switchover is aborted.",
+        `Producers wait meanwhile. If the write stall reaches ${shortDuration(limit || route.max_pause_ms)} `,
+        "before the point of no return, the switchover is aborted.",
       ),
       h("h3", null, isRisky ? "The checks found risks" : state("All checks passed", "good")),
       found(findings),

@@ -2180,16 +2180,18 @@ class ListMirrorTopicsResponse(google.protobuf.message.Message):
     MIRROR_TOPICS_FIELD_NUMBER: builtins.int
     FAILOVER_TEXT_FIELD_NUMBER: builtins.int
     failover_text: builtins.str
-    """Sentences about the sum of their `missing_at_failover`. Empty if none of them was failed over."""
+    """Sentences about the sum of their `missing_at_failover`. Not set if none of them was failed over."""
     @property
     def mirror_topics(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MirrorTopic]: ...
     def __init__(
         self,
         *,
         mirror_topics: collections.abc.Iterable[global___MirrorTopic] | None = ...,
-        failover_text: builtins.str = ...,
+        failover_text: builtins.str | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["failover_text", b"failover_text", "mirror_topics", b"mirror_topics"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_failover_text", b"_failover_text", "failover_text", b"failover_text"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_failover_text", b"_failover_text", "failover_text", b"failover_text", "mirror_topics", b"mirror_topics"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_failover_text", b"_failover_text"]) -> typing.Literal["failover_text"] | None: ...
 
 global___ListMirrorTopicsResponse = ListMirrorTopicsResponse
 
