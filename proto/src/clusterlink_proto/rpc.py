@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 import grpc
-from google.protobuf.descriptor import FileDescriptor, MethodDescriptor, ServiceDescriptor
+from google.protobuf.descriptor import Descriptor, FileDescriptor, MethodDescriptor, ServiceDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
 DETAILS_KEY = "grpc-status-details-bin"
@@ -48,6 +48,12 @@ def handlers(
         }[(bool(method.client_streaming), bool(method.server_streaming))]
         table[name] = kind(function, request_deserializer=request.FromString, response_serializer=_serialize)
     return grpc.method_handlers_generic_handler(service.full_name, table)
+
+
+def method_for(request: Descriptor) -> MethodDescriptor:
+    """Return the method that takes a type of request. Each method has a type of its own."""
+    services = request.file.services_by_name.values()
+    return next(method for service in services for method in service.methods if method.input_type == request)
 
 
 def _serialize(message: Any) -> bytes:

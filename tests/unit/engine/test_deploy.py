@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from clusterlink_engine.app import process
-from clusterlink_engine.cli import main, serve
+from clusterlink_engine.cli import main
+from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS
 from clusterlink_engine.settings import load
 
@@ -91,7 +92,7 @@ def test_the_unit_starts_what_there_is_and_waits_until_it_has_stopped() -> None:
     assert settings.api.peer_directory == f"%t/{unit['RuntimeDirectory'][0]}"
     longest = process._API_GRACE_SECONDS + DRAIN_SECONDS + process._RELEASE_SECONDS
     assert float(unit["TimeoutStopSec"][0]) > longest + 5
-    assert unit["RestartPreventExitStatus"] == [str(serve.EXIT_BAD_SETTINGS)]
+    assert unit["RestartPreventExitStatus"] == [str(EXIT_BAD_ARGUMENTS)]
 
 
 def test_the_unit_of_a_gateway_is_independent_of_the_engine() -> None:
@@ -99,7 +100,7 @@ def test_the_unit_of_a_gateway_is_independent_of_the_engine() -> None:
     options = main.make_parser().parse_args(unit["ExecStart"][0].split()[1:-1])
     assert (options.command, options.route, str(options.config)) == ("gateway", "%i", "%d/file_gateway.toml")
     assert unit["LoadCredential"] == ["file:/etc/clusterlink/gateways/%i"]
-    assert unit["RestartPreventExitStatus"] == [str(serve.EXIT_BAD_SETTINGS)]
+    assert unit["RestartPreventExitStatus"] == [str(EXIT_BAD_ARGUMENTS)]
     assert unit["User"] != _unit()["User"]
     assert not unit.keys() & {"Requires", "BindsTo", "PartOf", "RuntimeDirectory"}
 

@@ -20,11 +20,11 @@ from clusterlink_proto import v1
 def test_only_a_harmless_retention_is_set_without_consent(monkeypatch, consequences, retention, is_changed):
     changes = []
 
-    def update(request, **_):
+    def update(_, request):
         changes.append(not request.validate_only)
         return v1.MirrorTopic(consequences=consequences)
 
-    monkeypatch.setattr(mirror_commands, "mirrors", lambda _: SimpleNamespace(UpdateMirrorTopic=update))
+    monkeypatch.setattr(mirror_commands, "ask", update)
     monkeypatch.setattr(mirror_commands, "is_confirmed", lambda *_: False)
     monkeypatch.setattr(mirror_commands, "show_mirror", lambda *_: 0)
     mirror_commands._update(None, SimpleNamespace(name="orders", link="", retention=retention))

@@ -43,7 +43,7 @@ def _status(count: int) -> v1.Status:
 def test_the_command_has_an_exit_code_for_scripts(
     count: int, code: int, word: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    with patch.object(status, "_read", return_value=_status(count)):
+    with patch.object(status, "ask", return_value=_status(count)):
         assert main.main(["status", "-o", "json"]) == code
         shown = json.loads(capsys.readouterr().out)
         assert main.main(["status"]) == code
@@ -69,7 +69,7 @@ def test_the_command_has_an_exit_code_for_scripts(
 def test_a_slowed_backlog_is_shown_and_is_healthy(capsys: pytest.CaptureFixture[str]) -> None:
     slowed = _status(0)
     slowed.links[0].slowed_partitions = 2
-    with patch.object(status, "_read", return_value=slowed):
+    with patch.object(status, "ask", return_value=slowed):
         assert main.main(["status"]) == 0
     assert (
         "Link a slows down the backlog of 2 partitions for clients of the destination. For full speed:\n"
@@ -78,7 +78,7 @@ def test_a_slowed_backlog_is_shown_and_is_healthy(capsys: pytest.CaptureFixture[
 
 
 def test_each_problem_has_its_state_reason_and_command(capsys: pytest.CaptureFixture[str]) -> None:
-    with patch.object(status, "_read", return_value=_status(120)):
+    with patch.object(status, "ask", return_value=_status(120)):
         main.main(["status"])
     text = capsys.readouterr().out
     assert (
@@ -92,7 +92,7 @@ def test_a_source_that_does_not_respond_to_needs_a_decision(capsys: pytest.Captu
     shown = _status(1)
     shown.problems[0].MergeFrom(v1.Problem(code="SOURCE_DOWN", kind="link", name="a", state="UNAVAILABLE"))
     add_advice(shown.problems[0])
-    with patch.object(status, "_read", return_value=shown):
+    with patch.object(status, "ask", return_value=shown):
         main.main(["status"])
     text = capsys.readouterr().out
     assert "If the source will be back soon, wait" in text
@@ -103,7 +103,7 @@ def test_what_is_paused_is_not_forgotten(capsys: pytest.CaptureFixture[str]) -> 
     shown = _status(0)
     shown.links[0].mirror_topics["PAUSED"] = 2
     shown.links.append(v1.LinkSummary(name="b", state=v1.LINK_STATE_PAUSED, mirror_topics={"LINK_PAUSED": 3}))
-    with patch.object(status, "_read", return_value=shown):
+    with patch.object(status, "ask", return_value=shown):
         assert main.main(["status"]) == 0
     text = capsys.readouterr().out
     assert "healthy.\nPaused, so they get no new records: 2 mirror topics of link a, link b.\n" in text
@@ -142,7 +142,7 @@ def test_watching_refreshes_until_an_interrupt_and_returns_the_last_code(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     on_sleep(monkeypatch, _stop_after(3))
-    with patch.object(status, "_read", side_effect=[_status(0), _status(0), _status(1)]):
+    with patch.object(status, "ask", side_effect=[_status(0), _status(0), _status(1)]):
         assert main.main(["status", "--watch"]) == 1
     printed = capsys.readouterr().out
     assert printed.count("Everything is healthy.") == 2

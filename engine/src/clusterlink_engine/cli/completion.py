@@ -122,17 +122,17 @@ def _names(kind: str, given: argparse.Namespace) -> list[str]:
     import grpc  # Slow to import, and not needed for commands and options.
 
     from clusterlink_engine.cli.shared.call import connect
-    from clusterlink_engine.cli.shared.common import UsageError, links, mirrors, routes
+    from clusterlink_engine.cli.shared.common import UsageError, ask
     from clusterlink_proto import v1
     from clusterlink_proto.channel import CredentialsError
 
     try:
         with connect(given) as channel:
             if kind == "LINK":
-                return [link.name for link in links(channel).ListLinks(v1.ListLinksRequest(), timeout=1).links]
+                return [link.name for link in ask(channel, v1.ListLinksRequest(), timeout=1).links]
             if kind == "ROUTE":
-                return [route.name for route in routes(channel).ListRoutes(v1.ListRoutesRequest(), timeout=1).routes]
+                return [route.name for route in ask(channel, v1.ListRoutesRequest(), timeout=1).routes]
             request = v1.ListMirrorTopicsRequest(link=given.link or "")
-            return [topic.name for topic in mirrors(channel).ListMirrorTopics(request, timeout=1).mirror_topics]
+            return [topic.name for topic in ask(channel, request, timeout=1).mirror_topics]
     except (grpc.RpcError, UsageError, CredentialsError):
         return []

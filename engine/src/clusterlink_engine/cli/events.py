@@ -5,11 +5,13 @@ import json
 import sys
 import time
 from collections.abc import Iterator, Sequence
+from typing import Any
 
 import grpc
 
+from clusterlink_engine.api.plain import to_plain
 from clusterlink_engine.cli.shared.call import explain
-from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, asks_engine, require_link
+from clusterlink_engine.cli.shared.common import UsageError, ask, asks_engine, require_link
 from clusterlink_engine.cli.shared.output import (
     for_scripts,
     is_for_scripts,
@@ -20,7 +22,6 @@ from clusterlink_engine.cli.shared.output import (
 )
 from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_proto import v1
-from clusterlink_proto.rpc import Stub
 
 _LIMIT, _MAX_OF_A_CALL = 50, 1_000
 _WAIT_MS = 20_000
@@ -51,8 +52,7 @@ def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         raise UsageError(f"--limit is {options.limit}; use a number from 1 on")
     if options.follow and options.output == "yaml":
         raise UsageError("--follow cannot print YAML; use -o json, which prints one object per line")
-    service = Stub(channel, v1.DESCRIPTOR, "EngineService")
-    events, position = _newest(service, options)
+    events, position = _newest(channel, options)
     if not events and options.link:
         require_link(channel, options.link)
     printer = _Printer(options)
@@ -61,14 +61,14 @@ def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         return 0
     printer.follow(events)
     try:
-        for new in _later(service, options, position):
+        for new in _later(channel, options, position):
             printer.follow(new)
     except KeyboardInterrupt:
         pass  # This is how the command ends.
     return 0
 
 
-def _newest(service: Stub, options: argparse.Namespace) -> tuple[list[v1.Event], str]:
+def _newest(channel: grpc.Channel, options: argparse.Namespace) -> tuple[list[v1.Event], str]:
     """Return the newest events, the oldest first, and the position after them.
 
     Filters may select few events, so this can take several calls.
@@ -77,22 +77,21 @@ def _newest(service: Stub, options: argparse.Namespace) -> tuple[list[v1.Event],
     position = before = ""
     while True:
         count = min(options.limit - len(events), _MAX_OF_A_CALL)
-        response = _ask(service, options, before=before, limit=count)
+        response = ask(channel, v1.ListEventsRequest(**_filters(options), before=before, limit=count))
         events = [*response.events, *events]
         position, before = position or response.position, response.earlier
         if not before or len(events) >= options.limit:
             return events, position
 
 
-def _later(service: Stub, options: argparse.Namespace, position: str) -> Iterator[Sequence[v1.Event]]:
+def _later(channel: grpc.Channel, options: argparse.Namespace, position: str) -> Iterator[Sequence[v1.Event]]:
     """Yield new events as they happen. The engine can be restarted meanwhile."""
     complaint = ""
     while True:
         try:
-            response = _ask(service, options, position=position, wait_ms=_WAIT_MS)
+            response = ask(channel, v1.ListEventsRequest(**_filters(options), position=position, wait_ms=_WAIT_MS))
         except grpc.RpcError as error:
-            failure: grpc.Call = error  # type: ignore[assignment] # Every error of a call is also a Call.
-            if failure.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
+            if error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
                 raise
             if complaint != (complaint := explain(error, options)):
                 print_error(f"{complaint}; trying again")
@@ -102,10 +101,8 @@ def _later(service: Stub, options: argparse.Namespace, position: str) -> Iterato
         yield response.events
 
 
-def _ask(service: Stub, options: argparse.Namespace, **fields: object) -> v1.ListEventsResponse:
-    request = v1.ListEventsRequest(link=options.link, mirror_topic=options.mirror_topic, **fields)  # type: ignore[arg-type]
-    response: v1.ListEventsResponse = service.ListEvents(request, timeout=CALL_SECONDS)
-    return response
+def _filters(options: argparse.Namespace) -> dict[str, Any]:
+    return {"link": options.link, "mirror_topic": options.mirror_topic}
 
 
 class _Printer:
@@ -118,7 +115,7 @@ class _Printer:
     def show(self, events: Sequence[v1.Event]) -> None:
         """Print all events at once."""
         if is_for_scripts(self._options):
-            for_scripts(self._options, [_plain(event) for event in events])
+            for_scripts(self._options, [to_plain(event) for event in events])
         elif events:
             self._print_rows([_HEADER, *map(_row, events)])
         else:
@@ -128,7 +125,7 @@ class _Printer:
         """Print events now, before others happen."""
         if is_for_scripts(self._options):
             for event in events:
-                print(json.dumps(_plain(event)))
+                print(json.dumps(to_plain(event)))
         elif events:
             self._print_rows([*([] if self._widths else [_HEADER]), *map(_row, events)])
         sys.stdout.flush()
@@ -137,12 +134,6 @@ class _Printer:
         widths = widths_of(rows)
         self._widths = [max(pair) for pair in zip(widths, self._widths or widths, strict=True)]
         print_rows(rows, self._widths)
-
-
-def _plain(event: v1.Event) -> object:
-    from clusterlink_engine.api.plain import to_plain
-
-    return to_plain(event)
 
 
 def _row(event: v1.Event) -> tuple[str, ...]:

@@ -9,10 +9,9 @@ from importlib import import_module
 from io import TextIOWrapper
 
 from clusterlink_engine import __version__
-from clusterlink_engine.cli.shared.parser import Parser, add_global_options, check_global_options
+from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser, add_global_options, check_global_options
 from clusterlink_engine.printable import describe_build
 
-EXIT_FAILURE = 1
 _EXIT_INTERRUPTED = 130  # As shells report a program that Ctrl-C has ended.
 
 

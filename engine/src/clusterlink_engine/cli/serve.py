@@ -10,11 +10,8 @@ from pathlib import Path
 
 from clusterlink_engine import settings
 from clusterlink_engine.cli.shared.output import print_error
-from clusterlink_engine.cli.shared.parser import Parser
+from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, EXIT_FAILURE, Parser
 from clusterlink_engine.errors import ClusterlinkError
-
-EXIT_FAILURE = 1
-EXIT_BAD_SETTINGS = 2
 
 
 def add(parser: Parser) -> None:
@@ -39,7 +36,7 @@ def run(options: argparse.Namespace) -> int:
         loaded = settings.load(options.config, flags={key: flag for key, flag in flags.items() if flag is not None})
     except settings.SettingsError as error:
         print_error(str(error))
-        return EXIT_BAD_SETTINGS
+        return EXIT_BAD_ARGUMENTS
     set_process_limits()
     # Imported here so that an invalid setting is reported at once and the demo starts faster.
     from clusterlink_engine.observability import logging
@@ -62,7 +59,7 @@ def run(options: argparse.Namespace) -> int:
         asyncio.run(process.serve(loaded, Supervised(number, connection) if number else None))
     except ClusterlinkError as error:
         print_error(str(error))
-        return EXIT_BAD_SETTINGS if isinstance(error, settings.SettingsError) else EXIT_FAILURE
+        return EXIT_BAD_ARGUMENTS if isinstance(error, settings.SettingsError) else EXIT_FAILURE
     return 0
 
 

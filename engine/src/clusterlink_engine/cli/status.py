@@ -11,14 +11,13 @@ from clusterlink_engine.api.plain import to_plain
 from clusterlink_engine.cli.route import commands as route_commands
 from clusterlink_engine.cli.shared.advice import action_lines
 from clusterlink_engine.cli.shared.call import explain
-from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, asks_engine
+from clusterlink_engine.cli.shared.common import UsageError, ask, asks_engine
 from clusterlink_engine.cli.shared.lag import short_lag, time_of
 from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, name_of, table, wrapped
 from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_engine.model.properties import CLIENTS_FIRST
 from clusterlink_engine.printable import command_line, counted, describe_build, printable, some_of
 from clusterlink_proto import v1
-from clusterlink_proto.rpc import Stub
 
 EXIT_HEALTHY, EXIT_ATTENTION, EXIT_UNKNOWN = 0, 1, 2
 
@@ -42,7 +41,7 @@ def add(parser: Parser) -> None:
 
 def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if not options.watch:
-        return _show(channel, options)
+        return _print(options, ask(channel, v1.GetStatusRequest()))
     if is_for_scripts(options):
         raise UsageError("--watch shows a table; without --watch, -o json prints the status once")
     code = EXIT_UNKNOWN
@@ -59,23 +58,13 @@ def _refresh(channel: grpc.Channel, options: argparse.Namespace) -> int:
     """Replace the screen. An engine that does not respond may be restarting, so this does not end the command."""
     clear = _CLEAR_SCREEN if sys.stdout.isatty() else ""
     try:
-        status = _read(channel)
+        status = ask(channel, v1.GetStatusRequest())
     except grpc.RpcError as error:
         text = explain(error, options)
         print(f"{clear}{text[0].upper()}{text[1:]}.", flush=True)
         return EXIT_UNKNOWN
     print(clear, end="")
     return _print(options, status)
-
-
-def _show(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    return _print(options, _read(channel))
-
-
-def _read(channel: grpc.Channel) -> v1.Status:
-    service = Stub(channel, v1.DESCRIPTOR, "EngineService")
-    status: v1.Status = service.GetStatus(v1.GetStatusRequest(), timeout=CALL_SECONDS)
-    return status
 
 
 def _print(options: argparse.Namespace, status: v1.Status) -> int:

@@ -9,14 +9,7 @@ import grpc
 from clusterlink_engine.cli.link import arguments as link_arguments
 from clusterlink_engine.cli.link import groups, readiness
 from clusterlink_engine.cli.shared import advice
-from clusterlink_engine.cli.shared.common import (
-    CALL_SECONDS,
-    UsageError,
-    links,
-    mirrors,
-    verb,
-    verbs_of,
-)
+from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, ask, verb, verbs_of
 from clusterlink_engine.cli.shared.lag import time_of
 from clusterlink_engine.cli.shared.output import (
     content_of,
@@ -103,7 +96,7 @@ def add(link: Any) -> None:
 
 
 def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    response: v1.ListLinksResponse = links(channel).ListLinks(v1.ListLinksRequest(), timeout=CALL_SECONDS)
+    response: v1.ListLinksResponse = ask(channel, v1.ListLinksRequest())
     rows = [
         (
             link.name,
@@ -120,7 +113,7 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if not options.include_topics:
         return show(options, response, header, rows)
     topics: dict[str, list[str]] = {link.name: [] for link in response.links}
-    for mirror in mirrors(channel).ListMirrorTopics(v1.ListMirrorTopicsRequest(), timeout=CALL_SECONDS).mirror_topics:
+    for mirror in ask(channel, v1.ListMirrorTopicsRequest()).mirror_topics:
         topics.setdefault(mirror.link, []).append(mirror.name)
     if is_for_scripts(options):
         content = content_of(options, response)
@@ -132,30 +125,29 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _describe(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    return _show(options, _get(channel, options))
+    return _show(options, _get(channel, options.name))
 
 
 def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
     link = link_arguments.new_link(options)
     if not link.remote_cluster.bootstrap_servers:
         raise UsageError("add --remote-bootstrap-server with a broker of the remote cluster, such as broker-1:9092")
-    return _send(links(channel).CreateLink, v1.CreateLinkRequest(link=link), options)
+    return _send(channel, v1.CreateLinkRequest(link=link), options)
 
 
-def _send(method: Any, request: v1.CreateLinkRequest | v1.UpdateLinkRequest, options: argparse.Namespace) -> int:
+def _send(channel: grpc.Channel, request: Any, options: argparse.Namespace) -> int:
     """Create or update a link. A dry run goes as far as the role of the caller allows, and says how far that was."""
     if not options.dry_run:
-        return _show(options, method(request, timeout=CALL_SECONDS))
+        return _show(options, ask(channel, request))
     request.validate_only = request.contact_remote_cluster = True
     reason = "this version of the engine cannot do that in a dry run"
     try:
-        link = method(request, timeout=CALL_SECONDS)
+        link = ask(channel, request)
     except grpc.RpcError as error:
-        failure: Any = error  # Every error of a call is also a Call, although the type does not say so.
-        if failure.code() is not grpc.StatusCode.PERMISSION_DENIED:
+        if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
             raise
         request.contact_remote_cluster, reason = False, "that needs the role admin"
-        link = method(request, timeout=CALL_SECONDS)
+        link = ask(channel, request)
     _show(options, link)
     note = link.validation_note or (
         f"The remote cluster was not contacted, because {reason}. Its address, its id, the credentials and permissions "
@@ -168,11 +160,10 @@ def _send(method: Any, request: v1.CreateLinkRequest | v1.UpdateLinkRequest, opt
 def _say_if_refused(channel: grpc.Channel, link: v1.Link) -> None:
     """Say if the engine would not create a link. The check still passes, because it also tests settings for an update."""
     try:
-        links(channel).CreateLink(v1.CreateLinkRequest(link=link, validate_only=True), timeout=CALL_SECONDS)
+        ask(channel, v1.CreateLinkRequest(link=link, validate_only=True))
     except grpc.RpcError as error:
-        failure: Any = error
-        if failure.code() in (grpc.StatusCode.ALREADY_EXISTS, grpc.StatusCode.RESOURCE_EXHAUSTED):
-            print(f"`clusterlink link create` would be refused: {printable(failure.details())}", file=sys.stderr)
+        if error.code() in (grpc.StatusCode.ALREADY_EXISTS, grpc.StatusCode.RESOURCE_EXHAUSTED):
+            print(f"`clusterlink link create` would be refused: {printable(error.details() or '')}", file=sys.stderr)
 
 
 def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
@@ -186,11 +177,11 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
             raise UsageError(
                 "to check a new link, add --remote-bootstrap-server; to check an existing link, give only its name"
             )
-        response = links(channel).CheckNewLink(v1.CheckNewLinkRequest(link=link, **known), timeout=timeout)
+        response = ask(channel, v1.CheckNewLinkRequest(link=link, **known), timeout=timeout)
         _say_if_refused(channel, link)
     else:
         link_arguments.say_if_ignored(options)
-        response = links(channel).CheckLink(v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
+        response = ask(channel, v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
     rows = [
         (
             row.check,
@@ -227,7 +218,7 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    link = _get(channel, options)
+    link = _get(channel, options.name)
     fields = link_arguments.put(link, options)
     if getattr(options, "remote_cluster", None) is not None:
         link.remote_cluster.cluster_id = options.remote_cluster
@@ -236,17 +227,17 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
         raise UsageError("nothing to change; name a new value, for example with --config")
     request = v1.UpdateLinkRequest(link=link)
     request.update_mask.paths.extend(fields)
-    return _send(links(channel).UpdateLink, request, options)
+    return _send(channel, request, options)
 
 
 def _delete(channel: grpc.Channel, options: argparse.Namespace) -> int:
     names = list(dict.fromkeys([options.name, *options.others]))
     # With several links, a misspelt name must be noticed before the first is deleted.
     must_look = options.detach or len(names) > 1
-    counts = {name: _link_named(channel, name).mirror_topic_count if must_look else 0 for name in names}
+    counts = {name: _get(channel, name).mirror_topic_count if must_look else 0 for name in names}
     for name, count in counts.items():
         request = v1.DeleteLinkRequest(name=name, detach_automatic_mirror_topics=options.detach)
-        response: v1.DeleteLinkResponse = links(channel).DeleteLink(request, timeout=CALL_SECONDS + count / 10)
+        response: v1.DeleteLinkResponse = ask(channel, request, timeout=CALL_SECONDS + count / 10)
         for text in advice.texts(response.consequences):
             print(text, file=sys.stderr)
         show(options, response, None, [(f"Link {name} deleted.",)])
@@ -254,15 +245,15 @@ def _delete(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _pause(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    return _show(options, links(channel).PauseLink(v1.PauseLinkRequest(name=options.name), timeout=CALL_SECONDS))
+    return _show(options, ask(channel, v1.PauseLinkRequest(name=options.name)))
 
 
 def _resume(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    return _show(options, links(channel).ResumeLink(v1.ResumeLinkRequest(name=options.name), timeout=CALL_SECONDS))
+    return _show(options, ask(channel, v1.ResumeLinkRequest(name=options.name)))
 
 
 def _list_tasks(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    link = _get(channel, options)
+    link = _get(channel, options.name)
     rows = [
         (task.name, name_of(v1.TaskState, task.state), error.code, error.message)
         for task in link.tasks
@@ -272,7 +263,7 @@ def _list_tasks(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _list_configuration(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    found = link_properties.read(_get(channel, options))
+    found = link_properties.read(_get(channel, options.name))
     rows = [(entry.name, entry.value, "yes" if entry.is_read_only else "no") for entry in found]
     if is_for_scripts(options):
         entries = rows if options.is_output_v1 else [(entry.name, entry.value, entry.is_read_only) for entry in found]
@@ -282,12 +273,8 @@ def _list_configuration(channel: grpc.Channel, options: argparse.Namespace) -> i
     return 0
 
 
-def _get(channel: grpc.Channel, options: argparse.Namespace) -> v1.Link:
-    return _link_named(channel, options.name)
-
-
-def _link_named(channel: grpc.Channel, name: str) -> v1.Link:
-    response: v1.Link = links(channel).GetLink(v1.GetLinkRequest(name=name), timeout=CALL_SECONDS)
+def _get(channel: grpc.Channel, name: str) -> v1.Link:
+    response: v1.Link = ask(channel, v1.GetLinkRequest(name=name))
     return response
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli.shared.common import CALL_SECONDS, links, verb
+from clusterlink_engine.cli.shared.common import ask, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, number, show
 from clusterlink_engine.printable import counted, duration
 from clusterlink_proto import v1
@@ -20,7 +20,7 @@ def add(group: Any) -> None:
 
 def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.ListConsumerGroupsRequest(link=options.name, mirror_topic=options.topic)
-    response: v1.ListConsumerGroupsResponse = links(channel).ListConsumerGroups(request, timeout=CALL_SECONDS)
+    response: v1.ListConsumerGroupsResponse = ask(channel, request)
     rows = [
         (
             group.name,

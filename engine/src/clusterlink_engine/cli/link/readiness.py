@@ -6,7 +6,7 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli.shared.common import CALL_SECONDS, links, milliseconds, verb
+from clusterlink_engine.cli.shared.common import ask, milliseconds, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, show, table
 from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
@@ -60,7 +60,7 @@ def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         max_lag_records=options.max_lag_records,
         ignore=[code.upper() for codes in options.ignore for code in codes.split(",")],
     )
-    found: v1.LinkReadiness = links(channel).GetLinkReadiness(request, timeout=CALL_SECONDS)
+    found: v1.LinkReadiness = ask(channel, request)
     code, verdict = _VERDICTS.get(found.status, _UNKNOWN)
     if is_for_scripts(options):
         show(options, found, None, ())

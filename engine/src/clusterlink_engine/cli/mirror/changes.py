@@ -17,21 +17,19 @@ from clusterlink_engine.cli.mirror import change_report
 from clusterlink_engine.cli.mirror.change_report import UNFINISHED, Verb, is_ready
 from clusterlink_engine.cli.shared import advice, waiting
 from clusterlink_engine.cli.shared.common import (
-    CALL_SECONDS,
     add_direction_option,
     add_question,
     add_transactions_option,
+    ask,
     is_confirmed,
     milliseconds,
-    mirrors,
     require_names_or_all,
     verb,
 )
 from clusterlink_engine.cli.shared.output import print_error, show
+from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.printable import counted, some_of
 from clusterlink_proto import v1
-
-EXIT_FAILURE = 1
 
 # Each look costs the engine time for each mirror topic that still waits. So with many of them, the pauses are longer.
 _LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS = 0.001, 5.0
@@ -219,12 +217,12 @@ def _call(
     response = v1.ChangeMirrorTopicsResponse()
     if options.all and validate_only:
         request.all = True
-        response.MergeFrom(mirrors(channel).ChangeMirrorTopics(request, timeout=CALL_SECONDS))
+        response.MergeFrom(ask(channel, request))
     else:
         size = len(names) if request.together else _AT_ONCE
         for start in range(0, len(names), size):
             request.names[:] = names[start : start + size]
-            response.MergeFrom(mirrors(channel).ChangeMirrorTopics(request, timeout=CALL_SECONDS))
+            response.MergeFrom(ask(channel, request))
     change_report.accept_what_is_done(what, response.results)
     if options.delete_topic:
         change_report.explain_kept_topics(response.results)
@@ -239,11 +237,7 @@ def _refuse(results: Sequence[v1.MirrorTopicResult]) -> int:
     return EXIT_FAILURE
 
 
-def _may_begin(
-    options: argparse.Namespace,
-    what: Verb,
-    preview: v1.ChangeMirrorTopicsResponse,
-) -> bool:
+def _may_begin(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:
     """Return whether the user agrees, or is not asked."""
     refused = [result.message for result in preview.results if result.reason]
     if not _asks(options, what, preview):
@@ -302,7 +296,7 @@ def _list(channel: grpc.Channel, options: argparse.Namespace, names: Sequence[st
     found: list[v1.MirrorTopic] = []
     for start in range(0, len(names), _AT_ONCE):
         request = v1.ListMirrorTopicsRequest(link=options.link, names=names[start : start + _AT_ONCE])
-        found += mirrors(channel).ListMirrorTopics(request, timeout=CALL_SECONDS).mirror_topics
+        found += ask(channel, request).mirror_topics
     return found
 
 
@@ -333,4 +327,4 @@ def _show_as_v1(channel: grpc.Channel, options: argparse.Namespace, result: v1.M
         show(options, v1.DeleteMirrorTopicResponse(), None, ())
     else:
         request = v1.GetMirrorTopicRequest(name=result.name, link=options.link)  # Only this call has the partitions.
-        show(options, mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS), None, ())
+        show(options, ask(channel, request), None, ())

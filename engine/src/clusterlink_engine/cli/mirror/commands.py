@@ -10,13 +10,12 @@ from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.cli.mirror.former_source import former_source
 from clusterlink_engine.cli.shared import advice
 from clusterlink_engine.cli.shared.common import (
-    CALL_SECONDS,
     add_direction_option,
     add_properties,
     add_question,
+    ask,
     is_confirmed,
     milliseconds,
-    mirrors,
     properties,
     require_link,
     verb,
@@ -32,10 +31,9 @@ from clusterlink_engine.cli.shared.output import (
     show,
     table,
 )
+from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.printable import command_line, duration
 from clusterlink_proto import v1
-
-EXIT_FAILURE = 1
 
 _RETENTIONS = {"forever": -1, "source": 0}
 
@@ -48,7 +46,7 @@ def add(mirror: Any) -> None:
     listing.add_argument(
         "--mirror-status", type=str.upper, choices=states, metavar="STATE", help="list only those in this state"
     )
-    add_name(verb(mirror, "describe", "show one mirror topic, with its partitions", _describe))
+    _add_name(verb(mirror, "describe", "show one mirror topic, with its partitions", _describe))
     create = verb(
         mirror, "create", "create a mirror topic for a topic of the remote cluster, or of the local one", _create
     )
@@ -74,18 +72,18 @@ def add(mirror: Any) -> None:
     add_properties(create, "topic settings that the link does not synchronize")
     create.add_argument("--dry-run", action="store_true", help="only validate, change nothing")
     update = verb(mirror, "update", "change for how long a mirror topic keeps records", _update)
-    add_name(update)
+    _add_name(update)
     _add_retention(update, required=True)
     add_question(update)
     rebuild = verb(
         mirror, "rebuild", "delete a FAILED or DEGRADED mirror topic and copy it again; asks for confirmation", _rebuild
     )
-    add_name(rebuild)
+    _add_name(rebuild)
     add_question(rebuild)
     text = "remove the warnings of a mirror topic after `clusterlink verify` found no differences"
-    add_name(verb(mirror, "clear-warnings", text, _clear_warnings))
+    _add_name(verb(mirror, "clear-warnings", text, _clear_warnings))
     errors = verbs_of(mirror, "state-transition-error", "show what keeps a mirror topic from changing its state")
-    add_name(verb(errors, "list", "list what a mirror topic waits for, its error and its warnings", _list_errors))
+    _add_name(verb(errors, "list", "list what a mirror topic waits for, its error and its warnings", _list_errors))
 
 
 def _add_retention(parser: argparse.ArgumentParser, **options: Any) -> None:
@@ -101,7 +99,7 @@ def _retention(text: str) -> int:
     return found
 
 
-def add_name(parser: argparse.ArgumentParser) -> None:
+def _add_name(parser: argparse.ArgumentParser) -> None:
     """Add the arguments that identify a mirror topic."""
     parser.add_argument("name", metavar="MIRROR_TOPIC")
     _add_link(parser)
@@ -111,10 +109,10 @@ def _add_link(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--link", default="", metavar="LINK", help="name of the link")
 
 
-def get(channel: grpc.Channel, options: argparse.Namespace) -> v1.MirrorTopic:
+def _get(channel: grpc.Channel, options: argparse.Namespace) -> v1.MirrorTopic:
     """Read the mirror topic that the arguments name, with its partitions."""
     request = v1.GetMirrorTopicRequest(name=options.name, link=options.link)
-    response: v1.MirrorTopic = mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS)
+    response: v1.MirrorTopic = ask(channel, request)
     return response
 
 
@@ -124,7 +122,7 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("name", mirror.name),
         ("link", mirror.link),
         ("source topic", mirror.source_topic),
-        ("direction", direction(mirror)),
+        ("direction", _direction(mirror)),
         # A mirror topic that was only validated has no state.
         ("state", name_of(v1.MirrorTopicState, mirror.state) if mirror.state else ""),
         ("since", time_of(mirror.state_since) if mirror.HasField("state_since") else ""),
@@ -166,14 +164,14 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
     return 0
 
 
-def direction(mirror: v1.MirrorTopic) -> str:
+def _direction(mirror: v1.MirrorTopic) -> str:
     """Return the name of the direction in which the topic is mirrored."""
     return name_of(v1.MirrorDirection, mirror.direction or v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL)
 
 
 def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.ListMirrorTopicsRequest(link=options.link)
-    response: v1.ListMirrorTopicsResponse = mirrors(channel).ListMirrorTopics(request, timeout=CALL_SECONDS)
+    response: v1.ListMirrorTopicsResponse = ask(channel, request)
     if not response.mirror_topics and options.link:
         require_link(channel, options.link)
     if options.mirror_status:
@@ -186,7 +184,7 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
             mirror.name,
             mirror.link,
             mirror.source_topic,
-            direction(mirror),
+            _direction(mirror),
             name_of(v1.MirrorTopicState, mirror.state),
             time_of(mirror.state_since) if mirror.HasField("state_since") else "",
             short_lag(mirror.lag) if mirror.HasField("lag") else "",
@@ -198,11 +196,11 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _describe(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    return show_mirror(options, get(channel, options))
+    return show_mirror(options, _get(channel, options))
 
 
 def _list_errors(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    mirror = get(channel, options)
+    mirror = _get(channel, options)
     rows = [
         (name_of(v1.MirrorTopicState, mirror.state), mirror.state_detail),
         (mirror.error, mirror.error_message),
@@ -232,7 +230,7 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
             print("--config and --retention apply to the local topic, after a reverse.", file=sys.stderr)
     elif "retention.ms" in mirror.config and not mirror.retention_ms:
         print("retention.ms has no effect until a promote or failover; --retention has one now.", file=sys.stderr)
-    show_mirror(options, mirrors(channel).CreateMirrorTopic(request, timeout=CALL_SECONDS))
+    show_mirror(options, ask(channel, request))
     if options.dry_run:
         check = command_line("link check", [mirror.link], topic=mirror.source_topic)
         print_dry_run(f"The source topic was found. Permissions were not checked; `{check}` checks them.")
@@ -243,21 +241,21 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
     mirror = v1.MirrorTopic(name=options.name, link=options.link, retention_ms=options.retention)
     request = v1.UpdateMirrorTopicRequest(mirror_topic=mirror, validate_only=True)
     request.update_mask.paths.append("retention_ms")
-    preview = mirrors(channel).UpdateMirrorTopic(request, timeout=CALL_SECONDS)
+    preview = ask(channel, request)
     effects = [consequence.text for consequence in preview.consequences if consequence.severe]
     if not preview.consequences and options.retention != -1:  # An older engine does not judge the change.
         effects = [f"{options.name} may delete old records at once."]
     if effects and not is_confirmed(options, " ".join(effects)):
         return EXIT_FAILURE
     request.validate_only = False
-    return show_mirror(options, mirrors(channel).UpdateMirrorTopic(request, timeout=CALL_SECONDS))
+    return show_mirror(options, ask(channel, request))
 
 
 def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    mirror = get(channel, options)
+    mirror = _get(channel, options)
     request = v1.RebuildMirrorTopicRequest(name=options.name, link=options.link, validate_only=True)
     if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
-        lines = advice.texts(mirrors(channel).RebuildMirrorTopic(request, timeout=CALL_SECONDS).consequences)
+        lines = advice.texts(ask(channel, request).consequences)
     else:
         is_wrong = mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings
         lines = [f"The topic of {mirror.name} will be deleted with its data."] if is_wrong else []
@@ -270,12 +268,12 @@ def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
         mirror.ClearField("partitions")
         return show_mirror(options, mirror)
     request.validate_only = False
-    return show_mirror(options, mirrors(channel).RebuildMirrorTopic(request, timeout=CALL_SECONDS))
+    return show_mirror(options, ask(channel, request))
 
 
 def _clear_warnings(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.ClearMirrorTopicWarningsRequest(name=options.name, link=options.link)
-    return show_mirror(options, mirrors(channel).ClearMirrorTopicWarnings(request, timeout=CALL_SECONDS))
+    return show_mirror(options, ask(channel, request))
 
 
 def _why(mirror: v1.MirrorTopic) -> str:

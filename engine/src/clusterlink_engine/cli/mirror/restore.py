@@ -10,19 +10,19 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli.mirror.commands import EXIT_FAILURE, show_mirror
+from clusterlink_engine.cli.mirror.commands import show_mirror
 from clusterlink_engine.cli.shared.common import (
-    CALL_SECONDS,
     UsageError,
     add_question,
     add_transactions_option,
+    ask,
     is_confirmed,
-    mirrors,
     require_link,
     require_names_or_all,
     verb,
 )
 from clusterlink_engine.cli.shared.output import name_of, show, table
+from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.printable import counted, printable
 from clusterlink_proto import discarded, v1
 
@@ -109,7 +109,7 @@ def _previews(channel: grpc.Channel, options: argparse.Namespace) -> list[_Resto
     names = list(dict.fromkeys(options.names))
     if options.all:
         require_link(channel, options.link)
-        listed = mirrors(channel).ListMirrorTopics(v1.ListMirrorTopicsRequest(link=options.link), timeout=CALL_SECONDS)
+        listed = ask(channel, v1.ListMirrorTopicsRequest(link=options.link))
         names = [mirror.name for mirror in listed.mirror_topics if mirror.state in _RESTORABLE]
     return [_ask(channel, options, name) for name in names]
 
@@ -124,7 +124,7 @@ def _ask(channel: grpc.Channel, options: argparse.Namespace, name: str, preview:
         validate_only=preview is None,
         saved=preview.partitions if preview is not None and options.save_to is not None else (),
     )
-    response: _Restore = mirrors(channel).TruncateAndRestoreMirrorTopic(request, timeout=CALL_SECONDS)
+    response: _Restore = ask(channel, request)
     return response
 
 
@@ -156,7 +156,7 @@ def _save(channel: grpc.Channel, found: _Restore, folder: Path) -> None:
         UsageError: The file cannot be written.
     """
     if found.messages_truncated:
-        read = partial(mirrors(channel).ReadDiscardedRecords, timeout=CALL_SECONDS)
+        read = partial(ask, channel)
         try:
             path, count = discarded.save(read, found.mirror_topic, found.partitions, folder)
         except OSError as error:
@@ -202,7 +202,7 @@ def _wait(channel: grpc.Channel, started: v1.MirrorTopic) -> v1.MirrorTopic:
     """Wait until the operation has finished, print what it waits for, and return the mirror topic."""
     request, shown = v1.GetMirrorTopicRequest(name=started.name, link=started.link), ""
     while True:
-        mirror: v1.MirrorTopic = mirrors(channel).GetMirrorTopic(request, timeout=CALL_SECONDS)
+        mirror: v1.MirrorTopic = ask(channel, request)
         if mirror.state in _RESTORED:
             return mirror
         if mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED:

@@ -7,7 +7,7 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, milliseconds, routes, verb
+from clusterlink_engine.cli.shared.common import UsageError, ask, milliseconds, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_dry_run, show
 from clusterlink_engine.cli.shared.parser import Parser, add_global_options
 from clusterlink_engine.printable import counted, some_of
@@ -68,7 +68,7 @@ def add_max_pause(parser: argparse.ArgumentParser, default: str) -> None:
 
 def get(channel: grpc.Channel, name: str) -> v1.Route:
     """Return the route of that name."""
-    route: v1.Route = routes(channel).GetRoute(v1.GetRouteRequest(name=name), timeout=CALL_SECONDS)
+    route: v1.Route = ask(channel, v1.GetRouteRequest(name=name))
     return route
 
 
@@ -89,7 +89,7 @@ def _max_pause(text: str) -> int:
 
 
 def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    response: v1.ListRoutesResponse = routes(channel).ListRoutes(v1.ListRoutesRequest(), timeout=CALL_SECONDS)
+    response: v1.ListRoutesResponse = ask(channel, v1.ListRoutesRequest())
     return show(options, response, ("NAME", *COLUMNS), table_rows(response.routes))
 
 
@@ -125,7 +125,7 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
         topics=options.topic,
         max_pause_ms=options.max_pause,
     )
-    return _send(routes(channel).CreateRoute, v1.CreateRouteRequest(route=route), options)
+    return _send(channel, v1.CreateRouteRequest(route=route), options)
 
 
 def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
@@ -137,12 +137,12 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
     route = v1.Route(name=options.name, topics=options.topic, max_pause_ms=options.max_pause)
     request = v1.UpdateRouteRequest(route=route)
     request.update_mask.paths.extend(field for field, value in given.items() if value)
-    return _send(routes(channel).UpdateRoute, request, options)
+    return _send(channel, request, options)
 
 
-def _send(method: Any, request: v1.CreateRouteRequest | v1.UpdateRouteRequest, options: argparse.Namespace) -> int:
+def _send(channel: grpc.Channel, request: Any, options: argparse.Namespace) -> int:
     request.validate_only = options.dry_run
-    _show(options, method(request, timeout=CALL_SECONDS))
+    _show(options, ask(channel, request))
     if options.dry_run:
         print_dry_run("The route is valid.")
     return 0
@@ -150,13 +150,13 @@ def _send(method: Any, request: v1.CreateRouteRequest | v1.UpdateRouteRequest, o
 
 def _delete(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.DeleteRouteRequest(name=options.name, force=options.force)
-    response = routes(channel).DeleteRoute(request, timeout=CALL_SECONDS)
+    response = ask(channel, request)
     return show(options, response, None, [(f"Route {options.name} deleted.",)])
 
 
 def _clients(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.ListRouteClientsRequest(name=options.name)
-    response: v1.ListRouteClientsResponse = routes(channel).ListRouteClients(request, timeout=CALL_SECONDS)
+    response: v1.ListRouteClientsResponse = ask(channel, request)
     rows = [
         (client.gateway or "BYPASSED", client.client_id, client.host, client.software, _usage(client))
         for client in sorted(response.clients, key=lambda client: (client.gateway, client.client_id, client.host))

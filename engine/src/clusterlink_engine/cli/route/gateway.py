@@ -7,9 +7,9 @@ from pathlib import Path
 
 import grpc
 
-from clusterlink_engine.cli.serve import EXIT_BAD_SETTINGS, EXIT_FAILURE, set_process_limits
+from clusterlink_engine.cli.serve import set_process_limits
 from clusterlink_engine.cli.shared.output import print_error
-from clusterlink_engine.cli.shared.parser import Parser, add_global_options
+from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, EXIT_FAILURE, Parser, add_global_options
 from clusterlink_engine.errors import ClusterlinkError
 
 # A gateway can hold writes until an engine responds. By default, gRPC waits up to two minutes between attempts to
@@ -64,7 +64,7 @@ def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
         print_error(
             first_problem(error, settings.GatewaySettings) if isinstance(error, ValidationError) else str(error)
         )
-        return EXIT_BAD_SETTINGS
+        return EXIT_BAD_ARGUMENTS
     set_process_limits()
     logging.configure(options.log_level)
     gc.freeze()
@@ -72,5 +72,5 @@ def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
         process.serve(loaded, channel, partial(print, flush=True))
     except ClusterlinkError as error:
         print_error(str(error))
-        return EXIT_BAD_SETTINGS if isinstance(error, SettingsError) else EXIT_FAILURE
+        return EXIT_BAD_ARGUMENTS if isinstance(error, SettingsError) else EXIT_FAILURE
     return 0

@@ -12,20 +12,11 @@ import grpc
 from clusterlink_engine.cli.route import commands as route_commands
 from clusterlink_engine.cli.route.commands import seconds, side
 from clusterlink_engine.cli.shared import waiting
-from clusterlink_engine.cli.shared.common import (
-    CALL_SECONDS,
-    UsageError,
-    add_question,
-    asks_engine,
-    is_confirmed,
-    routes,
-)
+from clusterlink_engine.cli.shared.common import UsageError, add_question, ask, asks_engine, is_confirmed
 from clusterlink_engine.cli.shared.output import name_of, print_dry_run, print_error, print_warning, show
-from clusterlink_engine.cli.shared.parser import Parser
+from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
 from clusterlink_engine.printable import command_line, printable
 from clusterlink_proto import v1
-
-EXIT_FAILURE = 1
 
 _SIDES = {side(value): value for value in (v1.ROUTE_SIDE_LOCAL, v1.ROUTE_SIDE_REMOTE)}
 
@@ -96,7 +87,7 @@ def _call(
         accepted_codes=sorted({finding.code for finding in accepted}),
         dead_gateways=options.dead_gateway,
     )
-    response: v1.SwitchoverResponse = routes(channel).Switchover(request, timeout=CALL_SECONDS)
+    response: v1.SwitchoverResponse = ask(channel, request)
     return response
 
 
@@ -104,7 +95,7 @@ def _cancel(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if options.dry_run or options.dead_gateway:
         raise UsageError("--cancel cannot be combined with --dry-run or --dead-gateway; remove one of them")
     was_running = _is_running(route_commands.get(channel, options.name))
-    route = routes(channel).CancelSwitchover(v1.CancelSwitchoverRequest(name=options.name), timeout=CALL_SECONDS)
+    route = ask(channel, v1.CancelSwitchoverRequest(name=options.name))
     response = v1.SwitchoverResponse(route=route)
     if not (was_running or _is_running(route)):
         return show(options, response, None, [(f"No switchover of the route {route.name} is running.",)])

@@ -3,7 +3,6 @@
 import argparse
 import os
 import re
-from typing import Any
 
 import grpc
 
@@ -16,6 +15,7 @@ from clusterlink_engine.cli.shared.parser import (
     DEFAULT_PORT,
     ENDPOINT_VARIABLE,
     EXIT_BAD_ARGUMENTS,
+    EXIT_FAILURE,
     TOKEN_VARIABLE,
 )
 from clusterlink_engine.configs import text
@@ -23,8 +23,6 @@ from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_proto.channel import CredentialsError, Tls, open_channel, why_refused, why_unreachable
 from clusterlink_proto.link.addresses import quoted
 from clusterlink_proto.rpc import DETAILS_KEY
-
-EXIT_FAILURE = 1
 
 # The default of 4 MiB is too small for a list of some ten thousand mirror topics.
 _OPTIONS = (("grpc.max_receive_message_length", -1),)
@@ -91,10 +89,9 @@ def endpoint(options: argparse.Namespace) -> str:
 
 def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
     """Return why a call failed, and what to do."""
-    failure: Any = error  # Every error of a call is also a Call, although the type does not say so.
-    code, details = failure.code(), failure.details() or ""
+    code, details = error.code(), error.details() or ""
     address = endpoint(options)
-    if any(key == DETAILS_KEY for key, _ in failure.trailing_metadata() or ()):
+    if any(entry.key == DETAILS_KEY for entry in error.trailing_metadata() or ()):
         return str(details)
     if code is grpc.StatusCode.UNAVAILABLE:
         refused = why_refused(details, _tls(options))

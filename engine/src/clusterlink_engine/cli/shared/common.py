@@ -14,7 +14,7 @@ from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import Parser, add_global_options
 from clusterlink_engine.configs.properties import Properties
 from clusterlink_proto import v1
-from clusterlink_proto.rpc import Stub
+from clusterlink_proto.rpc import Stub, method_for
 
 CALL_SECONDS = 60.0
 
@@ -156,21 +156,12 @@ def is_confirmed(options: argparse.Namespace, what: str, *, only_at_terminal: bo
     return False
 
 
-def links(channel: grpc.Channel) -> Any:
-    """Return the API service for links."""
-    return Stub(channel, v1.DESCRIPTOR, "LinkService")
+def ask(channel: grpc.Channel, request: Any, timeout: float = CALL_SECONDS) -> Any:
+    """Call the method of the API that takes a request, and return its response."""
+    method = method_for(request.DESCRIPTOR)
+    return getattr(Stub(channel, v1.DESCRIPTOR, method.containing_service.name), method.name)(request, timeout=timeout)
 
 
 def require_link(channel: grpc.Channel, name: str) -> None:
     """Let the engine report a link that does not exist. A list of its mirror topics or events would only be empty."""
-    links(channel).GetLink(v1.GetLinkRequest(name=name), timeout=CALL_SECONDS)
-
-
-def mirrors(channel: grpc.Channel) -> Any:
-    """Return the API service for mirror topics."""
-    return Stub(channel, v1.DESCRIPTOR, "MirrorTopicService")
-
-
-def routes(channel: grpc.Channel) -> Any:
-    """Return the API service for routes."""
-    return Stub(channel, v1.DESCRIPTOR, "RouteService")
+    ask(channel, v1.GetLinkRequest(name=name))

@@ -7,11 +7,10 @@ import argparse
 
 import grpc
 
-from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError
+from clusterlink_engine.cli.shared.common import UsageError, ask
 from clusterlink_engine.cli.shared.output import print_warning
 from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_proto import v1
-from clusterlink_proto.rpc import Stub
 
 _SELECTS = "--engine selects the cluster"
 _OWN_LOGIN = "the engine has its own connection to the local cluster"
@@ -60,7 +59,7 @@ def check_common_options(channel: grpc.Channel, options: argparse.Namespace) -> 
         if getattr(options, name, None):
             print_warning(f"{name} has no effect, because {reason}.")
     if (wanted := getattr(options, "local_cluster", None)) is not None:
-        engine = Stub(channel, v1.DESCRIPTOR, "EngineService").GetEngine(v1.GetEngineRequest(), timeout=CALL_SECONDS)
+        engine = ask(channel, v1.GetEngineRequest())
         if wanted != engine.local_cluster_id:
             raise UsageError(
                 f'--cluster is "{wanted}", but the local cluster of this engine is {engine.local_cluster_id}; use the id '

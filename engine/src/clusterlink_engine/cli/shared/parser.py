@@ -17,7 +17,7 @@ TOKEN_VARIABLE = "CLUSTERLINK_TOKEN"  # noqa: S105 - the name of the variable
 FORMS = ("table", "json", "yaml")
 OUTPUT_VERSION_VARIABLE = "CLUSTERLINK_OUTPUT_VERSION"
 
-EXIT_BAD_ARGUMENTS = 2
+EXIT_FAILURE, EXIT_BAD_ARGUMENTS = 1, 2
 
 
 class Parser(argparse.ArgumentParser):

@@ -6,7 +6,7 @@ import shutil
 import sys
 import time
 from collections.abc import Callable
-from typing import Any, Self, TypeVar
+from typing import Self, TypeVar
 
 import grpc
 
@@ -63,8 +63,7 @@ class Wait:
         try:
             response = call()
         except grpc.RpcError as error:
-            failure: Any = error  # Every error of a call is also a Call, although the type does not say so.
-            is_absent = failure.code() is grpc.StatusCode.UNAVAILABLE
+            is_absent = error.code() is grpc.StatusCode.UNAVAILABLE
             if not is_absent or time.monotonic() - self._heard_at > _ABSENT_SECONDS:
                 raise
             self.show("waiting for the engine, which does not respond")

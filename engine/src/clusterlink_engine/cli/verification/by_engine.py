@@ -3,12 +3,11 @@
 import argparse
 import sys
 import time
-from typing import Any
 from uuid import uuid4
 
 import grpc
 
-from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, mirrors
+from clusterlink_engine.cli.shared.common import UsageError, ask
 from clusterlink_engine.cli.shared.output import is_for_scripts, show
 from clusterlink_engine.printable import counted, printable
 from clusterlink_proto import v1
@@ -35,7 +34,6 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
             raise UsageError(
                 f"{flag} needs --config with the settings file of the engine, to read the clusters from here"
             )
-    api = mirrors(channel)
     request = v1.VerifyMirrorTopicsRequest(
         link=options.link,
         names=[options.topic] if options.topic else [],
@@ -44,11 +42,11 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         strict=options.strict,
         id=uuid4().hex,
     )
-    found: v1.Verification = api.VerifyMirrorTopics(request, timeout=CALL_SECONDS)
+    found: v1.Verification = ask(channel, request)
     try:
-        found = _wait(api, found)
+        found = _wait(channel, found)
     except KeyboardInterrupt:
-        api.CancelVerification(v1.CancelVerificationRequest(id=found.id), timeout=CALL_SECONDS)
+        ask(channel, v1.CancelVerificationRequest(id=found.id))
         raise
     rows = [
         (
@@ -71,14 +69,14 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     return EXIT_DIFFERENCE if found.difference_count else EXIT_NOT_COMPARED
 
 
-def _wait(api: Any, found: v1.Verification) -> v1.Verification:
+def _wait(channel: grpc.Channel, found: v1.Verification) -> v1.Verification:
     """Wait for the result, and show the progress at a terminal."""
     is_terminal, request = sys.stderr.isatty(), v1.GetVerificationRequest(id=found.id)
     while found.state in (v1.VERIFICATION_STATE_WAITING, v1.VERIFICATION_STATE_RUNNING):
         if is_terminal:
             print(f"\r\x1b[K{printable(found.current)}: {_summary(found)}", end="", file=sys.stderr, flush=True)
         time.sleep(_LOOK_SECONDS)
-        found = api.GetVerification(request, timeout=CALL_SECONDS)
+        found = ask(channel, request)
     if is_terminal:
         print("\r\x1b[K", end="", file=sys.stderr, flush=True)
     return found

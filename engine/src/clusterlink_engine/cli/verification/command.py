@@ -12,7 +12,7 @@ from pathlib import Path
 from clusterlink_engine import settings
 from clusterlink_engine.cli.shared import call
 from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, print_error
-from clusterlink_engine.cli.shared.parser import Parser, add_global_options
+from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser, add_global_options
 from clusterlink_engine.cli.verification import by_engine
 from clusterlink_engine.cli.verification.by_engine import EXIT_DIFFERENCE, EXIT_NOT_COMPARED
 from clusterlink_engine.errors import ClusterlinkError
@@ -24,8 +24,6 @@ from clusterlink_engine.verify.comparing import Options, PartitionReport
 from clusterlink_engine.verify.job import CHANGED, NOT_YET, Job, has_changed, obstacle
 from clusterlink_engine.verify.job import run as run_job
 from clusterlink_engine.verify.reading import UnreadableError
-
-EXIT_BAD_SETTINGS = 2
 
 _STATE_SECONDS = 30.0
 
@@ -88,21 +86,17 @@ def run(options: argparse.Namespace) -> int:
     """Run the command and return its exit code."""
     if not 0 < options.sample <= 100 or options.key_passes < 1 or options.key_passes > 256:
         print_error("--sample must be above 0 and at most 100, and --key-passes must be between 1 and 256")
-        return EXIT_BAD_SETTINGS
+        return EXIT_BAD_ARGUMENTS
     if options.engine and options.config is not None:
         print_error("--engine lets the engine compare, and --config reads the clusters from here; remove one of them")
-        return EXIT_BAD_SETTINGS
+        return EXIT_BAD_ARGUMENTS
     if options.engine or (options.config is None and not settings.has_local_cluster(os.environ)):
         options.run, options.exit_failure = by_engine.run, EXIT_NOT_COMPARED
         return call.run(options)
-    try:
-        loaded = settings.load(options.config)
-    except settings.SettingsError as error:
-        print_error(str(error))
-        return EXIT_BAD_SETTINGS
     seed = options.seed if options.seed is not None else secrets.randbelow(2**32)
     began = time.monotonic()
     try:
+        loaded = settings.load(options.config)
         link, found = asyncio.run(_stored(loaded, options.link, options.topic))
         mirrors, skipped = _comparable(found, options.topic)
         for name, reason in skipped.items():
@@ -137,9 +131,9 @@ def run(options: argparse.Namespace) -> int:
             skipped[name] = CHANGED
             del reports[name]
         mirrors = [mirror for mirror in mirrors if mirror.name in reports]
-    except settings.SettingsError as error:  # The key of the state is invalid.
+    except settings.SettingsError as error:  # Also if the key of the state is invalid.
         print_error(str(error))
-        return EXIT_BAD_SETTINGS
+        return EXIT_BAD_ARGUMENTS
     except (ClusterlinkError, UnreadableError, ValueError) as error:  # A file with a certificate can be invalid.
         print_error(str(error))
         return EXIT_NOT_COMPARED

@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from typing import Any
 
-from google.protobuf.message import Message
 from starlette.requests import Request
 
 from clusterlink_engine.api.access import Caller
@@ -16,13 +15,7 @@ from clusterlink_engine.web.rest.documents import Documents
 from clusterlink_engine.web.rest.errors import MALFORMED, RefusedError
 from clusterlink_engine.web.rest.view import View
 from clusterlink_proto import v1
-
-# Service and name of each method, by the name of its request.
-_METHODS = {
-    method.input_type.name: (service.name, method.name)
-    for service in v1.DESCRIPTOR.services_by_name.values()
-    for method in service.methods
-}
+from clusterlink_proto.rpc import method_for
 
 
 class Client:
@@ -37,7 +30,7 @@ class Client:
         self._caller = caller
         self.turns = backend.turns
 
-    async def send(self, request: Message) -> Any:
+    async def send(self, request: Any) -> Any:
         """Call the method that takes a request, and return its response.
 
         Raises:
@@ -46,7 +39,8 @@ class Client:
         """
         async with self.turns:
             check_sizes(request)
-        response = await self._backend.execute(self._caller, *_METHODS[request.DESCRIPTOR.name], request)
+        method = method_for(request.DESCRIPTOR)
+        response = await self._backend.execute(self._caller, method.containing_service.name, method.name, request)
         if isinstance(response, FailedCall):
             raise RefusedError(response)
         return response
