@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextvars import copy_context
@@ -19,6 +20,11 @@ Result = TypeVar("Result")
 Other = TypeVar("Other")
 
 FatalHandler = Callable[[BaseException], None]
+
+
+def now_ms() -> int:
+    """Return the time in milliseconds since 1970. Unlike the clock of the event loop, it is the same in all processes."""
+    return time.time_ns() // 1_000_000
 
 
 async def wait_for(event: asyncio.Event, seconds: float | None) -> bool:

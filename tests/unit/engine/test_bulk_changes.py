@@ -140,6 +140,6 @@ async def test_many_commands_begin_one_after_another() -> None:
 
 async def test_a_change_does_not_wait_for_the_long_lists_of_other_callers() -> None:
     bulk, single = commands("a")
-    async with bulk._turns:
+    async with bulk.turns:
         await bulk.run(Change(Action.PAUSE, names=["a"]))
     assert single.paused == ["a"]

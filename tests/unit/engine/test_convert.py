@@ -1,11 +1,13 @@
 """Messages of the API: what a caller sends becomes a spec, and what is stored becomes a message."""
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from clusterlink_engine import __version__
 from clusterlink_engine.api import convert, convert_mirrors
+from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster, TopicConfigSync
@@ -188,8 +190,16 @@ def test_a_replication_factor_that_is_not_known_yet_is_not_shown() -> None:
     assert convert_mirrors.mirror_topic(unknown, None).replication_factor == 0
 
 
-def test_the_engine_tells_version_cluster_and_limits() -> None:
-    message = convert.engine("cluster", Limits(max_links=3, min_sync_interval_ms=50), "instance")
+async def test_the_engine_tells_version_cluster_and_limits() -> None:
+    local = SimpleNamespace(name="", client_servers=(), bootstrap_servers=("broker:9092",))
+    healthy = SimpleNamespace(problem=None, processes=list)
+    leader: Any = SimpleNamespace(
+        settings=SimpleNamespace(local_cluster=local, limits=Limits(max_links=3, min_sync_interval_ms=50)),
+        local=SimpleNamespace(cluster_id="cluster"),
+        instance_id="instance",
+        **dict.fromkeys(("state", "coordinator", "events", "guard"), healthy),
+    )
+    message = await OverviewMethods(leader, lambda _: v1.MirrorTopic()).engine(v1.GetEngineRequest())
     assert (message.version, message.local_cluster_id, message.instance_id) == (__version__, "cluster", "instance")
     assert (message.limits.max_links, message.limits.min_sync_interval_ms) == (3, 50)
     assert message.modules == MODULES

@@ -1,6 +1,7 @@
 """The rules of names, properties and topic settings; and when a topic is not the one it was."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
@@ -28,13 +29,13 @@ from clusterlink_engine.settings import Limits
 # Names.
 
 
-@pytest.mark.parametrize("check", [names.check_link_name, names.check_topic_name])
+@pytest.mark.parametrize("check", [partial(names.check_name, "link name"), names.check_topic_name])
 @pytest.mark.parametrize("name", ["a", "A.b_c-9", "...", "x" * 249])
 def test_legal_names_pass(check: Callable[[str, str], None], name: str) -> None:
     check(name, "there")
 
 
-@pytest.mark.parametrize("check", [names.check_link_name, names.check_topic_name])
+@pytest.mark.parametrize("check", [partial(names.check_name, "link name"), names.check_topic_name])
 @pytest.mark.parametrize(
     ("name", "said"),
     [

@@ -9,7 +9,6 @@ import pytest
 
 from clusterlink_engine.model.states import (
     Entered,
-    LinkFacts,
     LinkState,
     MirrorTopicFacts,
     MirrorTopicState,
@@ -24,16 +23,16 @@ NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 @pytest.mark.parametrize(
     ("facts", "state"),
     [
-        (LinkFacts(), LinkState.ACTIVE),
-        (LinkFacts(is_reachable=False), LinkState.UNAVAILABLE),
-        (LinkFacts(paused=True), LinkState.PAUSED),
-        (LinkFacts(paused=True, is_reachable=False), LinkState.PAUSED),
-        (LinkFacts(is_another_cluster=True, is_reachable=False), LinkState.FAILED),
-        (LinkFacts(is_another_cluster=True, paused=True), LinkState.FAILED),
+        ({}, LinkState.ACTIVE),
+        ({"is_reachable": False}, LinkState.UNAVAILABLE),
+        ({"paused": True}, LinkState.PAUSED),
+        ({"paused": True, "is_reachable": False}, LinkState.PAUSED),
+        ({"is_another_cluster": True, "is_reachable": False}, LinkState.FAILED),
+        ({"is_another_cluster": True, "paused": True}, LinkState.FAILED),
     ],
 )
-def test_the_state_of_a_link(facts: LinkFacts, state: LinkState) -> None:
-    assert link_state(facts) is state
+def test_the_state_of_a_link(facts: dict[str, bool], state: LinkState) -> None:
+    assert link_state(**facts) is state
 
 
 # What puts a mirror topic into each state, from the weakest to the strongest; a later one wins over all before it.

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.aio import Tasks, now_ms
 from clusterlink_engine.checks.switchover import stray_client
 from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.model import transitions
@@ -266,7 +266,7 @@ async def test_groups_that_were_held_for_longer_than_a_session_are_a_warning(sce
     scene.unconfirmed = {RoutePhase.COPYING_GROUPS}
     await scene.start()
     await scene.reach(RoutePhase.COPYING_GROUPS)
-    monkeypatch.setattr(arrival, "now_ms", lambda: stage.now_ms() + 11_000)
+    monkeypatch.setattr(arrival, "now_ms", lambda: now_ms() + 11_000)
     scene.unconfirmed = set()
     assert ["The groups were held for 11 s" in warning for warning in (await scene.end()).warnings] == [True]
 

@@ -6,20 +6,16 @@ from typing import Any, TypeVar, get_args
 
 from pydantic import BaseModel, ValidationError
 
-from clusterlink_engine import __version__
-from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.checks.finding import Severity
 from clusterlink_engine.checks.link_check import DEFAULT_SECONDS, Results
 from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model.acls import make_acl_filter
 from clusterlink_engine.model.filters import make_filter
 from clusterlink_engine.model.links import Link, LinkMode, LinkSpec, stored_path
-from clusterlink_engine.model.shards import Worker
 from clusterlink_engine.model.states import Entered, LinkState, WriteGuardMethod
 from clusterlink_engine.model.topic_settings import CONFIGURABLE
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
 from clusterlink_engine.runtime.link import LinkRuntime
-from clusterlink_engine.settings import Limits
 from clusterlink_engine.sync.task import SyncTask
 from clusterlink_proto import v1
 from clusterlink_proto.link.field import Field, Kind
@@ -42,11 +38,6 @@ _GAP_FILLING = {
     None: v1.GAP_FILLING_UNSPECIFIED,
     GapFillingMethod.MARKERS: v1.GAP_FILLING_MARKERS,
     GapFillingMethod.TRANSACTIONS: v1.GAP_FILLING_EMPTY_TRANSACTIONS,
-}
-_WRITE_GUARD = {
-    None: v1.WRITE_GUARD_UNSPECIFIED,
-    WriteGuardMethod.ACL: v1.WRITE_GUARD_ACL,
-    WriteGuardMethod.DETECTION_ONLY: v1.WRITE_GUARD_DETECTION_ONLY,
 }
 
 
@@ -157,25 +148,6 @@ def changed_link_spec(message: v1.Link, fields: Collection[str]) -> LinkSpec:
     return link_spec(wanted)
 
 
-def engine(
-    cluster_id: str,
-    limits: Limits,
-    instance_id: str,
-    processes: Iterable[tuple[Worker, int]] = (),
-    warnings: Iterable[str] = (),
-) -> v1.Engine:
-    """Describe this engine, its processes with their number of shards, and its current problems."""
-    return v1.Engine(
-        version=__version__,
-        local_cluster_id=cluster_id,
-        limits=v1.Limits(max_links=limits.max_links, min_sync_interval_ms=limits.min_sync_interval_ms),
-        instance_id=instance_id,
-        processes=[v1.EngineProcess(host=worker.host, pid=worker.pid, shards=shards) for worker, shards in processes],
-        warnings=warnings,
-        modules=MODULES,
-    )
-
-
 def link(
     stored: Link,
     runtime: LinkRuntime | None,
@@ -190,7 +162,7 @@ def link(
         message.topic_config_sync.include_is_default = True
     if runtime is not None and entered is not None:
         message.gap_filling = _GAP_FILLING[runtime.gap_filling]
-        message.write_guard = _WRITE_GUARD[write_guard]
+        message.write_guard = v1.WriteGuard.Value(f"WRITE_GUARD_{write_guard or 'UNSPECIFIED'}")
         state = entered.state
         message.state = v1.LinkState.Value(f"LINK_STATE_{state}")
         message.state_since.FromDatetime(entered.since)

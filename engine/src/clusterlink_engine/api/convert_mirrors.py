@@ -1,10 +1,10 @@
 """Conversions between messages about mirror topics and the engine's model."""
 
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.status_text import promoting, state_detail
 from clusterlink_engine.core.events import LogState
@@ -12,6 +12,7 @@ from clusterlink_engine.errors import InvalidArgumentError, KafkaError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
+from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, missing, silence_ms, total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
@@ -29,12 +30,7 @@ _STOPS = {
     Stop.REVERSE_AND_START: v1.MIRROR_TOPIC_STOP_REVERSE,
     Stop.REVERSE_AND_PAUSE: v1.MIRROR_TOPIC_STOP_REVERSE,
 }
-_DISPOSALS = {
-    v1.TOPIC_DISPOSAL_KEEP_TOPIC: TopicDisposal.KEEP_TOPIC,
-    v1.TOPIC_DISPOSAL_DELETE_TOPIC: TopicDisposal.DELETE_TOPIC,
-    v1.TOPIC_DISPOSAL_DELETE_TOPIC_WITH_DATA: TopicDisposal.DELETE_TOPIC_WITH_DATA,
-}
-
+_DISPOSALS = {v1.TopicDisposal.Value(f"TOPIC_DISPOSAL_{disposal}"): disposal for disposal in TopicDisposal}
 _ACTIONS = {v1.MirrorTopicAction.Value(f"MIRROR_TOPIC_ACTION_{action}"): action for action in Action}
 
 _MAX_QUIET_MS = 24 * 3600 * 1000
@@ -226,7 +222,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         seconds = (datetime.now(UTC) - now.entered.since).total_seconds()
         detail = state_detail(state, stored, now.failures.keys(), now.statuses, seconds if now.is_moving else None)
         message.state_detail = now.waits_for or detail
-        time_ms = time.time_ns() // 1_000_000
+        time_ms = now_ms()
         lag = total(map(now.lags.get, range(stored.partition_count)), time_ms, source_is_mirror=now.source_is_mirror)
         if stored.phase is Phase.PROMOTING:
             message.state_detail = promoting(now.error, lag.heard_at, time_ms, now.waits_for)
@@ -255,6 +251,22 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         if partitions:
             idle = state if state in _IDLE else "WAITING"
             message.partitions.extend(_partition(index, now, idle) for index in range(stored.partition_count))
+    return message
+
+
+def add_former_source(message: v1.MirrorTopic, watch: FormerSources, mirror: MirrorTopic) -> v1.MirrorTopic:
+    """Set `former_source` if the engine has looked at the former source, and return the message."""
+    if (reading := watch.reading(mirror)) is None:
+        return message
+    described = message.former_source
+    described.SetInParent()
+    described.error = reading.error
+    if reading.read_at is not None:
+        described.as_of.FromDatetime(reading.read_at)
+    if (found := watch.of(mirror)) is not None:
+        described.records, described.unacknowledged_records = found.records, found.unacknowledged
+        described.growing = found.is_growing
+        described.since.FromDatetime(found.since)
     return message
 
 
@@ -335,7 +347,7 @@ def _partition(index: int, now: MirrorNow, idle: str) -> v1.MirrorPartition:
     if lag is not None:
         if status is None:
             message.log_end_offset, message.source_high_watermark = lag.mirror_end, lag.source_end
-        message.lag, message.lag_ms = lag.records, lag.milliseconds(time.time_ns() // 1_000_000)
+        message.lag, message.lag_ms = lag.records, lag.milliseconds(now_ms())
         message.source_heard_at.FromMilliseconds(lag.heard_at)
     if failure is not None:
         message.state = LogState.FAILED.value

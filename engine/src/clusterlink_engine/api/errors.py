@@ -2,7 +2,6 @@
 
 from typing import NamedTuple
 
-from google.protobuf import any_pb2
 from google.rpc import error_details_pb2, status_pb2
 from grpc import StatusCode
 
@@ -77,12 +76,9 @@ def details_of(error: ClusterlinkError) -> tuple[tuple[str, bytes], ...]:
     if isinstance(error, RequestError) and error.field:
         violation = error_details_pb2.BadRequest.FieldViolation(field=printable(error.field), description=str(error))
         details.append(error_details_pb2.BadRequest(field_violations=[violation]))
-    packed = []
+    status = status_pb2.Status(code=code_of(error).value[0], message=str(error))
     for detail in details:
-        entry = any_pb2.Any()
-        entry.Pack(detail)
-        packed.append(entry)
-    status = status_pb2.Status(code=code_of(error).value[0], message=str(error), details=packed)
+        status.details.add().Pack(detail)
     return ((DETAILS_KEY, status.SerializeToString()),)
 
 

@@ -20,8 +20,9 @@ def add_address(server: aio.Server, api: Api, certificates: Certificates | None)
         InvalidArgumentError: The address is unavailable, for example because another process uses
             it.
     """
+    in_use = f"api.listen: cannot listen on {api.listen}; check that no other process uses it"
     if api.socket is not None and is_listened_on(api.socket):
-        raise InvalidArgumentError(f"api.listen: cannot listen on {api.listen}; check that no other process uses it")
+        raise InvalidArgumentError(in_use)
     before = os.umask(_ONLY_ITS_USER) if api.socket is not None else None
     try:
         port: int = (
@@ -30,9 +31,7 @@ def add_address(server: aio.Server, api: Api, certificates: Certificates | None)
             else server.add_secure_port(api.listen, certificates.for_server())
         )
     except RuntimeError as error:
-        raise InvalidArgumentError(
-            f"api.listen: cannot listen on {api.listen}; check that no other process uses it"
-        ) from error
+        raise InvalidArgumentError(in_use) from error
     finally:
         if before is not None:
             os.umask(before)

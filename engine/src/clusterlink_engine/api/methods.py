@@ -1,17 +1,15 @@
 """Methods of the API: convert the request, call a command of the leader, and convert the result."""
 
 import asyncio
-import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
-from clusterlink_engine.aio import CallerTurns
+from clusterlink_engine.aio import CallerTurns, now_ms
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.convert_problems import problem
 from clusterlink_engine.api.events import list_events
-from clusterlink_engine.api.former_sources import add_former_source
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.previews import add_texts, consequences
 from clusterlink_engine.api.readiness import get_link_readiness, preview_findings
@@ -73,15 +71,7 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         link = await links.create(
             spec, request.client_token, validate_only=request.validate_only, replaces=request.replaces
         )
-        return (
-            await tried(link, None, ()) if request.validate_only and request.contact_remote_cluster else describe(link)
-        )
-
-    async def tried(link: Link, stored: Link | None, fields: Collection[str]) -> v1.Link:
-        link, note = await links.try_out(link, stored, fields)
-        described = describe(link)
-        described.validation_note = note
-        return described
+        return await _tried(leader, request, link, None, ())
 
     async def update(request: v1.UpdateLinkRequest) -> v1.Link:
         known = leader.state.links.get(request.link.name)
@@ -89,33 +79,30 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         fields = list(request.update_mask.paths)
         spec = convert.changed_link_spec(request.link, fields)
         link = await links.update(spec, fields, validate_only=request.validate_only)
-        return (
-            await tried(link, known, fields)
-            if request.validate_only and request.contact_remote_cluster
-            else describe(link)
-        )
+        return await _tried(leader, request, link, known, fields)
 
     async def get(request: v1.GetLinkRequest) -> v1.Link:
-        return describe(links.get(request.name))
+        return describe(leader.state.link(request.name))
 
     async def list_all(_: v1.ListLinksRequest) -> v1.ListLinksResponse:
-        return v1.ListLinksResponse(links=await _described(leader.turns, links.list(), describe))
+        found = [link for _, link in sorted(leader.state.links.items())]
+        return v1.ListLinksResponse(links=await _described(leader.turns, found, describe))
 
     async def delete(request: v1.DeleteLinkRequest) -> v1.DeleteLinkResponse:
         left = await _described(
             leader.turns, leader.commands.mirror_topics.list(request.name), partial(_mirror_topic, leader)
         )
         if request.detach_automatic_mirror_topics:
-            await delete_with_automatic_topics(links, leader.commands.mirror_topics, request.name)
+            await delete_with_automatic_topics(links, leader.commands.mirror_topics, leader.state.link(request.name))
         else:
             await links.delete(request.name)
         return v1.DeleteLinkResponse(consequences=consequences(Removal(left)))
 
     async def pause(request: v1.PauseLinkRequest) -> v1.Link:
-        return describe(await links.pause(request.name))
+        return describe(await links.set_paused(request.name, paused=True))
 
     async def resume(request: v1.ResumeLinkRequest) -> v1.Link:
-        return describe(await links.resume(request.name))
+        return describe(await links.set_paused(request.name, paused=False))
 
     async def check(request: v1.CheckLinkRequest) -> v1.CheckLinkResponse:
         seconds = convert.check_seconds(request.timeout_ms)
@@ -139,6 +126,16 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         "PauseLink": pause,
         "ResumeLink": resume,
     }
+
+
+async def _tried(leader: Leader, request: Any, link: Link, stored: Link | None, fields: Collection[str]) -> v1.Link:
+    """Describe a created or changed link. A dry run first contacts the remote cluster, if the caller wants that."""
+    note = ""
+    if request.validate_only and request.contact_remote_cluster:
+        link, note = await leader.commands.links.try_out(link, stored, fields)
+    described = _link(leader, link)
+    described.validation_note = note
+    return described
 
 
 def _mirror_methods(leader: Leader) -> dict[str, Method]:
@@ -177,7 +174,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
         outcome = await topics.clear_warnings(request.name, request.link)
-        if leader.status.state_tracker.forget_losses(outcome.record()):
+        if leader.status.recorder.losses.forget(outcome.record().link, outcome.name):
             leader.status.overview.outdate()
             await leader.status.overview.look()
             outcome = outcome._replace(note="")
@@ -225,12 +222,15 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
     """Return the methods that stop or reverse mirroring."""
     stops, done = leader.commands.stops, partial(_done, leader)
 
-    async def promote(request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.stop_options(request.options), is_forced=request.force)
-        (outcome,) = await stops.stop_when_equal(
+    async def stop(request: Any, wanted: OrderlyStop) -> v1.MirrorTopic:
+        outcomes = await stops.stop_when_equal(
             [request.name], request.link, wanted, validate_only=request.validate_only
         )
-        return done(outcome, partitions=True)
+        return done(outcomes[0], partitions=True)
+
+    async def promote(request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
+        wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.stop_options(request.options), is_forced=request.force)
+        return await stop(request, wanted)
 
     async def reverse(request: v1.ReverseMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = OrderlyStop(
@@ -239,10 +239,7 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
             to=convert_mirrors.direction(request.direction),
             ignores_transactions=request.ignore_transactions,
         )
-        (outcome,) = await stops.stop_when_equal(
-            [request.name], request.link, wanted, validate_only=request.validate_only
-        )
-        return done(outcome, partitions=True)
+        return await stop(request, wanted)
 
     async def cancel_promote(request: v1.CancelPromoteMirrorTopicRequest) -> v1.MirrorTopic:
         (outcome,) = await stops.cancel([request.name], request.link, validate_only=False)
@@ -313,13 +310,8 @@ async def _add_groups(
 def _restore_methods(leader: Leader) -> dict[str, Method]:
     async def restore(request: v1.TruncateAndRestoreMirrorTopicRequest) -> v1.TruncateAndRestoreMirrorTopicResponse:
         saved = [
-            Truncation(
-                truncation.partition,
-                truncation.offset_truncated_to,
-                truncation.messages_truncated,
-                truncation.before_log_start,
-            )
-            for truncation in request.saved
+            Truncation(cut.partition, cut.offset_truncated_to, cut.messages_truncated, cut.before_log_start)
+            for cut in request.saved
         ]
         outcome = await leader.commands.restores.truncate_and_restore(
             request.name,
@@ -375,7 +367,7 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
         for index in range(mirror.partition_count if partitions else 0)
     }
     statuses = leader.coordinator.statuses(mirror.name)
-    topic, now_ms = leader.status.overview.topic(mirror, entered), time.time_ns() // 1_000_000
+    topic, at = leader.status.overview.topic(mirror, entered), now_ms()
     now = convert_mirrors.MirrorNow(
         entered,
         runtime.error,
@@ -387,7 +379,7 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
         leader.reconciler.waits_for(mirror.name)
         or leader.local_worker.doubts(mirror.name)
         or leader.guard.obstacle(mirror),
-        is_moving=not topic.worked_at or now_ms - topic.worked_at < _MOVING_MS,
+        is_moving=not topic.worked_at or at - topic.worked_at < _MOVING_MS,
         source_is_mirror=leader.local_worker.source_is_mirror(mirror),
     )
     message = convert_mirrors.mirror_topic(mirror, now, partitions=partitions)
@@ -395,6 +387,6 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
     message.allowed_actions.extend(
         allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)
     )
-    if found := of_topic(TopicStatus(topic, now_ms, runtime.error is not None, message)):
+    if found := of_topic(TopicStatus(topic, at, runtime.error is not None, message)):
         message.problem.CopyFrom(problem(found))
-    return add_former_source(message, leader.status.former_sources, mirror)
+    return convert_mirrors.add_former_source(message, leader.status.former_sources, mirror)

@@ -6,11 +6,13 @@ from collections.abc import Mapping, Sequence
 from itertools import islice
 from math import isnan
 
+from clusterlink_engine import __version__
 from clusterlink_engine.aio import CallerTurns, Turns
-from clusterlink_engine.api import convert, convert_problems, convert_routes
+from clusterlink_engine.api import convert_problems, convert_routes
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
 from clusterlink_engine.api.convert_problems import Describe
 from clusterlink_engine.api.routes import all_routes
+from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow
 from clusterlink_engine.checks.next_steps import next_steps
 from clusterlink_engine.checks.problems import Problem, find
@@ -44,27 +46,26 @@ class OverviewMethods:
 
     async def engine(self, _: v1.GetEngineRequest) -> v1.Engine:
         """Describe the engine."""
-        return self._engine()
+        leader, local, limits = self._leader, self._leader.settings.local_cluster, self._leader.settings.limits
+        return v1.Engine(
+            version=__version__,
+            local_cluster_id=leader.local.cluster_id,
+            local_cluster_name=local.name,
+            local_bootstrap_servers=local.client_servers or local.bootstrap_servers,
+            limits=v1.Limits(max_links=limits.max_links, min_sync_interval_ms=limits.min_sync_interval_ms),
+            instance_id=leader.instance_id,
+            processes=[
+                v1.EngineProcess(host=worker.host, pid=worker.pid, shards=shards)
+                for worker, shards in leader.coordinator.processes()
+            ],
+            warnings=_warnings(leader),
+            modules=MODULES,
+        )
 
     async def local_topics(self, _: v1.ListLocalTopicsRequest) -> v1.ListLocalTopicsResponse:
         """Return the names of all topics of the local cluster."""
         async with self._listing:  # The metadata of all topics can take many megabytes.
             return v1.ListLocalTopicsResponse(names=await self._leader.local.topic_names())
-
-    def _engine(self) -> v1.Engine:
-        leader = self._leader
-        engine = convert.engine(
-            leader.local.cluster_id,
-            leader.settings.limits,
-            leader.instance_id,
-            leader.coordinator.processes(),
-            _warnings(leader),
-        )
-        engine.local_cluster_name = leader.settings.local_cluster.name
-        engine.local_bootstrap_servers.extend(
-            leader.settings.local_cluster.client_servers or leader.settings.local_cluster.bootstrap_servers
-        )
-        return engine
 
     async def status(self, _: v1.GetStatusRequest) -> v1.Status:
         """Return what needs attention, and a summary of all links and routes. The caller's process adds the role."""
@@ -76,7 +77,7 @@ class OverviewMethods:
         return response
 
     async def _make_status(self, snapshot: Snapshot) -> v1.Status:
-        engine = self._engine()
+        engine = await self.engine(v1.GetEngineRequest())
         turns = Turns()
         routes = all_routes(self._leader)
         found = await all_problems(self._leader, snapshot, routes)
@@ -97,7 +98,7 @@ class OverviewMethods:
         if request.mirror_topic:
             name = mirror_series(self._leader.state.mirror(request.mirror_topic, request.link).name)
         elif request.link:
-            name = link_series(self._leader.commands.links.get(request.link).name)
+            name = link_series(self._leader.state.link(request.link).name)
         else:
             name = ALL
         async with self._leader.turns:
@@ -106,7 +107,7 @@ class OverviewMethods:
     async def consumer_groups(self, request: v1.ListConsumerGroupsRequest) -> v1.ListConsumerGroupsResponse:
         """Return the consumer groups of a link, with the offsets that the engine has committed for them."""
         state = self._leader.state
-        link = self._leader.commands.links.get(request.link)
+        link = self._leader.state.link(request.link)
         mirrors = {mirror.name: mirror for mirror in state.mirrors_of(link.name)}
         if request.mirror_topic:
             mirrors = {request.mirror_topic: state.mirror(request.mirror_topic, link.name)}
@@ -155,11 +156,8 @@ async def all_problems(leader: Leader, snapshot: Snapshot, routes: Sequence[Rout
 
 
 def _warnings(leader: Leader) -> list[str]:
-    return [
-        text
-        for text in (leader.state.problem, leader.coordinator.problem, leader.events.problem, leader.guard.problem)
-        if text
-    ]
+    problems = (leader.state.problem, leader.coordinator.problem, leader.events.problem, leader.guard.problem)
+    return [text for text in problems if text]
 
 
 async def _groups_on(

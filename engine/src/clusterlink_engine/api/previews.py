@@ -1,7 +1,6 @@
 """Convert the findings of previews to messages. The command line, the console and the provider only display them."""
 
-import time
-
+from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.checks.facts.preview import Applications, CutoverRequest, Links, Removal
 from clusterlink_engine.checks.finding import Finding, Severity
@@ -32,7 +31,7 @@ def add_texts(response: v1.ChangeMirrorTopicsResponse, change: Change, links: Li
     if changed:
         response.consequences.extend(consequences(CutoverRequest(change.action, changed, links)))
     if live := [mirror for mirror in possible if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED]:
-        facts = Applications(change, live, response.groups, response.groups_error, time.time_ns() // 1_000_000)
+        facts = Applications(change, live, response.groups, response.groups_error, now_ms())
         response.applications.extend(map(_consequence, judge(facts)))
         response.lag_text = missing_records_of(mirror.lag for mirror in live)
 

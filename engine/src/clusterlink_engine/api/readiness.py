@@ -1,10 +1,10 @@
 """The method GetLinkReadiness, and its findings in the preview of a promote, reverse or failover."""
 
 import asyncio
-import time
 from collections import defaultdict
 from collections.abc import Iterable
 
+from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api.convert_mirrors import affected_group, mirror_lag
 from clusterlink_engine.checks.facts.move import MaxLag
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
@@ -58,7 +58,7 @@ async def get_link_readiness(leader: Leader, request: v1.GetLinkReadinessRequest
             max((found.severity for found in findings if found.code not in request.ignore), default=Severity.OK)
         ],
         findings=[_finding(request.link, found, is_ignored=found.code in request.ignore) for found in findings],
-        at_risk=mirror_lag(combined(topic.lag for topic in facts.topics), time.time_ns() // 1_000_000),
+        at_risk=mirror_lag(combined(topic.lag for topic in facts.topics), now_ms()),
         groups=map(affected_group, groups[:_MAX_GROUPS]),
         group_count=len(groups),
         mirror_topic_count=len(facts.topics),

@@ -1,5 +1,6 @@
 """Methods of the API for routes, switchovers and gateways."""
 
+from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.checks.facts.status import RouteNow, look
@@ -9,7 +10,6 @@ from clusterlink_engine.leader.launch import SwitchoverOptions
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.printable import printable
-from clusterlink_engine.routes.stage import now_ms
 from clusterlink_proto import v1
 
 

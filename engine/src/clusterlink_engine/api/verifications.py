@@ -1,9 +1,9 @@
 """API methods that compare mirror topics with their sources."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from itertools import islice
-from typing import Any
 
+from clusterlink_engine.api.calls import Method
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.verifications import MAX_DETAILS, Verification, Verifications, Wanted
 from clusterlink_proto import v1
@@ -12,7 +12,7 @@ _DAY_MS = 86_400_000
 _MAX_DAYS = 7
 
 
-def verification_methods(verifications: Verifications) -> Mapping[str, Callable[[Any], Awaitable[Any]]]:
+def verification_methods(verifications: Verifications) -> Mapping[str, Method]:
     """Return the methods by name."""
 
     async def start(request: v1.VerifyMirrorTopicsRequest) -> v1.Verification:
@@ -66,15 +66,7 @@ def _message(found: Verification) -> v1.Verification:
         lag=found.lag,
         difference_count=found.count,
         differences=[
-            v1.RecordDifference(
-                mirror_topic=name,
-                partition=partition,
-                offset=difference["offset"],
-                kind=difference["kind"],
-                source=difference["source"],
-                mirror=difference["mirror"],
-                isolation=difference["isolation"],
-            )
+            v1.RecordDifference(mirror_topic=name, partition=partition, **difference)
             for name, partition, difference in found.differences
         ],
         not_compared_count=len(found.uncompared),

@@ -35,8 +35,17 @@ class Kind(NamedTuple):
 
 
 _BY_ITSELF = "The engine keeps trying, and continues as soon as the cause is gone."
-_FAILED = "Mirror topic {} has failed"
-_MANY_FAILED = "mirror topics have failed"
+_STUCK = Kind(
+    "Mirror topic {} does not continue",
+    _BY_ITSELF,
+    (Action.DESCRIBE, Action.CHECK_LINK),
+    "mirror topics do not continue",
+)
+
+
+def _failed(text: str, actions: tuple[Action, ...]) -> Kind:
+    return Kind("Mirror topic {} has failed", text, actions, "mirror topics have failed")
+
 
 KINDS: Mapping[str, Kind] = {
     # The engine.
@@ -83,29 +92,21 @@ KINDS: Mapping[str, Kind] = {
     "LINK_RETRYING": Kind("The link {} cannot do some of its work", _BY_ITSELF, (Action.CHECK_LINK,)),
     "TASK_FAILING": Kind("{} has errors", "The next run tries again.", (Action.LIST_TASKS, Action.CHECK_LINK)),
     # Mirror topics.
-    "MAY_BE_ONLY_COPY": Kind(
-        _FAILED,
+    "MAY_BE_ONLY_COPY": _failed(
         "Do not rebuild it unless you can do without the records of which it may have the only copy.",
         (Action.DESCRIBE, Action.FAILOVER),
-        _MANY_FAILED,
     ),
-    "FOREIGN_WRITE": Kind(
-        _FAILED,
+    "FOREIGN_WRITE": _failed(
         "Stop the other client first, or the mirror topic fails again. A rebuild deletes what that client has written.",
         (Action.REBUILD, Action.FAILOVER),
-        _MANY_FAILED,
     ),
-    "MIRROR_CHANGED": Kind(
-        _FAILED,
+    "MIRROR_CHANGED": _failed(
         "Find out who has changed the topic. If it was re-created, delete it before the rebuild.",
         (Action.REBUILD,),
-        _MANY_FAILED,
     ),
-    "RECORDS_NOT_COPYABLE": Kind(
-        _FAILED,
+    "RECORDS_NOT_COPYABLE": _failed(
         "A rebuild stops at the same records, unless the source has deleted them or the cause is gone.",
         (Action.DESCRIBE, Action.FAILOVER, Action.REBUILD),
-        _MANY_FAILED,
     ),
     "SOURCE_UNREADABLE": Kind(
         "Mirror topic {} cannot read its source",
@@ -119,18 +120,8 @@ KINDS: Mapping[str, Kind] = {
         (Action.DESCRIBE, Action.CANCEL, Action.FAILOVER),
         "mirror topics wait",
     ),
-    RETRYING: Kind(
-        "Mirror topic {} does not continue",
-        _BY_ITSELF,
-        (Action.DESCRIBE, Action.CHECK_LINK),
-        "mirror topics do not continue",
-    ),
-    "STALLED": Kind(
-        "Mirror topic {} does not continue",
-        _BY_ITSELF,
-        (Action.DESCRIBE, Action.CHECK_LINK),
-        "mirror topics do not continue",
-    ),
+    RETRYING: _STUCK,
+    "STALLED": _STUCK,
     "LATE": Kind("Mirror topic {} is late", "", (Action.DESCRIBE,), "mirror topics are late"),
     "MAY_DIFFER": Kind(
         "Mirror topic {} may differ from its source",

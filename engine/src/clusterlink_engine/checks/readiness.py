@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from clusterlink_engine.aio import CallerTurns, Tasks
+from clusterlink_engine.aio import CallerTurns, Tasks, now_ms
 from clusterlink_engine.checks.facts.move import Access, Coverage, Cutover, Failover, MaxLag, Topic
 from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
 from clusterlink_engine.checks.finding import Finding, one_for_each_code
@@ -160,7 +160,7 @@ class Readiness:
         for mirror in [mirror for direction in Direction for mirror in self._following(name, direction, only)]:
             await turns.share()
             known = lags[mirror.name] = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
-            lag = self._lags.total(mirror, known, time.time_ns() // 1_000_000)
+            lag = self._lags.total(mirror, known, now_ms())
             topics.append(Topic(mirror, lag, bool(state.failures(mirror)), bool(state.warnings(mirror))))
         link, runtime = state.link(name, "link"), self._local_worker.find(name)
         copying = [topic.mirror for topic in topics if topic.mirror.phase in MIRRORED and runtime is not None]

@@ -13,7 +13,7 @@ from clusterlink_engine.admin.group_offsets import Offsets
 from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.admin.producers import describe_transactions
 from clusterlink_engine.admin.share_offsets import fetch_start_offsets, has_share_groups
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.aio import all_of, now_ms
 from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.checks.facts.move import Access, Coverage, SourceTopics
 from clusterlink_engine.checks.facts.route import (
@@ -29,12 +29,7 @@ from clusterlink_engine.checks.facts.route import (
 from clusterlink_engine.checks.facts.survey import mirrored_topics, own_users, read_access, read_topics
 from clusterlink_engine.checks.finding import Finding
 from clusterlink_engine.checks.selection import for_switchover, judge
-from clusterlink_engine.errors import (
-    ClusterTimeoutError,
-    KafkaError,
-    Side,
-    StateUnavailableError,
-)
+from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, Side, StateUnavailableError
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
@@ -48,7 +43,6 @@ from clusterlink_engine.model.routes import Route, other_side, source_side
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes import groups, producers
 from clusterlink_engine.routes.gateways import Gateways
-from clusterlink_engine.routes.stage import now_ms
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster

@@ -5,7 +5,6 @@ import json
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from typing import Any
 
 import grpc
 
@@ -77,7 +76,8 @@ def _newest(channel: grpc.Channel, options: argparse.Namespace) -> tuple[list[v1
     position = before = ""
     while True:
         count = min(options.limit - len(events), _MAX_OF_A_CALL)
-        response = ask(channel, v1.ListEventsRequest(**_filters(options), before=before, limit=count))
+        request = v1.ListEventsRequest(link=options.link, mirror_topic=options.mirror_topic, before=before, limit=count)
+        response = ask(channel, request)
         events = [*response.events, *events]
         position, before = position or response.position, response.earlier
         if not before or len(events) >= options.limit:
@@ -87,9 +87,11 @@ def _newest(channel: grpc.Channel, options: argparse.Namespace) -> tuple[list[v1
 def _later(channel: grpc.Channel, options: argparse.Namespace, position: str) -> Iterator[Sequence[v1.Event]]:
     """Yield new events as they happen. The engine can be restarted meanwhile."""
     complaint = ""
+    request = v1.ListEventsRequest(link=options.link, mirror_topic=options.mirror_topic, wait_ms=_WAIT_MS)
+    request.position = position
     while True:
         try:
-            response = ask(channel, v1.ListEventsRequest(**_filters(options), position=position, wait_ms=_WAIT_MS))
+            response = ask(channel, request)
         except grpc.RpcError as error:
             if error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
                 raise
@@ -97,12 +99,8 @@ def _later(channel: grpc.Channel, options: argparse.Namespace, position: str) ->
                 print_error(f"{complaint}; trying again")
             time.sleep(_RETRY_SECONDS)
             continue
-        complaint, position = "", response.position
+        complaint, request.position = "", response.position
         yield response.events
-
-
-def _filters(options: argparse.Namespace) -> dict[str, Any]:
-    return {"link": options.link, "mirror_topic": options.mirror_topic}
 
 
 class _Printer:

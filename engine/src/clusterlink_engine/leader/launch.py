@@ -1,6 +1,7 @@
 """Command that checks a route, and starts its switchover if nothing is in the way."""
 
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from clusterlink_engine.checks.finding import Finding
@@ -37,22 +38,15 @@ class Launched(NamedTuple):
     is_started: bool = False
 
 
+@dataclass(frozen=True, slots=True)
 class Launch:
     """Start of switchovers."""
 
-    def __init__(
-        self,
-        state: StateStore,
-        enrollment: Enrollment,
-        clusters: RouteClusters,
-        checks: RouteChecks,
-        switchovers: Switchovers,
-    ) -> None:
-        self._state = state
-        self._enrollment = enrollment
-        self._clusters = clusters
-        self._checks = checks
-        self._switchovers = switchovers
+    state: StateStore
+    enrollment: Enrollment
+    clusters: RouteClusters
+    checks: RouteChecks
+    switchovers: Switchovers
 
     async def run(self, name: str, wanted: SwitchoverOptions, *, validate_only: bool) -> Launched:
         """Check a route and start its switchover. Dead gateways are removed even if none starts.
@@ -63,24 +57,24 @@ class Launch:
         """
         if wanted.max_pause_ms:
             check_max_pause(wanted.max_pause_ms, "max_pause_ms")
-        async with self._state.locked("route", name, validate_only=validate_only):
+        async with self.state.locked("route", name, validate_only=validate_only):
             route = await self._without_dead(name, wanted.dead_gateways, validate_only=validate_only)
             findings: list[Finding] = []
             if not route.is_switching:
                 if route.active is wanted.to:
                     return Launched(route)
-                findings = await self._checks.findings(route, wanted.max_pause_ms, wanted.dead_gateways)
+                findings = await self.checks.findings(route, wanted.max_pause_ms, wanted.dead_gateways)
                 if any(refuses(found) if validate_only else not wanted.accepts(found) for found in findings):
-                    return Launched(self._state.route(name), findings)
+                    return Launched(self.state.route(name), findings)
                 if not validate_only:
-                    await self._clusters.refresh(route)  # A topic or a broker may be only a moment old.
-            after = await self._switchovers.start(name, wanted.to, wanted.max_pause_ms, validate_only=validate_only)
+                    await self.clusters.refresh(route)  # A topic or a broker may be only a moment old.
+            after = await self.switchovers.start(name, wanted.to, wanted.max_pause_ms, validate_only=validate_only)
             return Launched(after, findings, is_started=after.attempt > route.attempt and not validate_only)
 
     async def _without_dead(self, name: str, dead: Collection[str], *, validate_only: bool) -> Route:
-        stored = self._state.route(name)
-        route = self._enrollment.without_dead(stored, dead)
+        stored = self.state.route(name)
+        route = self.enrollment.without_dead(stored, dead)
         if validate_only or route is stored:
             return route
-        await self._state.change(self._state.routes, name, lambda now: self._enrollment.without_dead(now, dead))
-        return self._state.route(name)
+        await self.state.change(self.state.routes, name, lambda now: self.enrollment.without_dead(now, dead))
+        return self.state.route(name)

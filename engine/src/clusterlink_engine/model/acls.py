@@ -3,9 +3,8 @@
 from collections.abc import Collection
 from enum import IntEnum
 
-from pydantic import BaseModel, ConfigDict
-
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.model.stored import Stored
 from clusterlink_proto.link.filters import mistake_in_acl_filter
 
 
@@ -60,10 +59,8 @@ class AclPermission(IntEnum):
 _ANY = "ANY"
 
 
-class Acl(BaseModel):
+class Acl(Stored):
     """ACL with a defined sort order."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     resource_type: str
     resource_name: str
@@ -115,10 +112,8 @@ def denial(topic: str, operation: str = "WRITE") -> Acl:
     )
 
 
-class AclFilter(BaseModel):
+class AclFilter(Stored):
     """Filter for ACLs. An empty text or ANY matches every value. The host `*` matches only ACLs with that host."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     resource_type: str = _ANY
     resource_name: str = ""

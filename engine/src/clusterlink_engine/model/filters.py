@@ -3,17 +3,14 @@
 from collections.abc import Callable, Collection, Iterable
 from typing import Literal, NamedTuple
 
-from pydantic import BaseModel, ConfigDict
-
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.patterns import matcher
+from clusterlink_engine.model.stored import Stored
 from clusterlink_proto.link.filters import ANY, FILTER_TYPES, PATTERN_TYPES, mistake_in
 
 
-class Filter(BaseModel):
+class Filter(Stored):
     """Filter for names. The name `*` with LITERAL matches every name. A REGEX must match the whole name."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     name: str
     pattern_type: Literal["LITERAL", "PREFIXED", "REGEX"] = "LITERAL"

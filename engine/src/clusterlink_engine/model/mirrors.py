@@ -1,6 +1,6 @@
 """Stored records of a mirror topic, of its partitions, and of what remains when it is detached."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Any, TypedDict, Unpack
 
@@ -348,6 +348,14 @@ class MirrorTopic(Named):
     def changed(self, **changes: Unpack[MirrorTopicChanges]) -> "MirrorTopic":
         """Return the record with other values, in the same phase."""
         return self.model_copy(update=changes)
+
+
+def by_flow(mirrors: Iterable[MirrorTopic]) -> dict[tuple[str, Direction], list[MirrorTopic]]:
+    """Group mirror topics by link and direction."""
+    flows: dict[tuple[str, Direction], list[MirrorTopic]] = {}
+    for mirror in mirrors:
+        flows.setdefault((mirror.link, mirror.direction), []).append(mirror)
+    return flows
 
 
 class PartitionProgress(Named):

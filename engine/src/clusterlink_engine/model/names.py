@@ -25,11 +25,6 @@ def _check(what: str, value: str, longest: int, field: str) -> None:
         )
 
 
-def check_link_name(value: str, field: str) -> None:
-    """Raise InvalidArgumentError if `value` is not a valid link name."""
-    check_name("link name", value, field)
-
-
 def check_name(what: str, value: str, field: str) -> None:
     """Raise InvalidArgumentError if `value` is not a valid name of a link or a route."""
     _check(what, value, MAX_TOPIC_NAME, field)

@@ -59,7 +59,7 @@ def check_link(spec: LinkSpec, limits: Limits, stored: LinkSpec | None = None) -
 def _errors(spec: LinkSpec, limits: Limits) -> Iterator[_Invalid]:
     """Yield the first error of each part of a link."""
     checks = [
-        partial(names.check_link_name, spec.name, "link.name"),
+        partial(names.check_name, "link name", spec.name, "link.name"),
         partial(_check_remote, spec.remote),
         partial(_check_role, spec.remote, limits),
         partial(check_start_offset, spec.mirror_start_offset, "link.mirror_start_offset"),

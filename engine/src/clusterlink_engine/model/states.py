@@ -153,26 +153,15 @@ class WriteGuardMethod(StrEnum):
     """The engine detects them afterwards."""
 
 
-@dataclass(frozen=True, slots=True)
-class LinkFacts:
-    """Facts from which the state of a link is derived."""
-
-    paused: bool = False
-    is_reachable: bool = True
-    """Whether the remote cluster responds and accepts the credentials."""
-    is_another_cluster: bool = False
-    """Whether the cluster at the bootstrap servers is not the one that the link was created for."""
-
-
-def link_state(facts: LinkFacts) -> LinkState:
-    """Return the state of a link.
+def link_state(*, paused: bool = False, is_reachable: bool = True, is_another_cluster: bool = False) -> LinkState:
+    """Return the state of a link. A remote cluster is reachable if it responds and accepts the credentials.
 
     States that need a user come first, then states that a user requested, then temporary states.
     """
     conditions = {
-        LinkState.FAILED: facts.is_another_cluster,
-        LinkState.PAUSED: facts.paused,
-        LinkState.UNAVAILABLE: not facts.is_reachable,
+        LinkState.FAILED: is_another_cluster,
+        LinkState.PAUSED: paused,
+        LinkState.UNAVAILABLE: not is_reachable,
     }
     return next((state for state, applies in conditions.items() if applies), LinkState.ACTIVE)
 

@@ -193,10 +193,8 @@ def has_passed(route: Route, mirrors: Mirrors) -> bool:
     if route.phase is not RoutePhase.COMMITTING or not switchover_of(route).joint_stop_id:
         return route.phase in IRREVERSIBLE
     phases = {Phase.STOPPED if _is_turned(mirror, route) else mirror.phase for mirror in moving(route, mirrors)}
-    return bool(phases & {Phase.SEALING, Phase.RELEASING, Phase.STOPPED}) and not phases & {
-        Phase.ACTIVE,
-        Phase.PROMOTING,
-    }
+    has_ended = phases & {Phase.SEALING, Phase.RELEASING, Phase.STOPPED}
+    return bool(has_ended) and not phases & {Phase.ACTIVE, Phase.PROMOTING}
 
 
 def can_abort(route: Route, mirrors: Mirrors) -> bool:

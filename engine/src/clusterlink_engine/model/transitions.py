@@ -367,7 +367,6 @@ class _Changes(MirrorTopicChanges, total=False):
     topic_id: str
     direction: Direction
     paused: bool
-    remote_config: dict[str, str]
     origin: Origin
     knows_groups: bool
     seals: tuple[int, ...]

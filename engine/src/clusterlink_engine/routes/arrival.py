@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from clusterlink_engine.aio import both
+from clusterlink_engine.aio import both, now_ms
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.routes import GroupHandover, Route, RoutePhase, other_side
@@ -17,7 +17,7 @@ from clusterlink_engine.printable import quoted_name, some_of
 from clusterlink_engine.routes import groups
 from clusterlink_engine.routes.departure import return_groups
 from clusterlink_engine.routes.gateways import SILENT_SECONDS
-from clusterlink_engine.routes.stage import Stage, now_ms
+from clusterlink_engine.routes.stage import Stage
 
 # Longest wait for a gateway that reports, but does not confirm. The clients of all others are waiting.
 _CONFIRM_SECONDS = 15.0

@@ -1,9 +1,9 @@
 """Commands that create, change and delete routes."""
 
 import logging
-import time
 from collections.abc import Collection, Mapping
 
+from clusterlink_engine.aio import now_ms
 from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.model import route_rules
 from clusterlink_engine.model.routes import Route, RouteSpec
@@ -66,7 +66,7 @@ class Routes:
         route_rules.check_beside(spec, self._state.routes.values())
         active = route_rules.active_side(spec, self._state.mirrors.values())
         # What a gateway knows of an earlier route of this name must not count as a confirmation.
-        revision = time.time_ns() // 1_000_000
+        revision = now_ms()
         return Route(**dict(spec), active=active, cluster_id="", revision=revision, phase_revision=revision)
 
     async def update(self, wanted: RouteSpec, fields: Collection[str], *, validate_only: bool) -> Route:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from uuid import uuid4
 
 from clusterlink_engine.admin.open_transactions import described
-from clusterlink_engine.aio import all_of, both
+from clusterlink_engine.aio import all_of, both, now_ms
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
@@ -15,7 +15,7 @@ from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Placeholder, PreparedId, ProducerTables, Route, RoutePhase, source_side
 from clusterlink_engine.routes import groups, producers
-from clusterlink_engine.routes.stage import Stage, now_ms
+from clusterlink_engine.routes.stage import Stage
 
 # Lag at which the write stall may begin.
 _LAG_SECONDS = 1.0

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
 from dataclasses import dataclass
 from typing import Any, TypeVar, cast
 
+from clusterlink_engine.aio import now_ms
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError, NotLeadingError, Side
@@ -32,11 +33,6 @@ LOOK_SECONDS = 0.1
 
 # Time that the old cluster still gets for a response after a failover.
 _LOST_SECONDS = 3.0
-
-
-def now_ms() -> int:
-    """Return the time in milliseconds since 1970. Deadlines have to outlast a process."""
-    return time.time_ns() // 1_000_000
 
 
 StrayClient = Callable[[Collection[str], Collection[RouteClient]], str | None]

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.aio import Tasks, now_ms
 from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, Side, is_retriable
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.parts import Parts
@@ -21,7 +21,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Route, RoutePhase
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.routes import arrival, departure
-from clusterlink_engine.routes.stage import LOOK_SECONDS, RouteParts, Stage, now_ms
+from clusterlink_engine.routes.stage import LOOK_SECONDS, RouteParts, Stage
 from clusterlink_engine.routes.table_upkeep import TABLES_SECONDS, keep_tables
 
 log = logging.getLogger(__name__)

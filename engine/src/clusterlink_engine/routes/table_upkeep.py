@@ -3,9 +3,10 @@
 import asyncio
 from functools import partial
 
+from clusterlink_engine.aio import now_ms
 from clusterlink_engine.model.routes import Route, RoutePhase
 from clusterlink_engine.routes import producers
-from clusterlink_engine.routes.stage import Stage, now_ms
+from clusterlink_engine.routes.stage import Stage
 
 TABLES_SECONDS = {RoutePhase.SETTLING: 0.3, RoutePhase.READY: 3.0, RoutePhase.PREPARING: 3.0}
 """Time between two looks at the producers of the tables. None is taken while writes are held."""
@@ -13,9 +14,8 @@ TABLES_SECONDS = {RoutePhase.SETTLING: 0.3, RoutePhase.READY: 3.0, RoutePhase.PR
 
 async def keep_tables(stage: Stage) -> None:
     """Store new transactional ids and the producers that have continued, and drop the entries that have expired."""
-    await asyncio.sleep(
-        TABLES_SECONDS[stage.phase]
-    )  # Reports of gateways wake all steps, but must not hasten this one.
+    # Reports of gateways wake all steps, but must not hasten this one.
+    await asyncio.sleep(TABLES_SECONDS[stage.phase])
     route = stage.route
     active = stage.parts.flow_from(route, route.active).source.cluster
     tables = await producers.refreshed_tables(active, route, now_ms())

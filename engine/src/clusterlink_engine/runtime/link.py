@@ -15,7 +15,7 @@ from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Stop
 from clusterlink_engine.model.properties import CLIENTS_FIRST, MAX_BYTES_PER_SECOND, value_of, without_live
-from clusterlink_engine.model.states import LinkFacts, LinkState, link_state
+from clusterlink_engine.model.states import LinkState, link_state
 from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.destination import Destination
@@ -341,13 +341,8 @@ class LinkRuntime:
 
     def link_state(self, link: Link) -> LinkState:
         """Return the current state of the link."""
-        return link_state(
-            LinkFacts(
-                paused=link.paused,
-                is_reachable=self.error is None,
-                is_another_cluster=isinstance(self.error, WrongClusterError),
-            )
-        )
+        is_another = isinstance(self.error, WrongClusterError)
+        return link_state(paused=link.paused, is_reachable=self.error is None, is_another_cluster=is_another)
 
     def _created_acls(self) -> tuple[Acl, ...]:
         stored = self._view().acls.get(self.name)

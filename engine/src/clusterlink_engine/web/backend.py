@@ -1,7 +1,7 @@
 """Steps of a call over HTTP, for the API as JSON and for Kafka REST v3 alike."""
 
-from collections.abc import Coroutine
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Callable, Coroutine
+from contextlib import ExitStack
 from typing import Any, Protocol, TypeVar
 
 from google.protobuf.message import Message
@@ -28,11 +28,8 @@ _SMALL_BYTES = 64 * 1024
 _MAX_LARGE, _MAX_LARGE_OF_ONE = 64, 32
 
 
-class Execute(Protocol):
-    """Executes a method of the API by service, name and request. See `api.calls.Calls.execute`."""
-
-    def __call__(self, service: str, method: str, request: Any, /) -> Coroutine[Any, Any, Message | FailedCall]:
-        """Execute a method."""
+Execute = Callable[[str, str, Any], Coroutine[Any, Any, Message | FailedCall]]
+"""Executes a method of the API by service, name and request. See `api.calls.Calls.execute`."""
 
 
 class OnLoop(Protocol):
@@ -46,6 +43,7 @@ class Backend:
     """The API with its roles and limits, for the thread of the web server.
 
     Attributes:
+        gate: Admits callers.
         turns: Must be held for conversions. Python runs one thread at a time, so they take time from
             the event loop of the engine.
     """
@@ -59,7 +57,7 @@ class Backend:
             on_loop: Runs a coroutine on the event loop of the engine.
             max_bytes: Largest request in bytes.
         """
-        self._gate = gate
+        self.gate = gate
         self._execute = execute
         self._on_loop = on_loop
         self._max_bytes = max_bytes
@@ -76,7 +74,7 @@ class Backend:
         given = request.headers.getlist("authorization")
         authorization = given[0] if len(given) == 1 else "" if given else None
         host = request.client.host if request.client is not None else ""
-        return self._gate.identify(authorization, request.state.names, host, allows_basic=allows_basic)
+        return self.gate.identify(authorization, request.state.names, host, allows_basic=allows_basic)
 
     async def read(self, request: Request, caller: Caller) -> bytes:
         """Return the body of a request.
@@ -98,10 +96,6 @@ class Backend:
                     )
         return bytes(body)
 
-    def slot(self, caller: Caller) -> AbstractContextManager[None]:
-        """Return a context that occupies a slot of the caller. See `Slots.occupy`."""
-        return self._gate.slot(caller)
-
     async def execute(self, caller: Caller, service: str, method: str, request: Message) -> Message | FailedCall:
         """Authorize and execute a call on the event loop of the engine, which also gets the event of a refusal.
 
@@ -110,7 +104,7 @@ class Backend:
         """
 
         async def admitted() -> Message | FailedCall:
-            self._gate.authorize(caller, f"/{v1.DESCRIPTOR.package}.{service}/{method}", request)
+            self.gate.authorize(caller, f"/{v1.DESCRIPTOR.package}.{service}/{method}", request)
             response = await self._execute(service, method, request)
             return response if isinstance(response, FailedCall) else with_role(response, caller)
 
@@ -122,7 +116,7 @@ class Backend:
         Raises:
             TooManyCallsError: The caller has not received earlier responses. Nothing was sent.
         """
-        with self._gate.unread(caller, len(response.body)):
+        with self.gate.unread(caller, len(response.body)):
             await send({"type": "http.response.start", "status": response.status_code, "headers": response.raw_headers})
             await send({"type": "http.response.body", "body": response.body, "more_body": True})
             await send({"type": "http.response.body"})  # uvicorn first waits until everything before was sent.

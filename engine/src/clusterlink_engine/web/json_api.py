@@ -56,7 +56,7 @@ class JsonApi:
             service, method = _method(request)
             check_sender(request.headers)
             body = await backend.read(request, caller)
-            with backend.slot(caller):
+            with backend.gate.slot(caller):
                 async with backend.turns:
                     kind = GetMessageClass(method.input_type)
                     message = from_plain(_parsed(body), kind, partial(admit_list, kind))

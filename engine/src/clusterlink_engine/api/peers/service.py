@@ -6,15 +6,15 @@ This is not a public API. Processes of different versions refuse to work togethe
 import asyncio
 import json
 import logging
-import time
 from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 import grpc
 from grpc import aio
 
 from clusterlink_engine import __version__
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.aio import now_ms, wait_for
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.messages import Command, Key, WorkerReport, for_report, report_pauses
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -39,10 +39,6 @@ _OWN_VERSION = f"{__version__} (state version {STATE_VERSION})"
 _OTHER_VERSION = grpc.StatusCode.UNIMPLEMENTED
 
 
-def _same(data: bytes) -> bytes:
-    return data
-
-
 class Peers:
     """Service for other processes. Only the leader accepts reports and progress."""
 
@@ -62,9 +58,9 @@ class Peers:
         return grpc.method_handlers_generic_handler(
             _SERVICE,
             {
-                _WORK: grpc.stream_stream_rpc_method_handler(self._work, _same, _same),
-                _STORE: grpc.unary_unary_rpc_method_handler(self._store, _same, _same),
-                _EVENTS: grpc.unary_unary_rpc_method_handler(self._receive_events, _same, _same),
+                _WORK: grpc.stream_stream_rpc_method_handler(self._work),
+                _STORE: grpc.unary_unary_rpc_method_handler(self._store),
+                _EVENTS: grpc.unary_unary_rpc_method_handler(self._receive_events),
             },
         )
 
@@ -178,7 +174,7 @@ class Following:
         self._reported = {}
         async with self._open_channel(place) as channel:
             self._channel = channel
-            work = channel.stream_stream(f"/{_SERVICE}/{_WORK}", request_serializer=_same, response_deserializer=_same)
+            work = channel.stream_stream(f"/{_SERVICE}/{_WORK}", request_serializer=None, response_deserializer=None)
             stream = work(self._reports(), metadata=((_VERSION, _OWN_VERSION),))
             try:
                 async for data in stream:
@@ -208,14 +204,10 @@ class Following:
             await wait_for(changed, regular - urgent)
 
     def _report(self) -> WorkerReport:
-        statuses, recently = for_report(self._local_worker.statuses(), time.time_ns() // 1_000_000)
+        statuses, recently = for_report(self._local_worker.statuses(), now_ms())
         reported, self._reported = self._reported, statuses
-        about = self._about()
-        return WorkerReport(
-            member_id=about.member_id,
-            host=about.host,
-            pid=about.pid,
-            process=about.process,
+        return replace(
+            self._about(),
             number=self._local_worker.number,
             changed={key: status for key, status in statuses.items() if reported.get(key) != status},
             gone=tuple(reported.keys() - statuses.keys()),
@@ -258,7 +250,7 @@ async def send_events(channel: aio.Channel | None, new: Sequence[Event]) -> None
 async def _call(channel: aio.Channel | None, method: str, data: bytes) -> None:
     if channel is None:
         raise NotLeadingError("There is no leader at the moment.")
-    call = channel.unary_unary(f"/{_SERVICE}/{method}", request_serializer=_same, response_deserializer=_same)
+    call = channel.unary_unary(f"/{_SERVICE}/{method}", request_serializer=None, response_deserializer=None)
     try:
         await call(data, metadata=((_VERSION, _OWN_VERSION),), timeout=_STORE_SECONDS)
     except aio.AioRpcError as error:

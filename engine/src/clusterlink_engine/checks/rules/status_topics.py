@@ -8,7 +8,7 @@ from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.checks.stalls import stall_text
 from clusterlink_engine.lifecycle.status.overview import TopicNow
 from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import EXTRA_PARTITIONS, LOST_AT_SOURCE, ONLY_COPY, MirrorError, MirrorTopicState
 from clusterlink_engine.printable import counted, duration
 from clusterlink_engine.retries import RETRYING
@@ -24,25 +24,11 @@ _WAITING_MS = 45_000
 
 _SEEDING = (MirrorTopicState.SEEDING, MirrorTopicState.PENDING_RESTORE)
 
-# States of an operation that normally ends within seconds.
-_PENDING = (
-    MirrorTopicState.CREATING,
-    MirrorTopicState.PENDING_STOPPED,
-    MirrorTopicState.PENDING_SYNCHRONIZE,
-    MirrorTopicState.PENDING_MIRROR,
-    MirrorTopicState.PENDING_SETUP_FOR_RESTORE,
-)
 _OPERATIONS = {
     Phase.DETACHING: "detach",
     Phase.DELETING: "deletion",
     Phase.CREATING: "creation",
     Phase.REVERSING: "reverse",
-}
-_STOPS = {
-    Stop.PROMOTE: "promote",
-    Stop.FAILOVER: "failover",
-    Stop.REVERSE_AND_START: "reverse",
-    Stop.REVERSE_AND_PAUSE: "reverse",
 }
 
 # If the partitions of a mirror topic have several errors, the first one counts, which is the most cautious.
@@ -60,6 +46,7 @@ def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
     """Check that a mirror topic has not failed, can read its source, and is not stuck in an operation."""
     topic, now, is_source_down, described = facts
     state = topic.entered.state
+    is_brief = state.ends_by_itself and state not in _SEEDING  # Such an operation normally ends within seconds.
     if state is MirrorTopicState.FAILED and topic.errors:
         codes = (code for error, code in _OF_ERRORS.items() if error in topic.errors)
         code = "MAY_BE_ONLY_COPY" if topic.mirror.own_retention else next(codes)
@@ -68,7 +55,7 @@ def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
     elif state is MirrorTopicState.SOURCE_UNAVAILABLE:
         text = described.error_message or stall_text(topic.stalls, now) or described.state_detail
         yield _found(topic, "SOURCE_UNREADABLE", Severity.UNKNOWN, text)
-    elif state in _PENDING and (topic.stalls or topic.age_ms(now) > _WAITING_MS):
+    elif is_brief and (topic.stalls or topic.age_ms(now) > _WAITING_MS):
         text = f"The {_operation(topic.mirror)} has not ended after {duration(topic.age_ms(now) / 1000)}"
         # An operator has to decide whether a promote should go on waiting for a source that is down.
         severity = Severity.ERROR if is_source_down else Severity.WARNING
@@ -128,7 +115,8 @@ def _found(topic: TopicNow, code: str, severity: Severity, text: str, since: flo
 def _operation(mirror: MirrorTopic) -> str:
     if mirror.is_restoring or mirror.phase is Phase.CLEARING:
         return "restore" if mirror.is_restoring else "rebuild"
-    return _OPERATIONS.get(mirror.phase) or (_STOPS[mirror.stop] if mirror.stop is not None else "operation")
+    stop = "reverse" if mirror.is_being_reversed else (mirror.stop or "operation").lower()
+    return _OPERATIONS.get(mirror.phase, stop)
 
 
 def _sentence(text: str, detail: str) -> str:

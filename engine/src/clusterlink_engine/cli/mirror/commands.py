@@ -7,7 +7,6 @@ from typing import Any
 import grpc
 
 from clusterlink_engine.api.lag_messages import missing_records_of
-from clusterlink_engine.cli.mirror.former_source import former_source
 from clusterlink_engine.cli.shared import advice
 from clusterlink_engine.cli.shared.common import (
     add_direction_option,
@@ -32,7 +31,7 @@ from clusterlink_engine.cli.shared.output import (
     table,
 )
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
-from clusterlink_engine.printable import command_line, duration
+from clusterlink_engine.printable import command_line, counted, duration
 from clusterlink_proto import v1
 
 _RETENTIONS = {"forever": -1, "source": 0}
@@ -118,6 +117,7 @@ def _get(channel: grpc.Channel, options: argparse.Namespace) -> v1.MirrorTopic:
 
 def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
     """Print a mirror topic, with its partitions if it has any, and return exit code 0."""
+    lost = mirror.missing_at_failover
     rows = [
         ("name", mirror.name),
         ("link", mirror.link),
@@ -127,11 +127,8 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("state", name_of(v1.MirrorTopicState, mirror.state) if mirror.state else ""),
         ("since", time_of(mirror.state_since) if mirror.HasField("state_since") else ""),
         ("lag", short_lag(mirror.lag) if mirror.HasField("lag") else ""),
-        (
-            "at failover",
-            missing_records_of([mirror.missing_at_failover]) if mirror.HasField("missing_at_failover") else "",
-        ),
-        ("former source", former_source(mirror)),
+        ("at failover", missing_records_of([lost]) if mirror.HasField("missing_at_failover") else ""),
+        ("former source", _former_source(mirror)),
         ("retention", {0: "", -1: "forever"}.get(mirror.retention_ms, duration(mirror.retention_ms / 1000))),
         ("kept retention", ", ".join(f"{name}={value}" for name, value in sorted(mirror.kept_retention.items()))),
         ("sealed partitions", ", ".join(map(str, mirror.sealed_partitions))),
@@ -162,6 +159,24 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ]
         table([header, *numbers])
     return 0
+
+
+def _former_source(mirror: v1.MirrorTopic) -> str:
+    """Return the records that only the former source has. Empty if the engine has not looked at it."""
+    if not mirror.HasField("former_source"):
+        return ""
+    found, parts = mirror.former_source, []
+    if found.records:
+        parts.append(f"has {counted(found.records, 'offset')} that this topic lacks, seen since {time_of(found.since)}")
+        if known := found.records - found.unacknowledged_records:
+            parts.append(f"{known:,} acknowledged")
+        if found.growing:
+            parts.append("STILL RECEIVES RECORDS")
+    elif found.HasField("as_of"):
+        parts.append(f"has nothing that this topic lacks, as of {time_of(found.as_of)}")
+    if found.error:
+        parts.append(f"cannot be read now: {found.error}")
+    return "; ".join(parts)
 
 
 def _direction(mirror: v1.MirrorTopic) -> str:

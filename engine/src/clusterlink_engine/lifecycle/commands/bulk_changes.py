@@ -82,27 +82,20 @@ class Change:
     is_forced: bool = False
 
 
+@dataclass(frozen=True, slots=True)
 class BulkChanges:
-    """Commands for many mirror topics. A mirror topic whose command fails or hangs does not affect the others."""
+    """Commands for many mirror topics. A mirror topic whose command fails or hangs does not affect the others.
 
-    def __init__(
-        self,
-        state: StateStore,
-        mirror_topics: MirrorTopics,
-        stop_commands: StopCommands,
-        restores: Restores,
-        former_sources: FormerSources,
-        turns: CallerTurns,
-        tasks: Tasks,
-    ) -> None:
-        """Configure the commands. `tasks` continue the commands that take longer than the caller waits."""
-        self._state = state
-        self._mirror_topics = mirror_topics
-        self._stop_commands = stop_commands
-        self._restores = restores
-        self._former_sources = former_sources
-        self._turns = turns
-        self._tasks = tasks
+    `tasks` continue the commands that take longer than the caller waits.
+    """
+
+    state: StateStore
+    mirror_topics: MirrorTopics
+    stop_commands: StopCommands
+    restores: Restores
+    former_sources: FormerSources
+    turns: CallerTurns
+    tasks: Tasks
 
     async def run(self, change: Change) -> list[Outcome]:
         """Run a command for many mirror topics, and return the result of each one in the order of the names.
@@ -123,13 +116,13 @@ class BulkChanges:
 
         running: list[asyncio.Task[None]] = []
         # A failover must not wait for the long lists of other callers.
-        async with self._turns if change.validate_only else CallerTurns() as turns:
+        async with self.turns if change.validate_only else CallerTurns() as turns:
             for some in _portions(change, names):
                 await turns.share()
                 if len(some) == 1 and (error := self._absence(some[0], change.link)):
                     outcomes[some[0]] = Outcome(some[0], None, error)
                     continue
-                running.append(self._tasks.start(f"{change.action} {some[0]}", run_some(some)))
+                running.append(self.tasks.start(f"{change.action} {some[0]}", run_some(some)))
                 if len(some) > 1 or len(running) % _AT_ONCE == 0:
                     await asyncio.sleep(0)
         if running:
@@ -139,11 +132,11 @@ class BulkChanges:
             f"This takes longer than {_RESPONSE_SECONDS:g} s. The engine continues; look at the state of the mirror topic."
         )
         found = (outcomes.get(name) or Outcome(name, None, unfinished) for name in names)
-        return [outcome._replace(mirror=self._state.mirrors.get(outcome.name)) for outcome in found]
+        return [outcome._replace(mirror=self.state.mirrors.get(outcome.name)) for outcome in found]
 
     def _absence(self, name: str, link: str) -> NotFoundError | None:
         try:
-            self._state.mirror(name, link)
+            self.state.mirror(name, link)
         except NotFoundError as error:
             return error
         return None
@@ -167,8 +160,8 @@ class BulkChanges:
         if change.is_for_all:
             if change.names or not change.link:
                 raise InvalidArgumentError("`all` needs `link`, and does not allow `names`.", field="all")
-            self._state.link(change.link, "link")
-            mirrors = [mirror for mirror in self._mirror_topics.list(change.link) if _applies(change.action, mirror)]
+            self.state.link(change.link, "link")
+            mirrors = [mirror for mirror in self.mirror_topics.list(change.link) if _applies(change.action, mirror)]
             if change.action in _REVERSALS and change.direction is None:
                 _require_one_direction(mirrors)
             return [mirror.name for mirror in mirrors]
@@ -188,7 +181,7 @@ class BulkChanges:
 
     async def _command(self, change: Change, names: Sequence[str]) -> list[Outcome]:
         """Run the command for one of `_portions`."""
-        stops, only = self._stop_commands, change.validate_only
+        stops, only = self.stop_commands, change.validate_only
         match change.action:
             case Action.PROMOTE | Action.REVERSE_AND_START | Action.REVERSE_AND_PAUSE:
                 wanted = OrderlyStop(
@@ -207,20 +200,18 @@ class BulkChanges:
         return [await self._single_command(change, name) for name in names]
 
     async def _single_command(self, change: Change, name: str) -> Outcome:
-        topics, link, only = self._mirror_topics, change.link, change.validate_only
+        topics, link, only = self.mirror_topics, change.link, change.validate_only
         match change.action:
             case Action.PAUSE:
                 return await topics.pause(name, link, validate_only=only)
             case Action.RESUME:
                 return await topics.resume(name, link, validate_only=only)
             case Action.UNBLOCK_PRODUCERS:
-                return await self._stop_commands.unblock(name, link, validate_only=only)
+                return await self.stop_commands.unblock(name, link, validate_only=only)
             case Action.ACKNOWLEDGE:
-                return await acknowledge_former_source(
-                    self._state, self._former_sources, name, link, validate_only=only
-                )
+                return await acknowledge_former_source(self.state, self.former_sources, name, link, validate_only=only)
             case Action.TRUNCATE_AND_RESTORE:
-                return await self._restores.truncate_and_restore(
+                return await self.restores.truncate_and_restore(
                     name, link, change.start, ignores_transactions=change.ignores_transactions, validate_only=only
                 )
         disposal = change.disposal or TopicDisposal.KEEP_TOPIC

@@ -3,24 +3,25 @@
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import Phase, TopicDisposal
 
 # Number of mirror topics that are detached at the same time.
 _AT_ONCE = 200
 
 
-async def delete_with_automatic_topics(links: Links, topics: MirrorTopics, name: str) -> None:
+async def delete_with_automatic_topics(links: Links, topics: MirrorTopics, link: Link) -> None:
     """Detach the automatic mirror topics of a link, and delete it. This can be repeated after an error.
 
     Raises:
-        RequestError: The link does not exist, or has other mirror topics. Nothing was changed.
+        RequestError: The link has other mirror topics. Nothing was changed.
         KafkaError: The local cluster does not respond. The link creates no more mirror topics.
     """
+    name = link.name
 
     def live() -> list[str]:
         return [mirror.name for mirror in topics.list(name) if mirror.automatic and mirror.phase is not Phase.STOPPED]
 
-    link = links.get(name)
     links.check_empty(name, except_automatic=True)
     for topic in live():
         await topics.delete(topic, name, TopicDisposal.KEEP_TOPIC, validate_only=True)

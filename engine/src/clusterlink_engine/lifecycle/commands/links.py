@@ -53,18 +53,6 @@ class Links:
         self._limits = limits
         self._turns = CallerTurns()
 
-    def get(self, name: str) -> Link:
-        """Return a link.
-
-        Raises:
-            NotFoundError: The link does not exist.
-        """
-        return self._state.link(name)
-
-    def list(self) -> list[Link]:
-        """Return all links, sorted by name."""
-        return [link for _, link in sorted(self._state.links.items())]
-
     async def create(self, spec: LinkSpec, client_token: str, *, validate_only: bool, replaces: str = "") -> Link:
         """Create a link. With `validate_only`, only check the request, without contacting a cluster.
 
@@ -124,7 +112,7 @@ class Links:
                 changed.
         """
         async with self._state.locked("link", spec.name, validate_only=validate_only):
-            link = self.get(spec.name)
+            link = self._state.link(spec.name)
             changed = _merged(link, spec, fields)
             _check_mode(link, changed.mode)
             self._check_cluster(link, changed)
@@ -179,13 +167,10 @@ class Links:
             return link, _NOT_CONTACTED
         return link, _CONTACTED if await self._contact.try_credentials(link) else _NOT_REACHED
 
-    async def pause(self, name: str) -> Link:
-        """Pause all mirror topics of a link. This has no effect if the link is paused."""
-        return await self._set_paused(name, paused=True)
-
-    async def resume(self, name: str) -> Link:
-        """Resume all mirror topics of a link. This has no effect if the link is not paused."""
-        return await self._set_paused(name, paused=False)
+    async def set_paused(self, name: str, *, paused: bool) -> Link:
+        """Pause or resume all mirror topics of a link. This has no effect if the link is in that state."""
+        wanted = self._state.link(name).model_copy(update={"paused": paused})
+        return await self.update(wanted, ("paused",), validate_only=False)
 
     async def delete(self, name: str) -> None:
         """Delete a link that has no mirror topics.
@@ -195,7 +180,7 @@ class Links:
             FailedPreconditionError: The link has routes or mirror topics.
         """
         async with self._state.locked("link", name):
-            self.get(name)
+            self._state.link(name)
             mirrors = list(self._state.mirrors_of(name))
             await self._state.transact(lambda: self._removal_changes(name))
         for mirror in mirrors:
@@ -214,11 +199,6 @@ class Links:
         own = [key for key in (key_of("acls", name), key_of("older", name)) if self._state.get(key) is not None]
         former = [key_of("former", topic) for topic, record in self._state.former.items() if record.link == name]
         return dict.fromkeys([*mirrors, *self._state.group_keys(topics), *own, *former, key_of("link", name)])
-
-    async def _set_paused(self, name: str, *, paused: bool) -> Link:
-        link = self.get(name)
-        wanted = link.model_copy(update={"paused": paused})
-        return await self.update(wanted, ("paused",), validate_only=False)
 
     async def _check(self, spec: LinkSpec, stored: Link | None = None) -> None:
         """Raise InvalidArgumentError if a value of the link is invalid, and the stored link does not have it yet."""

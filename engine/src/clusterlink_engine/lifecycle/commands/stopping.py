@@ -4,12 +4,12 @@ Each one stores the new phase of all its mirror topics in one transaction, so th
 """
 
 import asyncio
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from uuid import uuid4
 
+from clusterlink_engine.aio import now_ms
 from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Decision, Outcome, apply, apply_one, carry_out, decide
@@ -141,7 +141,7 @@ class StopCommands:
 
     def _source_now(self, mirror: MirrorTopic) -> SourceAtFailover:
         """Return what is known of the source, to tell afterwards how many records are missing."""
-        now = time.time_ns() // 1_000_000
+        now = now_ms()
         lags = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
         lag = total((lags.get(index) for index in range(mirror.partition_count)), now)
         asked = self._lags.asked(mirror)

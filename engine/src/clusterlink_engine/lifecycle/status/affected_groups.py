@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from clusterlink_engine.admin.topics import Topics
@@ -12,7 +12,7 @@ from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import PartitionLag
-from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
 from clusterlink_engine.state.view import View
 
 # Time limit for asking a source. An operator waits for the preview.
@@ -38,12 +38,9 @@ async def groups_with_members(
     """Return the groups that have members on the sources of mirror topics, and why some may be missing."""
     found: list[AffectedGroup] = []
     error = ""
-    for some in _by_flow(mirrors):
-        runtime, sync = local_worker[some[0].link], view.links[some[0].link].consumer_offset_sync
-        source, failure = (
-            runtime.flow(some[0].direction).source,
-            runtime.flow(some[0].direction).replication.watch.error,
-        )
+    for some in by_flow(mirrors).values():
+        flow, sync = local_worker.flow(some[0]), view.links[some[0].link].consumer_offset_sync
+        source, failure = flow.source, flow.replication.watch.error
         ends = {
             mirror.source_topic: {index: lag.source_end for index, lag in lags[mirror.name].items()} for mirror in some
         }
@@ -73,7 +70,7 @@ async def copied_groups(
     """Return the groups whose offsets were copied to mirror topics, with what they process again after a failover."""
     found: list[AffectedGroup] = []
     turns = Turns()
-    for some in _by_flow(mirrors):
+    for some in by_flow(mirrors).values():
         ids, sync = {mirror.name: mirror.topic_id for mirror in some}, local_worker.flow(some[0]).offset_sync
         repeated: defaultdict[str, list[int]] = defaultdict(list)
         for key, record in list(view.groups.items()):
@@ -95,10 +92,3 @@ async def copied_groups(
             skips = sync.ages.may_skip(group, ids), sync.ages.skipped(group, ids)
             found.append(AffectedGroup(group, True, records, sync.age(group, ids), *skips))
     return found
-
-
-def _by_flow(mirrors: Iterable[MirrorTopic]) -> Iterable[list[MirrorTopic]]:
-    flows: defaultdict[object, list[MirrorTopic]] = defaultdict(list)
-    for mirror in mirrors:
-        flows[mirror.link, mirror.direction].append(mirror)
-    return flows.values()

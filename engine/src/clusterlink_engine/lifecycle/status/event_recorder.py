@@ -6,10 +6,9 @@ them by its periodic checks.
 """
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
-from functools import wraps
-from typing import ParamSpec
 
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.events.journal import Add
@@ -38,20 +37,14 @@ _OF_THE_LINK = (MirrorTopicState.LINK_PAUSED, MirrorTopicState.LINK_FAILED)
 # The return to ACTIVE from these states is the result of a command, whose event is enough.
 _BY_COMMAND = (MirrorTopicState.CREATING, MirrorTopicState.PAUSED, MirrorTopicState.ACTIVE)
 
-Arguments = ParamSpec("Arguments")
 
-
-def _harmless(function: Callable[Arguments, None]) -> Callable[Arguments, None]:
+@contextmanager
+def _harmless() -> Iterator[None]:
     """Log an exception of a function instead of raising it. A fault in the history must not stop the engine."""
-
-    @wraps(function)
-    def call(*arguments: Arguments.args, **options: Arguments.kwargs) -> None:
-        try:
-            function(*arguments, **options)
-        except Exception:
-            log.exception("an event of the history is missing")
-
-    return call
+    try:
+        yield
+    except Exception:
+        log.exception("an event of the history is missing")
 
 
 class EventRecorder:
@@ -77,7 +70,7 @@ class EventRecorder:
         self._stopped_before = [mirror for mirror in view.mirrors.values() if mirror.phase is Phase.STOPPED]
         view.listeners.append(self._stored)
 
-    @_harmless
+    @_harmless()
     def catch_up(self, events: Sequence[Event]) -> None:
         """Continue the history of an earlier leader, which may have died before it wrote its last events.
 
@@ -107,7 +100,7 @@ class EventRecorder:
 
     # Stored records.
 
-    @_harmless
+    @_harmless()
     def _stored(self, changes: Mapping[str, Stored | None]) -> None:
         for key, record in changes.items():
             kind, _, name = key.partition("/")
@@ -221,7 +214,7 @@ class EventRecorder:
 
     # States that are not stored.
 
-    @_harmless
+    @_harmless()
     def link(self, link: Link, entered: Entered[LinkState], runtime: LinkRuntime) -> None:
         """Report the state of a link if it has changed. Pauses are the result of a command, which has its own event."""
         error = runtime.error
@@ -248,7 +241,7 @@ class EventRecorder:
         event = Event(time=entered.since, kind=kind, link=link.name, state=entered.state, message=text)
         self._add(event, "")
 
-    @_harmless
+    @_harmless()
     def mirror(self, mirror: MirrorTopic, entered: Entered[MirrorTopicState], link: LinkState) -> None:
         """Report the state of a mirror topic if it has changed, and neither a command nor a stored record shows it."""
         state, since = entered.state, entered.since
@@ -283,7 +276,7 @@ class EventRecorder:
                 time=since,
             )
 
-    @_harmless
+    @_harmless()
     def tasks(self, link: Link) -> None:
         """Report the sync tasks of a link that have new errors, or that work again."""
         runtime = self._local_worker.find(link.name)

@@ -21,7 +21,7 @@ from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, by_flow
 from clusterlink_engine.printable import counted
 from clusterlink_engine.retries import Trouble
 from clusterlink_engine.state.view import View
@@ -115,10 +115,7 @@ class FormerSources:
             stopped = [mirror for mirror in self._view.mirrors.values() if mirror.phase is Phase.STOPPED]
             for gone in self._readings.keys() - set(map(_key, stopped)):
                 del self._readings[gone]
-            flows: defaultdict[tuple[str, Direction], list[MirrorTopic]] = defaultdict(list)
-            for mirror in stopped:
-                flows[mirror.link, mirror.direction].append(mirror)
-            await asyncio.gather(*(self._try_to_read(*flow, mirrors) for flow, mirrors in flows.items()))
+            await asyncio.gather(*(self._try_to_read(*flow, mirrors) for flow, mirrors in by_flow(stopped).items()))
             self._report_blindness(stopped)
             await asyncio.sleep(min(_PAUSE_SECONDS + _PAUSE_SECONDS_PER_TOPIC * len(stopped), _MAX_PAUSE_SECONDS))
 

@@ -1,17 +1,17 @@
 """Lag of all mirror topics, including paused and failed ones, which no process fetches."""
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.partitions import LogEnd
+from clusterlink_engine.aio import now_ms
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.lag import SILENT_MS, PartitionLag, TopicLag, total
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, by_flow
 from clusterlink_engine.replication.lag import Lag
 from clusterlink_engine.replication.metadata import MetadataWatch
 from clusterlink_engine.replication.status import PartitionStatus
@@ -85,7 +85,7 @@ class Lags:
 
         async def ask(flow: ReplicationFlow, some: Collection[MirrorTopic]) -> None:
             sources = {mirror.source_topic: mirror.source_topic_id for mirror in some}
-            asked_at = time.time_ns() // 1_000_000
+            asked_at = now_ms()
             ends = await _ends(flow.replication.watch, sources, logs.high_watermarks, _CALLER_SECONDS)
             for mirror in some:
                 keys = ((mirror.source_topic, index) for index in range(mirror.partition_count))
@@ -113,7 +113,7 @@ class Lags:
     async def run(self) -> None:
         """Read the log ends of topics that are not fetched, again and again."""
         while True:
-            oldest = time.time_ns() // 1_000_000 - _ASKED_MS
+            oldest = now_ms() - _ASKED_MS
             self._asked = {key: asked for key, asked in self._asked.items() if asked.at > oldest}
             idle = [mirror for mirror in self._view.mirrors.values() if self._is_idle(mirror)]
             for gone in self._read.keys() - set(map(_key, idle)):
@@ -145,16 +145,14 @@ class Lags:
         return mirror.paused or (link is not None and link.paused)
 
     def _by_flow(self, mirrors: Collection[MirrorTopic]) -> Iterator[tuple[ReplicationFlow, list[MirrorTopic]]]:
-        for link in {mirror.link for mirror in mirrors}:
+        for (link, direction), own in by_flow(mirrors).items():
             runtime = self._local_worker.find(link)
-            for flow in runtime.flows if runtime is not None else ():
-                own = [mirror for mirror in mirrors if (mirror.link, mirror.direction) == (link, flow.direction)]
-                if own:
-                    yield flow, own
+            flows = runtime.flows if runtime is not None else ()
+            yield from ((flow, own) for flow in flows if flow.direction is direction)
 
     async def _read_ends(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic], seconds: float) -> None:
         sources = {mirror.source_topic: mirror.source_topic_id for mirror in mirrors}
-        heard_at = time.time_ns() // 1_000_000
+        heard_at = now_ms()
         source_ends = await _ends(flow.replication.watch, sources, logs.high_watermarks, seconds)
         if not source_ends:
             return

@@ -1,13 +1,12 @@
 """Overview of all links and mirror topics: states, lag and throughput, and their samples of the last hour."""
 
 import asyncio
-import time
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf, nan
 
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.aio import Turns, now_ms
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.evidence import Evidence
@@ -194,7 +193,7 @@ class Overview:
         """Take a sample every ten seconds."""
         clock = asyncio.get_running_loop().time
         began = clock()
-        number, before, before_at = 0, dict[str, int](), _now()
+        number, before, before_at = 0, dict[str, int](), now_ms()
         while True:
             snapshot = await self.look()
             copied = dict(self._copied.totals)
@@ -211,7 +210,7 @@ class Overview:
 
     async def _look(self) -> Snapshot:
         turns = Turns()
-        now = _now()
+        now = now_ms()
         topics: dict[str, list[TopicNow]] = defaultdict(list)
         mirrors, losses = self._view.mirrors, self._states.losses()
         throttled = {name for name, link in self._view.links.items() if value_of(link.config, MAX_BYTES_PER_SECOND)}
@@ -349,7 +348,3 @@ def _series(snapshot: Snapshot) -> Iterator[tuple[str, TopicLag | None]]:
 
 def _point(lag: TopicLag | None, rate: float) -> Point:
     return Point(nan, nan, rate) if lag is None or not lag.heard_at else Point(lag.records, lag.milliseconds, rate)
-
-
-def _now() -> int:
-    return time.time_ns() // 1_000_000

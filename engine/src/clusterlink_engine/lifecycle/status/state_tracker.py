@@ -75,17 +75,13 @@ class StateTracker:
         """Return the offsets that were lost recently, by link and mirror topic."""
         return self._recorder.losses.totals()
 
-    def forget_losses(self, mirror: MirrorTopic) -> bool:
-        """Forget the recent losses of a mirror topic, and return whether it had any."""
-        return self._recorder.losses.forget(mirror.link, mirror.name)
-
     def link(self, link: Link) -> Entered[LinkState] | None:
         """Return the current state of a link, or None if the link is not running."""
         runtime = self._local_worker.find(link.name)
         if runtime is None:
             return None
         before = self._links.get(link.link_id)
-        entered = self._links[link.link_id] = follow(before, runtime.link_state(link), _now())
+        entered = self._links[link.link_id] = follow(before, runtime.link_state(link), datetime.now(UTC))
         if entered is not before:
             _log(f"link {link.name}", entered.state)
         return entered
@@ -104,7 +100,7 @@ class StateTracker:
             return None
         before = self._mirrors.get(_key(mirror))
         state = self._mirror_state(mirror, runtime.link_state(self._view.links[mirror.link]))
-        entered = self._mirrors[_key(mirror)] = follow(before, state, _now())
+        entered = self._mirrors[_key(mirror)] = follow(before, state, datetime.now(UTC))
         if entered is not before:
             _log(f"mirror topic {mirror.name}", entered.state)
         return entered
@@ -140,10 +136,6 @@ class StateTracker:
 
 def _key(mirror: MirrorTopic) -> tuple[str, str]:
     return mirror.name, mirror.topic_id
-
-
-def _now() -> datetime:
-    return datetime.now(UTC)
 
 
 def _log(what: str, state: LinkState | MirrorTopicState) -> None:

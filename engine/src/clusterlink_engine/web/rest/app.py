@@ -90,7 +90,7 @@ class RestApi:
             body = await backend.read(request, caller)
             if body:
                 require_json(request.headers)
-            with backend.slot(caller):
+            with backend.gate.slot(caller):
                 client = Client(backend, caller)
                 view = await client.view(path.get("cluster"), request.headers.get("user-agent", ""))
                 reply = await handler(Call(client, request, path, body, view))

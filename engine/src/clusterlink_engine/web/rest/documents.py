@@ -16,33 +16,25 @@ from clusterlink_proto import v1
 Document = dict[str, Any]
 
 # Errors that Cluster Linking has too, and the closest names for some more. All others are UNKNOWN.
-_LINK_ERRORS = {
-    "": "NO_ERROR",
-    **{
-        name: name
-        for name in (
-            "AUTHENTICATION_ERROR",
-            "UNRESOLVABLE_BOOTSTRAP_ERROR",
-            "BOOTSTRAP_TCP_CONNECTION_FAILED_ERROR",
-            "TIMEOUT_ERROR",
-        )
-    },
-}
+_SAME_OF_LINKS = (
+    "AUTHENTICATION_ERROR",
+    "UNRESOLVABLE_BOOTSTRAP_ERROR",
+    "BOOTSTRAP_TCP_CONNECTION_FAILED_ERROR",
+    "TIMEOUT_ERROR",
+)
+_SAME_OF_MIRRORS = (
+    MirrorError.SOURCE_TOPIC_MAY_BE_DELETED,
+    MirrorError.SOURCE_TOPIC_ID_CHANGED,
+    MirrorError.SOURCE_PARTITIONS_DECREASED,
+    MirrorError.UNEXPECTED_TRUNCATION,
+    MirrorError.UNSUPPORTED_MESSAGE_FORMAT,
+)
+_ILLEGAL_STATES = (MirrorError.FOREIGN_WRITE, MirrorError.MIRROR_TOPIC_CHANGED, MirrorError.RECORDS_REFUSED)
+_LINK_ERRORS = {"": "NO_ERROR", **{name: name for name in _SAME_OF_LINKS}}
 _MIRROR_ERRORS: dict[str, str] = {
     "": "NO_ERROR",
-    **{
-        name: name
-        for name in (
-            MirrorError.SOURCE_TOPIC_MAY_BE_DELETED,
-            MirrorError.SOURCE_TOPIC_ID_CHANGED,
-            MirrorError.SOURCE_PARTITIONS_DECREASED,
-            MirrorError.UNEXPECTED_TRUNCATION,
-            MirrorError.UNSUPPORTED_MESSAGE_FORMAT,
-        )
-    },
-    **dict.fromkeys(
-        (MirrorError.FOREIGN_WRITE, MirrorError.MIRROR_TOPIC_CHANGED, MirrorError.RECORDS_REFUSED), "ILLEGAL_STATE"
-    ),
+    **{name: name for name in _SAME_OF_MIRRORS},
+    **dict.fromkeys(_ILLEGAL_STATES, "ILLEGAL_STATE"),
 }
 
 
