@@ -62,9 +62,9 @@ CASES: list[tuple[facts.LinkFact, list[tuple[Severity, str]]]] = [
         [(UNKNOWN, "b: the cluster returned TIMED_OUT")],
     ),
     (facts.ResourceAccess(READ, USER, ["a", "b"], ["a"], {"b": "TIMED_OUT"}), [(ERROR, "a; to copy")]),
-    (facts.ClusterAccess(MARKERS, USER, is_allowed=True), [(OK, "")]),
-    (facts.ClusterAccess(MARKERS, USER, is_allowed=False), [(WARNING, "")]),
-    (facts.ClusterAccess(replace(MARKERS, has_substitute=False), USER, is_allowed=False), [(ERROR, "")]),
+    (facts.ClusterPermission(MARKERS, USER, is_allowed=True), [(OK, "")]),
+    (facts.ClusterPermission(MARKERS, USER, is_allowed=False), [(WARNING, "")]),
+    (facts.ClusterPermission(replace(MARKERS, has_substitute=False), USER, is_allowed=False), [(ERROR, "")]),
     (facts.Authorizer(OPTIONAL, exists=True), [(OK, "")]),
     (facts.Authorizer(OPTIONAL, exists=False), [(ERROR, "authorizer.class.name")]),
     (facts.DefaultAccess(OPTIONAL, is_open=False), [(OK, "")]),
@@ -120,9 +120,9 @@ def test_a_link_can_be_created_while_one_broker_is_reachable() -> None:
 def test_the_command_grants_only_what_helps() -> None:
     topics, plain, old, hopeless = judge(
         facts.ResourceAccess(READ, USER, ["a", "b"], ["b"], {}),
-        facts.ClusterAccess(MARKERS, USER, is_allowed=False),
-        facts.ClusterAccess(MARKERS, USER, is_allowed=False, may_alter=True),
-        facts.ClusterAccess(MARKERS, USER, is_allowed=False, offers_markers=False),
+        facts.ClusterPermission(MARKERS, USER, is_allowed=False),
+        facts.ClusterPermission(MARKERS, USER, is_allowed=False, may_alter=True),
+        facts.ClusterPermission(MARKERS, USER, is_allowed=False, offers_markers=False),
     )
     assert topics.command.endswith("--allow-principal User:link --operation Read --topic b")
     assert plain.command.endswith("--operation Alter --cluster")

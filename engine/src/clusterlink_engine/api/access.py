@@ -290,7 +290,7 @@ class Unread:
 
 
 class Rates:
-    """Limits the call rate of each caller with a token bucket that holds the calls of one second."""
+    """Limits the call rate of each caller with a token bucket for the calls of one second."""
 
     def __init__(self, per_second: int, clock: Callable[[], float]) -> None:
         """Set the rate. `clock` returns seconds."""

@@ -13,7 +13,7 @@ from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
-from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, missing, silence_ms, total
+from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, silence_ms, total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
@@ -243,10 +243,9 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         _add_silence(message, now.statuses)
         source = stored.stopping.source_at_failover
         if source is not None and stored.phase is Phase.STOPPED:
-            found = missing(
-                source.ends, stored.end_offsets, stored.partition_count, source.heard_at, source.failed_over_at
+            found = stored.missing_of(source)._replace(
+                milliseconds=source.lag_ms, source_is_mirror=now.source_is_mirror
             )
-            found = found._replace(milliseconds=source.lag_ms, source_is_mirror=now.source_is_mirror)
             message.missing_at_failover.CopyFrom(mirror_lag(found, source.failed_over_at))
         if partitions:
             idle = state if state in _IDLE else "WAITING"

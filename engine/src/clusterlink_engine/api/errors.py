@@ -30,7 +30,7 @@ DOMAIN = "clusterlink.v1"
 class FailedCall(NamedTuple):
     """Result of a call that failed: the arguments for `abort` of a gRPC context.
 
-    Call `abort` outside the `except` block, and first set local variables that hold the request to
+    Call `abort` outside the `except` block, and first set local variables that refer to the request to
     None. gRPC keeps the exception that `abort` raises in a reference cycle, and its traceback and
     context would keep the request until the next full garbage collection. Large requests are few
     objects, so hundreds of MiB of them can come before that.

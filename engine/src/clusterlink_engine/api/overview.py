@@ -20,7 +20,7 @@ from clusterlink_engine.checks.rules.status_links import remote_responds
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
 from clusterlink_engine.lifecycle.status.samples import Point
-from clusterlink_engine.model.lag import combined, missing
+from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import LinkState
 from clusterlink_engine.model.synced import SyncedGroup
@@ -213,12 +213,7 @@ def _failover(link: LinkNow, local_servers: Sequence[str]) -> v1.FailoverSummary
     if not sources:
         return None
     sources.sort(key=lambda found: -found[1].failed_over_at)
-    lost = combined(
-        missing(
-            source.ends, topic.mirror.end_offsets, topic.mirror.partition_count, source.heard_at, source.failed_over_at
-        )
-        for topic, source in sources
-    )
+    lost = combined(topic.mirror.missing_of(source) for topic, source in sources)
     steps = next_steps(link, [topic.mirror for topic, _ in sources], local_servers)
     summary = v1.FailoverSummary(
         mirror_topic_count=len(sources),

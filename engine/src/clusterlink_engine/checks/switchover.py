@@ -140,8 +140,8 @@ class RouteChecks:
             if (entered := self._state_tracker.mirror(mirror)) is not None:
                 statuses = self._coordinator.statuses(mirror.name)
                 # Records behind an open transaction are no backlog, and the transaction has a finding of its own.
-                held = {index for index, status in statuses.items() if status.waits_for_transaction}
-                lags = [lag for index, lag in self._lags.of(mirror, statuses).items() if index not in held]
+                waiting = {index for index, status in statuses.items() if status.waits_for_transaction}
+                lags = [lag for index, lag in self._lags.of(mirror, statuses).items() if index not in waiting]
                 found[mirror.name] = TopicFacts(entered.state, total(lags, now_ms()))
         return found
 

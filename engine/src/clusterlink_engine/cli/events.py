@@ -5,6 +5,7 @@ import json
 import sys
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 import grpc
 
@@ -59,11 +60,9 @@ def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         printer.show(events)
         return 0
     printer.follow(events)
-    try:
+    with suppress(KeyboardInterrupt):  # This is how the command ends.
         for new in _later(channel, options, position):
             printer.follow(new)
-    except KeyboardInterrupt:
-        pass  # This is how the command ends.
     return 0
 
 

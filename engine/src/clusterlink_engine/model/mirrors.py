@@ -6,6 +6,7 @@ from typing import Any, TypedDict, Unpack
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
 
+from clusterlink_engine.model.lag import TopicLag, missing
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.stored import Named, Stored
@@ -331,6 +332,10 @@ class MirrorTopic(Named):
         if self.phase is not Phase.SEEDING:
             return None
         return self.origin.first_offsets.get(index, 0) if self.seed.has_head else self.seed.seed_until.get(index)
+
+    def missing_of(self, source: SourceAtFailover) -> TopicLag:
+        """Return the records that it lacked at its failover."""
+        return missing(source.ends, self.end_offsets, self.partition_count, source.heard_at, source.failed_over_at)
 
     def start_on(self, link: Link) -> str:
         """Return where a first copy starts. The link's start does not apply to the remote cluster, which needs all records."""

@@ -31,10 +31,8 @@ _STATIC_SECONDS = 0.3
 
 async def reverse(stage: Stage) -> str | None:
     """Wait until the topics of the target accept writes: the step of the phase REVERSING."""
-    if reason := stage.late(
-        switchovers.unwritable(stage.route, stage.parts.state.mirrors), "it is being made writable"
-    ):
-        return reason
+    if unwritable := switchovers.unwritable(stage.route, stage.parts.state.mirrors):
+        return stage.late(unwritable, "it is being made writable")
     names = tuple(sorted({*stage.switchover.groups, *stage.reported_groups}))
     await stage.store(
         lambda route: switchovers.advanced(route, RoutePhase.COPYING_GROUPS, groups=names, groups_held_at=now_ms())

@@ -59,9 +59,8 @@ def _phase(phase: RoutePhase, attempt: _Attempt, look_seconds: float = LOOK_SECO
             reason = await attempt(stage)
         except Exception as error:
             is_expected = isinstance(error, ClusterlinkError)
-            if (is_expected and is_retriable(error)) or not switchovers.can_abort(
-                stage.route, stage.parts.state.mirrors
-            ):
+            can_abort = switchovers.can_abort(stage.route, stage.parts.state.mirrors)
+            if (is_expected and is_retriable(error)) or not can_abort:
                 raise
             if not is_expected:
                 log.exception("unexpected error in the phase %s of route %s", phase, stage.name)

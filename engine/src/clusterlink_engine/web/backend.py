@@ -44,7 +44,7 @@ class Backend:
 
     Attributes:
         gate: Admits callers.
-        turns: Must be held for conversions. Python runs one thread at a time, so they take time from
+        turns: Conversions must take a turn. Python runs one thread at a time, so they take time from
             the event loop of the engine.
     """
 

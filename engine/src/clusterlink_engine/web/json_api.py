@@ -107,7 +107,7 @@ def _response(request: Message, response: Message | FailedCall, headers: Headers
 def _part_of_file(request: v1.ReadDiscardedRecordsRequest, response: v1.ReadDiscardedRecordsResponse) -> Response:
     """Return discarded records in the format of `--save-to`, with the offset for the next request in a header.
 
-    The console joins the parts. So the engine never holds a whole file, and the limits of the API apply to each part.
+    The console joins the parts. So the engine never has a whole file in memory, and the limits of the API apply to each part.
     """
     mirror = v1.MirrorTopic(source_topic=request.name)  # A link that can restore has no prefix.
     part = v1.PartitionTruncation(

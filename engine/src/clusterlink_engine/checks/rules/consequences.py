@@ -143,9 +143,8 @@ def _retains(mirror: v1.MirrorTopic) -> bool:
 
 def _only_copies(mirrors: Mirrors) -> Iterator[Finding]:
     if names := [mirror.name for mirror in mirrors if mirror.problem.code == "MAY_BE_ONLY_COPY" or _retains(mirror)]:
-        yield Finding(
-            "MAY_BE_ONLY_COPY", Severity.ERROR, ONLY_COPY if len(mirrors) == 1 else f"{some_of(names)}: {ONLY_COPY}"
-        )
+        text = ONLY_COPY if len(mirrors) == 1 else f"{some_of(names)}: {ONLY_COPY}"
+        yield Finding("MAY_BE_ONLY_COPY", Severity.ERROR, text)
 
 
 def _selected(links: Links, mirrors: Mirrors) -> list[v1.MirrorTopic]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from clusterlink_engine.checks.facts.link.observed import Authorizer, ClusterAccess, DefaultAccess, ResourceAccess
+from clusterlink_engine.checks.facts.link.observed import Authorizer, ClusterPermission, DefaultAccess, ResourceAccess
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.permissions import Permission
 from clusterlink_engine.checks.rule import rule
@@ -26,8 +26,8 @@ def on_resources(facts: ResourceAccess) -> Iterator[Finding]:
         yield need.found(code, Severity.OK, "; ".join(filter(None, [some_of(facts.names), facts.note])))
 
 
-@rule(ClusterAccess, "CLUSTER_PERMISSION")
-def on_cluster(facts: ClusterAccess) -> Iterator[Finding]:
+@rule(ClusterPermission, "CLUSTER_PERMISSION")
+def on_cluster(facts: ClusterPermission) -> Iterator[Finding]:
     """Check that the engine has each permission that the link needs on a cluster itself, such as to write markers."""
     code, permission = "CLUSTER_PERMISSION", facts.permission
     if facts.is_allowed:

@@ -196,18 +196,10 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
     missing = [row for row in response.checks if row.status == v1.CHECK_STATUS_MISSING]
     if not is_for_scripts(options):
         # The table is longer than most terminals, so the rows that matter are repeated at its end.
-        failed = [
-            f"{row.check} ({name_of(v1.LinkSide, row.side).lower()}): {row.detail}"
-            for row in missing
-            if not row.command
-        ]
+        failed = [f"{_titled(row)}: {row.detail}" for row in missing if not row.command]
         if failed:
             print("", f"{counted(len(failed), 'check')} failed:", *map(printable, failed), sep="\n")
-        unknown = [
-            f"{row.check} ({name_of(v1.LinkSide, row.side).lower()})"
-            for row in response.checks
-            if row.status == v1.CHECK_STATUS_UNKNOWN
-        ]
+        unknown = [_titled(row) for row in response.checks if row.status == v1.CHECK_STATUS_UNKNOWN]
         commands = list(dict.fromkeys(row.command for row in response.checks if row.command))
         if commands:
             print("", "Run these commands to grant the missing permissions:", *commands, sep="\n")
@@ -215,6 +207,10 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
             sys.stdout.flush()
             print(printable(f"Not checked: {some_of(unknown)}. The table has the reasons."), file=sys.stderr)
     return 1 if missing else 0
+
+
+def _titled(row: v1.LinkCheck) -> str:
+    return f"{row.check} ({name_of(v1.LinkSide, row.side).lower()})"
 
 
 def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:

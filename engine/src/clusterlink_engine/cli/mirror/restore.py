@@ -206,10 +206,8 @@ def _wait(channel: grpc.Channel, started: v1.MirrorTopic) -> v1.MirrorTopic:
         if mirror.state in _RESTORED:
             return mirror
         if mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED:
-            mirror.error, mirror.error_message = (
-                "CANCELLED",
-                "The restore was refused or failed over; see `clusterlink events`.",
-            )
+            mirror.error = "CANCELLED"
+            mirror.error_message = "The restore was refused or failed over; see `clusterlink events`."
             return mirror
         if mirror.state_detail not in ("", shown):
             shown = mirror.state_detail

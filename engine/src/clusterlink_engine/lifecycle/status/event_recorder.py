@@ -14,7 +14,6 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
 from clusterlink_engine.model.events import Event, EventKind
-from clusterlink_engine.model.lag import missing
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase, Stop
@@ -154,8 +153,7 @@ class EventRecorder:
                 "The promote of {topics} mirror topics is complete. They are normal topics now.",
             )
             return
-        lag = missing(source.ends, mirror.end_offsets, mirror.partition_count, source.heard_at, source.failed_over_at)
-        lag = lag._replace(source_is_mirror=self._local_worker.source_is_mirror(mirror))
+        lag = mirror.missing_of(source)._replace(source_is_mirror=self._local_worker.source_is_mirror(mirror))
         text = (
             f"The failover is complete. The topic is a normal topic now. {missing_records(lag, source.failed_over_at)}"
         )

@@ -263,9 +263,8 @@ class Overview:
             return self._lags.total(mirror, known, now), heard
         lag = combined(status.lag for status in found.values())
         unknown = max(mirror.partition_count - sum(status.known_partitions for status in found.values()), 0)
-        return lag._replace(
-            unknown_partitions=unknown, source_is_mirror=self._local_worker.source_is_mirror(mirror)
-        ), heard
+        is_chained = self._local_worker.source_is_mirror(mirror)
+        return lag._replace(unknown_partitions=unknown, source_is_mirror=is_chained), heard
 
     def _link(self, link: Link, topics: Sequence[TopicNow], rate: float, stalls: Sequence[Stall]) -> LinkNow | None:
         runtime, entered = self._local_worker.find(link.name), self._states.link(link)

@@ -8,7 +8,7 @@ from clusterlink_engine.admin.permission_probe import attempt, cluster_operation
 from clusterlink_engine.checks.facts.link.cluster import ProbedCluster
 from clusterlink_engine.checks.facts.link.observed import (
     Authorizer,
-    ClusterAccess,
+    ClusterPermission,
     DefaultAccess,
     LinkFact,
     ResourceAccess,
@@ -43,7 +43,7 @@ async def try_permission(probed: ProbedCluster, permission: Permission, subjects
         may_alter = False
         if permission.feature in (Feature.MARKERS, Feature.FAILBACK):
             if not await offers_markers(cluster):
-                return ClusterAccess(permission, probed.grantee, is_allowed=False, offers_markers=False)
+                return ClusterPermission(permission, probed.grantee, is_allowed=False, offers_markers=False)
             # CLUSTER_ACTION is sufficient too, so an attempt is more reliable than the list of permitted operations.
             is_allowed = await may_write_markers(cluster, "clusterlink-check")
             may_alter = not is_allowed and AclOperation.ALTER in (await cluster_operations(cluster) or ())
@@ -52,7 +52,7 @@ async def try_permission(probed: ProbedCluster, permission: Permission, subjects
             is_allowed = await broker_settings(cluster, probed.broker, ["broker.id"]) is not None
         else:
             is_allowed = permission.operation in (await cluster_operations(cluster) or ())
-        return ClusterAccess(permission, probed.grantee, is_allowed, may_alter=may_alter)
+        return ClusterPermission(permission, probed.grantee, is_allowed, may_alter=may_alter)
 
     return await probed.observe(
         permission.requirement, on_cluster if permission.scope is Scope.CLUSTER else on_resources

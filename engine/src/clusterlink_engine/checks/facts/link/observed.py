@@ -82,7 +82,7 @@ class ResourceAccess(NamedTuple):
     note: str = ""
 
 
-class ClusterAccess(NamedTuple):
+class ClusterPermission(NamedTuple):
     """Attempt to use a permission on the cluster itself. The last two attributes are only observed for markers."""
 
     permission: Permission
@@ -149,7 +149,7 @@ class Secrets(NamedTuple):
 
 
 _Connection = Bootstrap | Version | Brokers | Identity
-_Access = ResourceAccess | ClusterAccess | Authorizer | DefaultAccess
+_Access = ResourceAccess | ClusterPermission | Authorizer | DefaultAccess
 LinkFact = (
     Unchecked | _Connection | _Access | Clock | BrokerSetting | RefusedSettings | AllowedSettings | Writing | Secrets
 )
