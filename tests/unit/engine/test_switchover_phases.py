@@ -1,6 +1,7 @@
 """The order of a switchover's phases, its abort, and a new leader after each write. Brokers are stand-ins."""
 
 import asyncio
+import time
 from contextlib import asynccontextmanager
 from itertools import groupby
 from types import SimpleNamespace
@@ -328,6 +329,14 @@ async def test_a_passing_error_is_retried_and_a_lasting_one_aborts(scene) -> Non
     await scene.start()
     assert (await scene.end()).message == "Stop these consumers."
     _assert_aborted(scene)
+
+
+async def test_an_attempt_that_stores_before_it_fails_is_not_repeated_at_once(scene) -> None:
+    scene.kafka.copy_offsets.side_effect = _AWAY
+    began = time.monotonic()
+    await scene.start()
+    await until(lambda: scene.kafka.copy_offsets.await_count >= 6, "several attempts")
+    assert time.monotonic() - began > 0.4
 
 
 async def test_neither_the_deadline_nor_a_user_ends_it_after_the_point_of_no_return(scene, monkeypatch) -> None:

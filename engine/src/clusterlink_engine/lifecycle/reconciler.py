@@ -13,7 +13,7 @@ from typing import Generic
 
 from clusterlink_engine.aio import Tasks, wait_for
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError
-from clusterlink_engine.lifecycle.step import Step, Subject, Waits
+from clusterlink_engine.lifecycle.step import LOOK_SECONDS, Step, Subject, Waits
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.stored import Stored
@@ -165,7 +165,11 @@ class Reconciler(Generic[Subject]):
                     continue
                 job.wake.clear()
                 have_all_failed = await self._attempt(job, [self._subjects[name] for name in sorted(job.names)])
-                await wait_for(job.wake, (job.retries if have_all_failed else job.looks).next())
+                delay = (job.retries if have_all_failed else job.looks).next()
+                # An attempt that stores something before it fails wakes its own job.
+                least = min(delay, LOOK_SECONDS) if have_all_failed else 0.0
+                await asyncio.sleep(least)
+                await wait_for(job.wake, delay - least)
         finally:
             del self._jobs[job.step, job.unit]
 
