@@ -40,6 +40,9 @@ def test_groups_lag_and_pauses_decide_the_exit_code(source_cluster, start_engine
     groups.commit(source, topic_name, topic_name, {0: 4})
     groups.commit(source, stray, topic_name, {0: 1})
     wait_until(lambda: f"{topic_name} 0" in _findings(engine)["GROUP_OFFSETS"].text, 30, "the idle group")
+    engine.pause(topic_name)  # The group may work meanwhile.
+    assert f"{topic_name} {RECORDS - 4}" in _findings(engine)["GROUP_OFFSETS"].text
+    engine.resume(topic_name)
     groups.commit(source, topic_name, topic_name, {0: 5})
     wait_until(
         lambda: f"{topic_name} {RECORDS - 5}" in _findings(engine)["GROUP_OFFSETS"].text, 30, "the working group"
@@ -78,6 +81,7 @@ def test_what_applications_need_at_the_source_is_named(source_cluster, destinati
     )
     assert f"would skip records: {topic_name} 90." in found["GROUP_OFFSETS"].text
     assert (found["TOPICS_STAY_BEHIND"].names, found["UNMIRRORED_INPUTS"].names) == ([payments], [outside])
+    assert f"which prevents a mirror: {payments}." in found["TOPICS_STAY_BEHIND"].text
     assert "may skip" in engine.run("link", "group", "list", "link").stdout
     engine.run("link", "readiness", "link", code=1)
     for verb in ("failover", "promote"):
@@ -92,6 +96,20 @@ def test_what_applications_need_at_the_source_is_named(source_cluster, destinati
     assert not cutover.logged_errors(engine)
 
 
+@pytest.mark.slow
+def test_a_mirror_on_another_link_counts_while_it_works(source_cluster, start_engine, topic_name):
+    engine, other = linked(source_cluster, start_engine(), topic_name, [f"{topic_name}-own"]), f"{topic_name}-other"
+    topics.create(source_cluster.bootstrap_servers, other)
+    engine.create_link("other", source_cluster.bootstrap_servers)
+    engine.create_mirror("other", other)
+    engine.run("link", "update", "link", "--include-topics", f"{topic_name}-*")
+    assert "TOPICS_STAY_BEHIND" not in _wait_for(engine, LAG="READY")
+    engine.pause(other)
+    assert _wait_for(engine, TOPICS_STAY_BEHIND="NOT_READY")["TOPICS_STAY_BEHIND"].names == [other]
+    engine.failover(f"{topic_name}-own")
+    _wait_for(engine, STOPPED_TOPICS="NOT_READY")
+
+
 def test_the_end_of_a_chain_does_not_claim_to_be_ready(source_cluster, destination_cluster, start_engine, topic_name):
     """The last cluster is the first one again, which a prefix allows."""
     linked(source_cluster, start_engine(), topic_name, [topic_name])
@@ -104,6 +122,10 @@ def test_the_end_of_a_chain_does_not_claim_to_be_ready(source_cluster, destinati
     engine.run("link", "readiness", "link", code=2)
     engine.run("link", "readiness", "link", "--ignore", "CHAINED_TOPICS")
     assert "is itself a mirror" in engine.run("mirror", "failover", "--link", "link", "--all", "--dry-run").stderr
+    # The middle cluster's topic is a copy of one that is here, so the filter need not mirror it.
+    engine.run("mirror", "delete", f"end.{topic_name}", "--yes")
+    engine.run("link", "update", "link", "--include-topics", topic_name)
+    assert "TOPICS_STAY_BEHIND" not in _wait_for(engine, MIRROR_TOPICS="NOT_READY")
 
 
 @pytest.mark.slow

@@ -33,6 +33,15 @@ def quoted_name(name: str) -> str:
     return '"' + printable(name, 250).replace('"', r"\x22").replace("`", r"\x60") + '"'
 
 
+def shown_name(name: str) -> str:
+    """Return a name that a client has chosen, in quotes unless it is one plain word."""
+    return (
+        name
+        if name.replace("-", "").replace("_", "").replace(".", "").isalnum() and len(name) <= 250
+        else quoted_name(name)
+    )
+
+
 def some_of(texts: Sequence[object], most: int = 5) -> str:
     """Return the first few texts of a list, with the number of the others, such as "a, b and 3 more"."""
     more = len(texts) - most

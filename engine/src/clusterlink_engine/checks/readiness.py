@@ -143,7 +143,7 @@ class Readiness:
     ) -> Cutover:
         side = source_side(direction)
         to, names = other_side(side), {"TOPIC": {mirror.source_topic: mirror.name for mirror in mirrors}}
-        users = own_users(link, self._local_security)
+        users = own_users(self._state, self._local_security)
         return Cutover(
             Access(to, survey.access(side), survey.access(to), names, users, group_prefix(link)),
             Coverage(link, to, survey.known(side, "topics"), mirrored_topics(self._state, link, direction), groups),
@@ -168,12 +168,12 @@ class Readiness:
         failback = survey.known(Side.REMOTE, "failback")
         if lacking := self._missing_for_failback(name):
             failback = replace(failback, value=sorted({*lacking, *(failback.value or ())}))
-        others = (mirror.name for mirror in state.mirrors_of(name) if mirror.name not in lags)
+        others = (mirror for mirror in state.mirrors_of(name) if mirror.name not in lags)
         return Failover(
             link,
             topics,
             max_lag,
-            stopped=[other for other in others if only is None or other in only],
+            stopped=[other for other in others if only is None or other.name in only],
             source_error=str(runtime.error) if runtime is not None and runtime.error is not None else None,
             sync_errors=[
                 kind

@@ -36,7 +36,7 @@ GATHERED: Mapping[str, tuple[type, ...]] = {
     "link readiness": (Failover, Cutover, Coverage, Access),
     "mirror failover": (Failover, Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
     "mirror promote": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
-    "mirror reverse": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
+    "mirror reverse-and-start": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
     "switchover": (RouteContact, RouteSetup, GatewayClients, RouteClients, Coverage, Access),
 }
 """Kinds of facts by the command that gathers them."""

@@ -195,7 +195,7 @@ class RouteChecks:
             )
         used = {"TOPIC": usage.topics, "GROUP": moving, "TRANSACTIONAL_ID": clients.transactions}
         names = {kind: {name: name for name in some} for kind, some in used.items()}
-        users = own_users(self._state.link(route.link), self._local_security)
+        users = own_users(self._state, self._local_security)
         return [
             GatewayClients(usage.topics, usage.clients),
             clients,

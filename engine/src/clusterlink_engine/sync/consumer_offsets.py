@@ -82,6 +82,12 @@ class ConsumerOffsetSync(MirrorSyncTask):
         """Interval between two runs in milliseconds."""
         return self._link().consumer_offset_sync.interval_ms
 
+    def is_idle(self, group: str, topic: str) -> bool:
+        """Return whether one of the last runs has seen that a group does not work on the source of a mirror topic."""
+        if not self._mirrors.is_synced(topic) or not self.ages.is_idle(group, topic):
+            return False
+        return (self.age(group, [topic]) or 0.0) <= 2 * self.interval_ms / 1000 + self.overlap_seconds
+
     def age(self, group: str | None = None, topics: Collection[str] | None = None) -> float | None:
         """Return the age in seconds of the oldest copied offset of a group, or of all groups. None if it is unknown."""
         true_at = self.ages.true_at(group, self._mirrors.following() if topics is None else topics)

@@ -66,7 +66,7 @@ def _problems(findings):
 @given(_FACTS)
 def test_previews_say_what_readiness_says(facts):
     readiness = _problems(_findings("link readiness", facts))
-    for command in ("mirror failover", "mirror promote", "mirror reverse"):
+    for command in ("mirror failover", "mirror promote", "mirror reverse-and-start"):
         assert _problems(_findings(command, facts)) == readiness
 
 

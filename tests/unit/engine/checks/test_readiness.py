@@ -9,7 +9,7 @@ from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.acls import denial
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.links import AutoCreateMirrorTopics, ConsumerOffsetSync, Direction
-from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model.mirrors import Phase, Stop, Stopping
 from tests.unit.engine.checks.moves import CLUSTER, LAG, LINK, acl, cluster, groups, readiness, source_topics, topic
 
 
@@ -21,6 +21,10 @@ def _selecting(topics=(), groups=()):
     automatic = AutoCreateMirrorTopics(enable=bool(topics), filters=topics)
     sync = ConsumerOffsetSync(enable=bool(groups), group_filters=groups)
     return LINK.model_copy(update={"auto_create_mirror_topics": automatic, "consumer_offset_sync": sync})
+
+
+def _stopped(stop):
+    return topic("old", phase=Phase.STOPPED, stopping=Stopping(stop=stop)).mirror
 
 
 def _reader(*topics):
@@ -40,14 +44,23 @@ def _reader(*topics):
         ({"topics": [topic()._replace(has_failed=True)]}, {"FAILED_TOPICS": "ERROR"}),
         ({"topics": [topic(direction=Direction.LOCAL_TO_REMOTE)]}, {"REVERSED_TOPICS": "WARNING"}),
         ({"link": LINK.model_copy(update={"paused": True})}, {"PAUSED_TOPICS": "ERROR"}),
-        ({"stopped": ["old"]}, {"STOPPED_TOPICS": "WARNING"}),
+        ({"stopped": [_stopped(Stop.FAILOVER)]}, {"STOPPED_TOPICS": "WARNING"}),
+        ({"stopped": [_stopped(Stop.PROMOTE)], "link": _selecting([Filter(name="*")])}, {"STOPPED_TOPICS": "WARNING"}),
+        ({"stopped": [_stopped(Stop.FAILOVER)], "link": _selecting([Filter(name="*")])}, {"STOPPED_TOPICS": "ERROR"}),
+        ({"copied_groups": [AffectedGroup("g", False, 0)]}, {"GROUP_OFFSETS": "WARNING"}),
+        (
+            {"link": _selecting(groups=[Filter(name="g")]), "groups": groups(_reader("orders"))},
+            {"UNSYNCED_GROUPS": "ERROR"},
+        ),
+        ({"source": cluster(acl("orders", operation="DESCRIBE")), "target": cluster(acl("orders"))}, {}),
+        ({"source": cluster(acl("orders"), users=["x"]), "target": cluster(acl("orders"))}, {"USERS": "WARNING"}),
         ({"target_replicas": Known({"orders": 1})}, {"REPLICAS": "WARNING"}),
         ({"target_replicas": Known({})}, {"REPLICAS": "UNKNOWN"}),
         ({"copied_groups": [AffectedGroup("g", True, 1, 1.0, True)]}, {"GROUP_OFFSETS": "ERROR"}),
         ({"groups": groups(SourceGroup("g", frozenset({"orders"}), True))}, {"UNSYNCED_GROUPS": "ERROR"}),
         ({"groups": groups(SourceGroup("g", frozenset({"other"}), True))}, {}),
         ({"groups": groups(gap="No permission.")}, {"UNSYNCED_GROUPS": "UNKNOWN"}),
-        ({"source": CLUSTER._replace(users=Known(frozenset({("x", "SCRAM")})))}, {"USERS": "WARNING"}),
+        ({"source": CLUSTER._replace(users=Known(frozenset({("x", "SCRAM")})))}, {"USERS": "ERROR"}),
         ({"source": CLUSTER._replace(users=Known(frozenset(), 60, "Down."))}, {}),
         ({"source": CLUSTER._replace(users=Known(frozenset(), MAX_AGE_SECONDS + 1, "Down."))}, {"USERS": "UNKNOWN"}),
         ({"source": cluster(acl("ord", "PREFIXED"))}, {"ACLS": "ERROR"}),
@@ -144,3 +157,8 @@ def test_findings_of_one_code_are_joined_with_all_their_names():
     found = readiness(source=cluster(acl("orders"), users=["app", "other"]), target=cluster(acl("orders")))["USERS"]
     assert (found.severity, found.subject) == (Severity.ERROR, ("app (SCRAM-SHA-256)", "other (SCRAM-SHA-256)"))
     assert found.text.index('"app"') < found.text.index("have no ACLs") < found.text.index('"other"')
+
+
+def test_the_name_of_a_group_cannot_pass_for_a_command():
+    found = readiness(groups=groups(SourceGroup("run `rm x` {}", frozenset({"orders"}), True)))["UNSYNCED_GROUPS"]
+    assert '"run \\x60rm x\\x60 {}"' in found.text

@@ -202,7 +202,10 @@ def test_missing_permissions_of_the_engine_are_named() -> None:
     _is_one(_of_access(target=unreadable), "ACCESS_NOT_COMPARED", "local", refuses=False)
 
 
-@pytest.mark.parametrize(("acls", "refuses"), [((), True), ({_acl()}, True), ({_acl(name="other")}, False)])
+@pytest.mark.parametrize(
+    ("acls", "refuses"),
+    [((), True), ({_acl()}, True), ({_acl(name="other")}, True), ({_acl(name="other"), _acl("billing")}, False)],
+)
 def test_a_missing_user_refuses_unless_acls_keep_it_from_the_route(acls, refuses):
     old = cluster(*acls, users=["app", "link"], has_authorizer=bool(acls))
     _is_one(_of_access(old, cluster(has_authorizer=False), ["link"]), "USER_MISSING", '"app"', refuses=refuses)

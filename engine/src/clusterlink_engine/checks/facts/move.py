@@ -61,11 +61,13 @@ class SourceTopics(NamedTuple):
         expected: Those for which the link creates mirror topics.
         passed_over: Those that the applications may need, but for which it creates none. They are mirror topics
             themselves, or the local cluster had them before it became active, or a failback has no filters.
+        taken: Those for which the other cluster has a topic with the name that the mirror would get.
     """
 
     names: frozenset[str] = frozenset()
     expected: frozenset[str] = frozenset()
     passed_over: frozenset[str] = frozenset()
+    taken: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +78,7 @@ class Coverage:
         link: The link.
         to: Cluster to which the applications move.
         topics: Topics of the other cluster.
-        mirrored: Those of them that have a mirror topic on any link, also one that is STOPPED.
+        mirrored: Those of them that have a mirror topic on this link in any state, or a working one on another link.
         copied_groups: Groups whose offsets were copied.
     """
 
@@ -159,7 +161,7 @@ class Failover:
         link: The link.
         topics: Mirror topics that would be failed over.
         max_lag: Largest lag that counts as ready.
-        stopped: Names of the other mirror topics, which are normal topics or are becoming such.
+        stopped: The other mirror topics, which are normal topics or are becoming such.
         source_error: Why the remote cluster cannot be used now. None if it can.
         sync_errors: Names of the sync tasks that have errors.
         copied_groups: Groups whose offsets were copied.
@@ -169,7 +171,7 @@ class Failover:
     link: Link
     topics: Sequence[Topic]
     max_lag: MaxLag = field(default_factory=MaxLag)
-    stopped: Sequence[str] = ()
+    stopped: Sequence[MirrorTopic] = ()
     source_error: str | None = None
     sync_errors: Sequence[str] = ()
     copied_groups: Sequence[AffectedGroup] = ()

@@ -15,13 +15,13 @@ from clusterlink_engine.admin.group_offsets import fetch_offsets
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.permission_probe import cluster_operations
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.aio import all_of, both
 from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.checks.facts.move import Acls, ClusterAccess, SourceGroup, SourceGroups, SourceTopics
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError, Side, UnsupportedClusterError
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Direction, Link
-from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.topic_settings import is_mirror
 from clusterlink_engine.printable import counted
@@ -43,7 +43,9 @@ _PART_SECONDS = 30.0
 # the topics of a group that are not mirrored, and the settings of selected topics without a mirror.
 _MAX_GROUPS = 20_000
 _MAX_OTHER_TOPICS = 20
-_MAX_DESCRIBED = 500
+_MAX_DESCRIBED = 10_000
+
+_DESCRIBED_AT_ONCE = 500
 
 _Part = tuple[Side, str]
 
@@ -142,17 +144,23 @@ def _refusal(error: KafkaError, side: Side, part: str) -> str | None:
     return str(error) if is_lasting else None
 
 
-def own_users(link: Link, local: Security) -> set[str]:
-    """Return the users of the engine on both clusters of a link."""
-    return {security.sasl.username for security in (local, link.remote.security) if security.sasl is not None}
+def own_users(view: View, local: Security) -> set[str]:
+    """Return the users of the engine and of its links."""
+    logins = (local.sasl, *(link.remote.sasl for link in view.links.values()))
+    return {sasl.username for sasl in logins if sasl is not None}
 
 
 def mirrored_topics(view: View, link: Link, direction: Direction) -> set[str]:
-    """Return the topics of a direction's source cluster that have a mirror topic on any link to the same cluster."""
+    """Return the topics of a direction's source cluster that have a mirror. See `Coverage.mirrored`."""
     if direction is Direction.LOCAL_TO_REMOTE:
         return set(view.mirrors)
-    links = {name for name, other in view.links.items() if other.remote.cluster_id == link.remote.cluster_id}
-    return {mirror.source_topic for mirror in view.mirrors.values() if mirror.link in links}
+    same_source = (other for other in view.links.values() if other.remote.cluster_id == link.remote.cluster_id)
+    links = {other.name for other in same_source if not other.paused}
+
+    def works(mirror: MirrorTopic) -> bool:
+        return mirror.link in links and mirror.phase in MIRRORED and not (mirror.paused or view.failures(mirror))
+
+    return {mirror.source_topic for mirror in view.mirrors.values() if mirror.link == link.name or works(mirror)}
 
 
 async def read_topics(view: View, link: Link, flow: ReplicationFlow) -> SourceTopics:
@@ -161,20 +169,28 @@ async def read_topics(view: View, link: Link, flow: ReplicationFlow) -> SourceTo
     Raises:
         KafkaError: A cluster does not respond.
     """
-    names, automatic = frozenset(await flow.source.cluster.topic_names()), link.auto_create_mirror_topics
+    names, there = map(frozenset, await both(flow.source.cluster.topic_names(), flow.destination.cluster.topic_names()))
     is_outbound, mirrored = flow.direction is Direction.LOCAL_TO_REMOTE, mirrored_topics(view, link, flow.direction)
-    others = sorted(name for name in names - mirrored if not is_internal(name))
+    others, automatic = (
+        sorted(name for name in names - mirrored if not is_internal(name)),
+        link.auto_create_mirror_topics,
+    )
     if not automatic.enable:
         # Without filters, a failback may need every topic that only the local cluster has.
-        there = await flow.destination.cluster.topic_names() if is_outbound else others
-        return SourceTopics(names, passed_over=frozenset(others).difference(there))
+        return SourceTopics(names, passed_over=frozenset(others if is_outbound else ()) - there)
     selected = await asyncio.to_thread(select, automatic.filters, others)
-    settings, _ = await flow.source.admin.own_settings_of_each(selected[:_MAX_DESCRIBED])
-    expected = [name for name in selected if not is_mirror(settings.get(name, {}))]
+    mirrors: set[str] = set()
+    for first in range(0, min(len(selected), _MAX_DESCRIBED), _DESCRIBED_AT_ONCE):
+        settings, _ = await flow.source.admin.own_settings_of_each(selected[first : first + _DESCRIBED_AT_ONCE])
+        mirrors.update(name for name, own in settings.items() if is_mirror(own))
+    expected = [name for name in selected if name not in mirrors]
     if is_outbound:
         expected = older.newer(expected) if (older := view.older_topics(link)) is not None else []
-    copies = await asyncio.to_thread(copies_of_ours, selected, link.topic_prefix, [*selected, *mirrored])
-    return SourceTopics(names, frozenset(expected).difference(copies), frozenset(selected).difference(expected, copies))
+    # If two clusters mirror each other, each has copies of the other's topics, with a prefix.
+    copies = {name for name in mirrors if any(name[start:] in there for start in range(len(name)))}
+    copies.update(await asyncio.to_thread(copies_of_ours, selected, link.topic_prefix, [*selected, *mirrored]))
+    taken = frozenset(name for name in selected if link.topic_prefix + name in there)
+    return SourceTopics(names, frozenset(expected) - copies, frozenset(selected).difference(expected, copies), taken)
 
 
 async def _acls(cluster: Cluster) -> Acls:

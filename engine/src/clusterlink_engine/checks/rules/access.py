@@ -12,6 +12,8 @@ from clusterlink_engine.printable import counted, quoted_name, some_of
 
 _EVERY_USER = "User:*"
 
+_IMPLIED_BY = {"DESCRIBE": ("READ", "WRITE", "DELETE", "ALTER"), "DESCRIBE_CONFIGS": ("ALTER_CONFIGS",)}
+
 # Name of a resource on the target, and whether it stands for all names that begin with it.
 _Resource = tuple[str, bool]
 
@@ -30,7 +32,7 @@ def users(facts: Access) -> Iterator[Finding]:
         return
     # Nothing records who has logged in, so only ACLs can tell that a user has nothing to do with these topics.
     allowed = {acl.principal for acl in _acls_of(facts, "TOPIC") if acl.permission_type == "ALLOW"}
-    is_open = acls is None or not acls.has_authorizer or _EVERY_USER in allowed
+    is_open = acls is None or _EVERY_USER in allowed or not _has_acls(facts.names["TOPIC"], acls.acls)
     for severity, is_needed, why in (
         (Severity.ERROR, True, "so their clients could not log in"),
         (Severity.WARNING, False, "which have no ACLs for these topics"),
@@ -96,6 +98,15 @@ def quotas(facts: Access) -> Iterator[Finding]:
     yield dated(found, source, target)
 
 
+def _has_acls(topics: Collection[str], acls: Collection[Acl]) -> bool:
+    """Return whether each topic has an ACL. A cluster may admit every user to one without (allow.everyone.if.no.acl.found)."""
+    names = {acl.resource_name for acl in acls if (acl.resource_type, acl.pattern_type) == ("TOPIC", "LITERAL")}
+    prefixes = tuple(
+        acl.resource_name for acl in acls if (acl.resource_type, acl.pattern_type) == ("TOPIC", "PREFIXED")
+    )
+    return "*" in names or all(topic in names or topic.startswith(prefixes) for topic in topics)
+
+
 def _needed_acls(facts: Access) -> dict[Acl, list[_Resource]]:
     """Return the source's ACLs of the topics, and of the groups and transactions of their users, with their resources."""
     needed = _acls_of(facts, "TOPIC")
@@ -133,8 +144,11 @@ def _missing(needed: Mapping[Acl, Sequence[_Resource]], present: Collection[Acl]
         by_kind[acl.resource_type, acl.principal, acl.permission_type].append(acl)
 
     def is_present(acl: Acl, resource: _Resource) -> bool:
+        wider = _IMPLIED_BY.get(acl.operation, ()) if acl.permission_type == "ALLOW" else ()
         return any(
-            other.host in ("*", acl.host) and other.operation in ("ALL", acl.operation) and _includes(other, resource)
+            other.host in ("*", acl.host)
+            and other.operation in ("ALL", acl.operation, *wider)
+            and _includes(other, resource)
             for principal in (acl.principal, _EVERY_USER)
             for other in by_kind.get((acl.resource_type, principal, acl.permission_type), ())
         )

@@ -9,7 +9,7 @@ from clusterlink_engine.checks.facts.preview import Applications, Mirrors
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
-from clusterlink_engine.printable import counted, duration, printable
+from clusterlink_engine.printable import counted, duration, printable, shown_name
 from clusterlink_proto import v1
 
 _MAX_GROUPS = 10
@@ -68,7 +68,11 @@ def _last_write(mirrors: Mirrors, now_ms: int) -> str:
 
 
 def _backlog(group: v1.AffectedGroup, *, is_ignored: bool) -> str:
-    line = f"{group.name} has {_records(group)} left" if group.records else f"{group.name} has processed everything"
+    line = (
+        f"{shown_name(group.name)} has {_records(group)} left"
+        if group.records
+        else f"{shown_name(group.name)} has processed everything"
+    )
     if not group.synchronized:
         return f"{line}; the link does not copy its offsets"
     return (
@@ -78,7 +82,7 @@ def _backlog(group: v1.AffectedGroup, *, is_ignored: bool) -> str:
 
 def _repeated(group: v1.AffectedGroup) -> str:
     age = f"{duration(group.offsets_age_ms / 1000)} old" if group.offsets_age_ms >= 0 else "of unknown age"
-    line = f"{group.name} may process up to {_records(group)} again; its offsets are {age}"
+    line = f"{shown_name(group.name)} may process up to {_records(group)} again; its offsets are {age}"
     return f"{line}, and it MAY SKIP RECORDS" if group.may_skip_records else line
 
 

@@ -10,7 +10,7 @@ from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.filters import Filter, select
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.printable import command_line, quoted_name, some_of
+from clusterlink_engine.printable import command_line, quoted_name, shown_name, some_of
 from clusterlink_proto.link.filters import ANY
 
 _SCHEMAS = "_schemas"
@@ -32,7 +32,7 @@ def selected_topics(facts: Coverage) -> Iterator[Finding]:
         yield unchecked(code, f"topics of the {facts.side} cluster", known)
         return
     for severity, topics, what in (
-        (Severity.ERROR, known.value.expected, "are selected by the filters, but have no mirror"),
+        (Severity.ERROR, known.value.expected, "are selected by the filters, but have no working mirror"),
         (Severity.WARNING, known.value.passed_over, "get no mirror automatically"),
     ):
         if names := sorted(topics.difference(facts.mirrored)):
@@ -42,6 +42,10 @@ def selected_topics(facts: Coverage) -> Iterator[Finding]:
                 f"the applications need one, first run a command like `{command}`."
             )
             text += " Otherwise exclude it in the filters." if severity is Severity.ERROR else ""
+            if taken := [name for name in names if name in known.value.taken]:
+                text += (
+                    f" The {facts.to} cluster has topics with their names, which prevents a mirror: {some_of(taken)}."
+                )
             yield dated(Finding(code, severity, text, command, names), known)
 
 
@@ -60,7 +64,7 @@ def inputs(facts: Cutover) -> Iterator[Finding]:
         if group in named or not sources.isdisjoint(topics[group]):
             readers = dict.fromkeys(topics[group] - mirrored, group) | readers
     if names := sorted(readers):
-        shown = some_of([f"{name} (group {readers[name]})" for name in names])
+        shown = some_of([f"{name} (group {shown_name(readers[name])})" for name in names])
         text = f"Groups that the link selects also read topics without a mirror: {shown}."
         found = Finding("UNMIRRORED_INPUTS", Severity.WARNING, text, _create(coverage, names[0]), names)
         yield dated(found, facts.groups)

@@ -1,13 +1,13 @@
 """Rules for the offsets of consumer groups."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Coverage, Cutover, Failover
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.filters import select
-from clusterlink_engine.printable import command_line, some_of
+from clusterlink_engine.printable import command_line, shown_name, some_of
 from clusterlink_engine.sync.source_offsets import group_prefix
 
 
@@ -15,10 +15,10 @@ from clusterlink_engine.sync.source_offsets import group_prefix
 def skipped_records(facts: Coverage) -> Iterator[Finding]:
     """Check that no group is below the start of a mirror topic, where the source still has records."""
     if groups := sorted((group for group in facts.copied_groups if group.skipped), key=lambda group: -group.skipped):
-        shown = some_of([f"{group.name} {group.skipped:,}" for group in groups])
+        shown = some_of([f"{shown_name(group.name)} {group.skipped:,}" for group in groups])
         text = (
             f"Mirror topics start after the offsets of these groups, so they would skip records: {shown}. Let them catch "
-            "up at the source, or exclude them in the group filters if they are not used."
+            "up at the source, or delete them there if they are not used."
         )
         command = command_line("link group list", [facts.link.name])
         yield Finding("GROUP_OFFSETS", Severity.ERROR, text, command, [group.name for group in groups])
@@ -31,14 +31,19 @@ def repeated_records(facts: Failover) -> Iterator[Finding]:
     command = command_line("link group list", [facts.link.name])
     if names := [group.name for group in groups if group.may_skip and not group.skipped]:
         text = (
-            f"The copied offsets of these groups are ahead of their output, so they may skip records: {some_of(names)}."
+            f"The copied offsets of these groups are ahead of their output, so they may skip records: {_names(names)}."
         )
         yield Finding(code, Severity.ERROR, text, command, names)
     elif names := [group.name for group in groups if group.records < 0]:
-        text = f"It is unknown how many records these groups would read again: {some_of(names)}."
+        text = f"It is unknown how many records these groups would read again: {_names(names)}."
         yield Finding(code, Severity.UNKNOWN, text, command, names)
+    elif names := [group.name for group in groups if not group.is_synced]:
+        text = (
+            f"The link no longer copies these groups, so their old offsets may repeat or skip records: {_names(names)}."
+        )
+        yield Finding(code, Severity.WARNING, text, command, names)
     elif groups:
-        repeats = some_of([f"{group.name} {group.records:,}" for group in groups])
+        repeats = some_of([f"{shown_name(group.name)} {group.records:,}" for group in groups])
         yield Finding(code, Severity.OK, f"Records that each group would read again, at most: {repeats}.")
     elif facts.topics:
         yield Finding(code, Severity.OK, "No offsets of consumer groups were copied.")
@@ -58,18 +63,27 @@ def unsynced_groups(facts: Cutover) -> Iterator[Finding]:
     sync, copied = link.consumer_offset_sync, {group.name for group in facts.coverage.copied_groups}
     selected = set(select(sync.group_filters, groups) if sync.enable else ())
     gap = known.value.gap or (None if sources <= known.value.topics else "Some topics are newer than the comparison.")
-    if names := sorted(groups.keys() - selected):
-        text = (
-            f"The link does not copy the offsets of these groups, so they would start by their auto.offset.reset: "
-            f"{some_of(names)}. Add them to the group filters of the link. {gap or ''}"
-        )
-        severity = Severity.ERROR if any(groups[name].has_members for name in names) else Severity.WARNING
-        found = Finding(code, max(severity, Severity.UNKNOWN) if gap else severity, text.rstrip(), subject=names)
-    elif gap:
-        found = Finding(code, Severity.UNKNOWN, f"Not all consumer groups were checked. {gap}")
-    elif names := sorted(name for name in selected if prefix + name not in copied):
-        text = f"The link selects these groups, but has not copied their offsets yet: {some_of(names)}."
-        found = Finding(code, Severity.WARNING, text, command_line("link task list", [link.name]), names)
-    else:
-        found = Finding(code, Severity.OK, "The link copies the offsets of all groups on these topics.")
-    yield dated(found, known)
+    for names, what, command in (
+        (
+            groups.keys() - selected,
+            "does not copy the offsets of these groups, so they would not continue where they stopped: {}. Add them to the "
+            "group filters of the link.",
+            "",
+        ),
+        (
+            {name for name in selected if prefix + name not in copied},
+            "selects these groups, but has not copied their offsets yet: {}.",
+            command_line("link task list", [link.name]),
+        ),
+    ):
+        if some := sorted(names):
+            severity = Severity.ERROR if any(groups[name].has_members for name in some) else Severity.WARNING
+            yield dated(Finding(code, severity, f"The link {what.format(_names(some))}", command, some), known)
+    if gap is not None:
+        yield dated(Finding(code, Severity.UNKNOWN, f"Not all consumer groups were checked. {gap}"), known)
+    elif groups.keys() == selected and all(prefix + name in copied for name in selected):
+        yield dated(Finding(code, Severity.OK, "The link copies the offsets of all groups on these topics."), known)
+
+
+def _names(groups: Sequence[str]) -> str:
+    return some_of(list(map(shown_name, groups)))

@@ -6,10 +6,11 @@ from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Cutover, Failover
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MIRRORED, Phase
+from clusterlink_engine.model.mirrors import MIRRORED, Phase, Stop
 from clusterlink_engine.printable import command_line, counted, duration, some_of
 
 
@@ -42,17 +43,28 @@ def working_topics(facts: Failover) -> Iterator[Finding]:
     yield from _named("INCOMPLETE_TOPICS", Severity.ERROR, "Still being created, seeded or restored", names, listing)
 
 
-@rule(Failover, "DEGRADED_TOPICS", "STOPPED_TOPICS", "REVERSED_TOPICS")
+@rule(Failover, "DEGRADED_TOPICS", "REVERSED_TOPICS")
 def unusual_topics(facts: Failover) -> Iterator[Finding]:
-    """Warn of mirror topics that are degraded, stopped or reversed."""
+    """Warn of mirror topics that are degraded or reversed."""
     names, verify = (
         [topic.mirror.name for topic in facts.topics if topic.has_warnings],
         command_line("verify", [facts.link.name]),
     )
     yield from _named("DEGRADED_TOPICS", Severity.WARNING, "May differ from the source", names, verify)
-    yield from _named("STOPPED_TOPICS", Severity.WARNING, "No longer mirrored", facts.stopped, _listing(facts))
     names = [mirror.name for mirror, *_ in facts.topics if mirror.direction is Direction.LOCAL_TO_REMOTE]
     yield from _named("REVERSED_TOPICS", Severity.WARNING, "Reversed, so a failover leads to the remote cluster", names)
+
+
+@rule(Failover, "STOPPED_TOPICS")
+def stopped_topics(facts: Failover) -> Iterator[Finding]:
+    """Check that no topic that the filters select was failed over, as in a drill. Warn of other stopped mirror topics."""
+    automatic = facts.link.auto_create_mirror_topics
+    failed_over = {mirror.source_topic: mirror.name for mirror in facts.stopped if mirror.stop is Stop.FAILOVER}
+    names = [failed_over[topic] for topic in select(automatic.filters, failed_over)] if automatic.enable else []
+    text = "Failed over, so they get no new records although the filters select them"
+    yield from _named("STOPPED_TOPICS", Severity.ERROR, text, names, _listing(facts))
+    others = sorted({mirror.name for mirror in facts.stopped}.difference(names))
+    yield from _named("STOPPED_TOPICS", Severity.WARNING, "No longer mirrored", others, _listing(facts))
 
 
 @rule(Failover, "SOURCE", "SYNC_ERRORS")

@@ -8,7 +8,7 @@ from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.permissions import Permission
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.acls import AclOperation
-from clusterlink_engine.printable import some_of
+from clusterlink_engine.printable import shown_name, some_of
 
 
 @rule(ResourceAccess, "RESOURCE_PERMISSION")
@@ -17,13 +17,17 @@ def on_resources(facts: ResourceAccess) -> Iterator[Finding]:
     code, need = "RESOURCE_PERMISSION", facts.permission.requirement
     if facts.refused:
         command = facts.grantee.command(facts.permission, facts.refused)
-        yield _missing(code, facts.permission, some_of(facts.refused), command, facts.refused)
+        yield _missing(code, facts.permission, some_of(list(map(shown_name, facts.refused))), command, facts.refused)
     elif unclear := list(facts.unclear):
         yield need.found(
-            code, Severity.UNKNOWN, f"{some_of(unclear)}: the cluster returned {facts.unclear[unclear[0]]}"
+            code,
+            Severity.UNKNOWN,
+            f"{some_of(list(map(shown_name, unclear)))}: the cluster returned {facts.unclear[unclear[0]]}",
         )
     else:
-        yield need.found(code, Severity.OK, "; ".join(filter(None, [some_of(facts.names), facts.note])))
+        yield need.found(
+            code, Severity.OK, "; ".join(filter(None, [some_of(list(map(shown_name, facts.names))), facts.note]))
+        )
 
 
 @rule(ClusterPermission, "CLUSTER_PERMISSION")

@@ -14,6 +14,7 @@ from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
 from clusterlink_engine.state.view import View
+from clusterlink_engine.sync.source_offsets import group_prefix
 
 # Time limit for asking a source. An operator waits for the preview.
 _ASK_SECONDS = 5.0
@@ -78,7 +79,7 @@ async def copied_groups(
             topic, _, group = key.partition("/")
             if ids.get(topic) != record.topic_id or not record.written:
                 continue
-            if sync.ages.is_idle(group, topic):
+            if sync.is_idle(group, topic):
                 repeated[group].append(0)
             else:
                 # The last stored commit may not have arrived, and a partition without one is read from its start.
@@ -87,8 +88,13 @@ async def copied_groups(
                 }
                 repeated[group] += [max(lag.mirror_end - copied.get(index, 0), 0) for index, lag in lags[topic].items()]
                 repeated[group] += [-1] * bool(copied.keys() - lags[topic].keys())
+        link = view.links[some[0].link]
+        wanted, prefix = link.consumer_offset_sync, group_prefix(link)
+        names = {group.removeprefix(prefix): group for group in repeated}
+        synced = {names[name] for name in select(wanted.group_filters, names)} if wanted.enable else set()
         for group, counts in sorted(repeated.items()):
             records = -1 if -1 in counts else sum(counts)
-            skips = sync.ages.may_skip(group, ids), sync.ages.skipped(group, ids)
-            found.append(AffectedGroup(group, True, records, sync.age(group, ids), *skips))
+            # What the sync has last seen of a group that it no longer copies may be out of date.
+            skips = (sync.ages.may_skip(group, ids), sync.ages.skipped(group, ids)) if group in synced else (False, 0)
+            found.append(AffectedGroup(group, group in synced, records, sync.age(group, ids), *skips))
     return found
