@@ -107,7 +107,9 @@ def _dry_run(play, words, command):
         changed = [
             mirror
             for mirror in command.named
-            if not mirror.is_pending and (now := after.mirrors.get(mirror.name)) and now.orders != mirror.orders
+            if not mirror.is_pending
+            and (now := after.mirrors.get(mirror.name))
+            and now.desired_state != mirror.desired_state
         ]
         if changed or after.properties != command.before.properties:
             raise Violation(3, "a dry run has an effect", command.name)

@@ -16,7 +16,7 @@ _SELECTIONS = {
     "topics": (TOPIC_FILTERS, "auto.create.mirror.topics.enable"),
     "groups": (GROUP_FILTERS, "consumer.offset.sync.enable"),
 }
-# Parts of `Mirror.orders` that a command may change. A stop ends a pause.
+# Parts of `Mirror.desired_state` that a command may change. A stop ends a pause.
 _MAY_CHANGE = {
     "mirror pause": {"paused"},
     "mirror resume": {"paused"},
@@ -56,11 +56,15 @@ def side_effects(command, before, scene):
             or (mirror in meant and name.endswith("delete"))
         ):
             continue
-        changed = {key for key, value in mirror.orders.items() if now is None or now.orders[key] != value}
+        changed = {key for key, value in mirror.desired_state.items() if now is None or now.desired_state[key] != value}
         if command and command.name == "mirror resume" and mirror in command.named and mirror.state == "FAILED":
             changed -= {"paused"}  # Its other partitions continue, and the exit code says that the failed ones do not.
         if changed - (_MAY_CHANGE.get(name, set()) if mirror in meant else set()):
-            yield Violation(3, "a mirror topic changes unasked", f"{mirror}: {mirror.orders}, now {now and now.orders}")
+            yield Violation(
+                3,
+                "a mirror topic changes unasked",
+                f"{mirror}: {mirror.desired_state}, now {now and now.desired_state}",
+            )
     if name not in ("link create", "link delete"):
         named = _named_properties(command) if name else {}
         for key, value in before.properties.items():
@@ -116,7 +120,7 @@ def _create(command, scene):
     if mirror is None:
         yield f"{topic} has no mirror topic"
     elif (mirror.message.retention_ms, dict(mirror.message.config)) != (options.retention, properties(options.config)):
-        yield f"{mirror} has {mirror.orders}"
+        yield f"{mirror} has {mirror.desired_state}"
     elif mirror.place not in command.before.logs:
         yield from _first_copy(mirror, scene, scene.properties[_START])
 
