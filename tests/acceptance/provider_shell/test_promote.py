@@ -127,7 +127,7 @@ def test_a_block_that_an_operator_lifts_stays_lifted(applied: Terraform, fake_en
 @pytest.mark.slow
 def test_the_block_of_an_operator_is_kept_also_after_an_import(applied: Terraform, fake_engine: FakeEngine) -> None:
     client, blocking = EngineClient(fake_engine.endpoint), v1.StopOptions(block_producers=True)
-    client.stop_mirror_topic("orders", "a", v1.MIRROR_TOPIC_STOP_PROMOTE, seconds=30, terms=blocking)
+    client.stop_mirror_topic("orders", "a", v1.MIRROR_TOPIC_STOP_PROMOTE, seconds=30, options=blocking)
     applied.step(config('quiet_for = "1s"', timeout="1m"), {ORDERS: "update"})
     applied.run("state", "rm", ORDERS)
     applied.write(config().replace('timeouts     = { update = "200ms" }', ""))
