@@ -41,10 +41,13 @@ def test_an_engine_that_wakes_up_does_not_claim_to_know_what_the_source_received
     (broker,) = source_cluster.nodes
     try:
         with engine.asleep():
-            time.sleep(1)  # The broker ends its long poll.
+            # The long poll of 500 ms must end before the write, or its response would have the records. A frozen
+            # engine cannot report that end, so there is no condition to wait for.
+            time.sleep(1)
             written_at = time.time() * 1000
             produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(10, 1))
             broker.suspend()
+        # The time must never be wrong, so it is sampled while the engine processes the old response.
         for _ in range(10):
             for lag in (engine.mirror(topic_name).lag, engine.status().links[0].lag):
                 assert lag.records == 0

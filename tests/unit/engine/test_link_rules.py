@@ -53,7 +53,7 @@ CASES: list[tuple[facts.LinkFact, list[tuple[Severity, str]]]] = [
     (facts.Identity(NEED, "", "y"), [(ERROR, "is (none), but y was expected")]),
     (facts.Identity(NEED, "x", "", is_local=True), [(ERROR, "x is the local cluster")]),
     (facts.Identity(NEED, "x", "", is_local=None), [(ERROR, "x may be the local cluster")]),
-    (facts.Clock(OPTIONAL, 100, 130, 160), [(OK, "less than 5 s")]),  # A slow response is no wrong clock.
+    (facts.Clock(OPTIONAL, 100, 130, 160), [(OK, "less than 5 s")]),  # The response was only slow.
     (facts.Clock(OPTIONAL, 100, 111, 101), [(WARNING, "10 s ahead of")]),
     (facts.Clock(OPTIONAL, 100, 90, 101), [(WARNING, "10 s behind")]),
     (facts.ResourceAccess(READ, USER, ["a", "b"], [], {}, "only 2 of 3"), [(OK, "a, b; only 2 of 3")]),
