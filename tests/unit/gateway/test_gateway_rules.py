@@ -340,15 +340,13 @@ def test_a_damaged_batch_stays_damaged():
 @pytest.mark.parametrize("version", [7, 9])
 def test_a_batch_that_the_old_cluster_has_is_acknowledged_and_not_written(version):
     route = route_with(sequences=LAST)
-    assert _errors(Talk(route, produce(batch(OLD, 3, 9)), version)) == {0: Code.DUPLICATE_SEQUENCE_NUMBER}
+    assert _errors(Talk(route, produce(batch(OLD, 3, 9)), version)) == {0: Code.NONE}
     talk = Talk(route, produce(batch(OLD, 3, 9), batch(OLD, 3, 9)), version)
     assert [part.index for part in talk.sent.topic_data[0].partition_data] == [1]
-    assert _errors(talk.respond(produced({1: 0}))) == {0: Code.DUPLICATE_SEQUENCE_NUMBER, 1: 0}
+    assert _errors(talk.respond(produced({1: 0}))) == {0: Code.NONE, 1: 0}
 
 
-@pytest.mark.parametrize(
-    ("count", "error"), [(5, Code.DUPLICATE_SEQUENCE_NUMBER), (6, Code.OUT_OF_ORDER_SEQUENCE_NUMBER)]
-)
+@pytest.mark.parametrize(("count", "error"), [(5, Code.NONE), (6, Code.OUT_OF_ORDER_SEQUENCE_NUMBER)])
 def test_a_repeated_batch_with_new_records_is_not_acknowledged(count, error):
     assert _errors(Talk(route_with(sequences=LAST), produce(batch(OLD, 3, 5, count)), 9)) == {0: error}
 

@@ -1,7 +1,7 @@
 """Produce: the producer ids of the active cluster, and the batches around a switchover.
 
 The old cluster may have a batch whose acknowledgement was lost. The new one would take it again, so the gateway responds
-that it is a duplicate. The new cluster also takes any sequence as the first one of a producer. So no batch may overtake
+with success, as a broker does. The new cluster also takes any sequence as the first one of a producer. So no batch may overtake
 the first, or a client would take the refusal of the first for a success.
 """
 
@@ -61,7 +61,7 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
         last = route.last_sequences.get(key)
         if last is not None:
             has_continued = key in route.continued
-            if error := _refusal(batch, last, has_continued=has_continued, is_transactional=bool(name)):
+            if (error := _refusal(batch, last, has_continued=has_continued, is_transactional=bool(name))) is not None:
                 refused[topic, index] = error
                 continue
             if not has_continued:
@@ -99,14 +99,14 @@ def _batches(reader: Reader, *, is_flexible: bool) -> Iterator[tuple[str, int, m
             reader.tags()
 
 
-def _refusal(batch: memoryview, last: int, *, has_continued: bool, is_transactional: bool) -> int:
-    """Return the error for a batch of a producer that the old cluster knew, or 0 if the batch is sent."""
+def _refusal(batch: memoryview, last: int, *, has_continued: bool, is_transactional: bool) -> int | None:
+    """Return the error code for a batch of a producer that the old cluster knew, or None if the batch is sent."""
     sequence, (last_delta,) = _PRODUCER.unpack_from(batch, PRODUCER_AT)[2], _INT32.unpack_from(batch, LAST_DELTA_AT)
     # The entry of a transactional producer can last until its sequences wrap around. It has no batch in doubt then.
     if (behind := (last - sequence) % _SEQUENCES) < _MAX_IN_DOUBT and not (is_transactional and has_continued):
         # sarama can repeat a batch with more records. A success would lose them, so it gets the error of a broker.
-        return Code.DUPLICATE_SEQUENCE_NUMBER if last_delta <= behind else Code.OUT_OF_ORDER_SEQUENCE_NUMBER
-    return Code.NONE if has_continued or sequence == (last + 1) % _SEQUENCES else Code.NOT_LEADER_OR_FOLLOWER
+        return Code.NONE if last_delta <= behind else Code.OUT_OF_ORDER_SEQUENCE_NUMBER
+    return None if has_continued or sequence == (last + 1) % _SEQUENCES else Code.NOT_LEADER_OR_FOLLOWER
 
 
 def _set_producer(batch: memoryview, producer_id: int, epoch: int, sequence: int) -> None:
