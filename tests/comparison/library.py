@@ -1,0 +1,51 @@
+"""The client libraries of the comparison. Each file in `libraries/` registers some as `LIBRARIES`."""
+
+import importlib
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.applications import programs
+
+ADAPTERS = Path(__file__).with_name("adapters")
+
+
+@dataclass(frozen=True)
+class Library:
+    """One version of a client library, and what its adapter can do. README.md explains the modes.
+
+    Attributes:
+        name: Name of the library, in letters, digits and hyphens.
+        version: Its exact version.
+        command: Function that installs or builds the adapter, and returns its command without the arguments.
+        producers: Modes of `produce`.
+        consumers: Modes of `consume`.
+        copies: Whether the adapter has `copy`.
+        needs: Programs of tests/support/programs.py without which it is skipped.
+    """
+
+    name: str
+    version: str
+    command: Callable[[], Sequence[str | Path]]
+    producers: tuple[str, ...] = ("default",)
+    consumers: tuple[str, ...] = ("default",)
+    copies: bool = False
+    needs: tuple[str, ...] = ()
+
+    @property
+    def id(self):
+        return f"{self.name}-{self.version}"
+
+
+def python(adapter, *requirements, interpreter=sys.executable):
+    """Return the command of a Python adapter. Its exact requirements take precedence over the project's packages."""
+    path = [f"PYTHONPATH={programs.installed(*requirements)}"] if requirements else []
+    return ["env", *path, interpreter, ADAPTERS / adapter]
+
+
+def registered():
+    """Return all libraries."""
+    files = sorted(Path(__file__).with_name("libraries").glob("*.py"))
+    modules = [importlib.import_module(f"tests.comparison.libraries.{file.stem}") for file in files]
+    return [library for module in modules for library in module.LIBRARIES]
