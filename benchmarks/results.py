@@ -50,6 +50,8 @@ COLUMNS = {
     "peak_mb": Column("peak memory MB", 0, False),
     "start_s": Column("start s", 1, False),
     "figure": Column("", 2),
+    "other": Column("compared with", 2),
+    "ratio": Column("ratio", 2),
 }
 """Columns by key, in the order of the tables.
 
@@ -146,6 +148,13 @@ class Result:
         if len(known) < len(both):
             return self.median(prefix + DIRECT, key)
         return min(known) if COLUMNS[key].more_is_better else sum(known)
+
+
+def compared(figure: float, other: float | None = None) -> dict[str, float]:
+    """Return the columns of a figure, with the figure that it is compared with in the same run, if there is one."""
+    if other is None:
+        return {"figure": figure}
+    return {"figure": figure, "other": other} | ({"ratio": figure / other} if other > 0 else {})
 
 
 def summary(known: Mapping[str, Result]) -> list[str]:

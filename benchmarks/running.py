@@ -44,6 +44,7 @@ class Options:
         topics: Number of topics that are mirrored automatically, or failed over.
         plans: Numbers of resources in the Terraform plans.
         mirror_maker: Whether to measure MirrorMaker too.
+        baseline: Commit whose gateway is measured too, or empty.
     """
 
     kafka: str = kafka.DEFAULT_VERSION
@@ -58,6 +59,7 @@ class Options:
     topics: int = 1_000
     plans: tuple[int, ...] = (1, 300, 1_000)
     mirror_maker: bool = True
+    baseline: str = ""
 
     def copiers(self, tuned: Mapping[str, Value] | None = None, *, loop: bool = True) -> dict[str, Copier]:
         """Return the copiers to compare, by the name of their row.
