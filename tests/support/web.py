@@ -15,8 +15,7 @@ from clusterlink_engine.api.audit import caller_metadata
 from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.model.events import Event
 from clusterlink_engine.settings import Settings
-from clusterlink_engine.web.server import WebServer
-from clusterlink_engine.web.site import Site
+from clusterlink_engine.web.site import Site, web_server
 from clusterlink_proto import v1
 from tests.support.waiting import MAX_WAIT
 
@@ -49,7 +48,7 @@ class FakeProcess:
         settings = Settings.model_validate(
             {"local_cluster": local, "api": api, "http": {"listen": "127.0.0.1:0", **http}}
         )
-        self.server = WebServer(
+        self.server = web_server(
             settings,
             Site(settings, self.execute, self.metrics, self.is_ready, self.add_event).app,
         )

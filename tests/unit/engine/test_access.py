@@ -10,7 +10,6 @@ from clusterlink_engine.api.access import (
     PUBLIC_METHODS,
     Access,
     Caller,
-    Rates,
     Slots,
     Unread,
     authorize,
@@ -18,6 +17,7 @@ from clusterlink_engine.api.access import (
     role_for,
 )
 from clusterlink_engine.errors import PermissionDeniedError, TooManyCallsError, UnauthenticatedError
+from clusterlink_engine.rates import Rates
 from clusterlink_engine.settings import Api, Role
 from clusterlink_proto import v1
 

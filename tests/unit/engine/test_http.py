@@ -12,7 +12,7 @@ import yaml
 from clusterlink_engine.api.access import hash_of
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.settings import Settings, SettingsError
-from clusterlink_engine.web import site
+from clusterlink_engine.web import monitoring, site
 from clusterlink_engine.web.server import WebServer
 from clusterlink_engine.web.shared import Shared
 from clusterlink_proto import v1
@@ -43,7 +43,7 @@ async def test_metrics_and_health() -> None:
 
 async def test_an_engine_that_is_stuck_is_not_healthy(monkeypatch: pytest.MonkeyPatch) -> None:
     """The server has a thread of its own, which would say for ever that everything is well."""
-    monkeypatch.setattr(site, "_STUCK_SECONDS", 0.2)
+    monkeypatch.setattr(monitoring, "STUCK_SECONDS", 0.2)
     async with serving() as process:
 
         def health() -> int:
@@ -261,7 +261,7 @@ def _server(sections: dict[str, Any]) -> WebServer:
     async def app(*_: object) -> None:
         """Serve nothing."""
 
-    return WebServer(settings, app)
+    return site.web_server(settings, app)
 
 
 async def test_scrapes_at_the_same_time_share_their_work() -> None:

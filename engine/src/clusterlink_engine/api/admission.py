@@ -14,7 +14,6 @@ from clusterlink_engine.api.access import (
     HEALTH_WATCH,
     PUBLIC_METHODS,
     Caller,
-    Rates,
     Slots,
     names_of,
     with_role,
@@ -24,6 +23,7 @@ from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.api.request_limits import check_sizes
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError
 from clusterlink_engine.events.journal import Add
+from clusterlink_engine.rates import Rates
 from clusterlink_engine.settings import Api
 
 # Time for a caller to send the request after it has started a call.

@@ -5,10 +5,11 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 
 from clusterlink_engine.api import audit
-from clusterlink_engine.api.access import Access, Caller, Rates, Slots, Unread, authorize, is_of_gateway, role_for
+from clusterlink_engine.api.access import Access, Caller, Slots, Unread, authorize, is_of_gateway, role_for
 from clusterlink_engine.errors import PermissionDeniedError, TooManyCallsError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS
+from clusterlink_engine.rates import Rates
 from clusterlink_engine.settings import Api, Role
 
 log = logging.getLogger(__name__)

@@ -58,8 +58,8 @@ from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.state.topic import StateTopic
 from clusterlink_engine.supervisor.child import Supervised
 from clusterlink_engine.supervisor.process_identity import identity
-from clusterlink_engine.web.server import WebServer, listen_when_free
-from clusterlink_engine.web.site import Site
+from clusterlink_engine.web.server import listen_when_free
+from clusterlink_engine.web.site import Site, web_server
 from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata
@@ -188,7 +188,7 @@ class Process:
         peers = Peers(lambda: self.leader.coordinator if self.leader is not None else None, self._journal.add)
         self._server = Server(settings.api, self._transport, peers, self._follower.leader_place, self._journal)
         site = Site(settings, self._server.calls.execute, self._metrics, self._is_ready, self._journal.add)
-        self._web = WebServer(settings, site.app)
+        self._web = web_server(settings, site.app)
 
     async def start(self) -> None:
         """Start the process. Return when it leads or follows the leader."""

@@ -13,8 +13,8 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from clusterlink_engine.address import network_of
-from clusterlink_engine.api.access import Rates
 from clusterlink_engine.errors import TooManyCallsError
+from clusterlink_engine.rates import Rates
 
 _HEADERS = {
     "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "

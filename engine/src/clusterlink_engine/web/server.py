@@ -1,13 +1,14 @@
 """HTTP server: uvicorn's HTTP/1.1 protocol in a thread with an event loop of its own.
 
-Clients therefore cannot delay the event loop that mirrors: TLS handshakes, parsing and conversions
-to JSON happen in this thread. The number of connections is bounded, and so is the time that each
-one waits for its client.
+Clients therefore cannot delay the main event loop of an engine or a gateway: TLS handshakes, parsing
+and conversions to JSON happen in this thread. The number of connections is bounded, and so is the
+time that each one waits for its client.
 """
 
 import asyncio
 import logging
 import socket
+import ssl
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -22,10 +23,8 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
 from clusterlink_engine.address import format_address, network_of, parse_address
-from clusterlink_engine.api.access import Rates
-from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.errors import InvalidArgumentError, TooManyCallsError
-from clusterlink_engine.settings import Settings
+from clusterlink_engine.rates import Rates
 
 log = logging.getLogger(__name__)
 
@@ -67,23 +66,24 @@ class WebServer:
     """HTTP server of a process.
 
     Attributes:
-        address: URL of the console, available after `start`.
+        address: URL of the server, available after `start`.
     """
 
-    def __init__(self, settings: Settings, app: ASGIApp) -> None:
+    def __init__(
+        self, listen: str, app: ASGIApp, subject: str, tls: Callable[[], ssl.SSLContext] | None = None
+    ) -> None:
         """Configure the server.
 
         Args:
-            settings: Settings of the engine.
+            listen: Value of the setting `http.listen`.
             app: Application. It runs in the thread of the server.
-
-        Raises:
-            SettingsError: A certificate is invalid.
+            subject: What the log calls the application.
+            tls: Returns the context for the next connection.
         """
         self.address = ""
-        self._listen = settings.http.listen
-        tls = settings.http.tls_beside(settings.api)
-        self._certificates = Certificates(tls, "http.tls" if settings.http.tls else "api.tls") if tls else None
+        self._listen = listen
+        self._subject = subject
+        self._tls = tls
         self._config = Config(
             app,
             http=_Connection,
@@ -119,12 +119,12 @@ class WebServer:
                 f"http.listen: cannot listen on {self._listen}; check that no other process uses it"
             ) from error
         listener.setblocking(False)
-        scheme = "http" if self._certificates is None else "https"
+        scheme = "http" if self._tls is None else "https"
         self.address = f"{scheme}://{format_address(host, listener.getsockname()[1])}"
         self._loop, self._stopping = asyncio.new_event_loop(), asyncio.Event()
         self._thread = Thread(target=self._run, args=(self._loop, listener, self._stopping), name="http", daemon=True)
         self._thread.start()
-        log.info("the console is at %s", self.address)
+        log.info("%s is at %s", self._subject, self.address)
 
     async def stop(self) -> None:
         """Stop the server. Requests in progress have two seconds to finish."""
@@ -135,7 +135,7 @@ class WebServer:
 
     def _run(self, loop: asyncio.AbstractEventLoop, listener: socket.socket, stopping: asyncio.Event) -> None:
         with asyncio.Runner(loop_factory=lambda: loop) as runner:
-            runner.run(_serve(_Connections(self._config, self._certificates), listener, stopping))
+            runner.run(_serve(_Connections(self._config, self._tls), listener, stopping))
 
 
 async def _serve(connections: "_Connections", listener: socket.socket, stopping: asyncio.Event) -> None:
@@ -149,9 +149,9 @@ async def _serve(connections: "_Connections", listener: socket.socket, stopping:
 class _Connections:
     """Connections of a server."""
 
-    def __init__(self, config: Config, certificates: Certificates | None) -> None:
+    def __init__(self, config: Config, tls: Callable[[], ssl.SSLContext] | None) -> None:
         self._config = config
-        self._certificates = certificates
+        self._tls = tls
         self._state = ServerState()
         self._open: dict[_Connection, asyncio.Task[None]] = {}
         self._pausing: asyncio.TimerHandle | None = None
@@ -205,9 +205,9 @@ class _Connections:
         """Open a connection, and wait for its end."""
         connection.has_socket = True
         options: dict[str, Any] = {}
-        if self._certificates is not None:
+        if self._tls is not None:
             options = {
-                "ssl": self._certificates.server_context(),
+                "ssl": self._tls(),
                 "ssl_handshake_timeout": _HANDSHAKE_SECONDS,
                 "ssl_shutdown_timeout": _STOP_SECONDS,
             }

@@ -18,27 +18,24 @@ from starlette.routing import Route
 from starlette.types import ASGIApp
 
 from clusterlink_engine.api.access import authorize
+from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.api.errors import refusal_of
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.errors import ClusterlinkError, PermissionDeniedError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event
-from clusterlink_engine.observability.exposition import CONTENT_TYPE
 from clusterlink_engine.settings import Role, Settings
-from clusterlink_engine.web.backend import Backend, Execute, Result
+from clusterlink_engine.web.backend import Backend, Execute
 from clusterlink_engine.web.files import Files
 from clusterlink_engine.web.json_api import JsonApi, error_response
+from clusterlink_engine.web.monitoring import Monitoring, not_served
 from clusterlink_engine.web.protection import Protection
 from clusterlink_engine.web.rest.app import RestApi
-from clusterlink_engine.web.shared import Shared, SharedResponse
+from clusterlink_engine.web.server import WebServer
 
 log = logging.getLogger(__name__)
 
 _CONSOLE = Path(__file__).parent / "console"
-_RESPONSE_SECONDS = 5.0
-
-# An engine whose event loop has not run for this time will not run again. It must be restarted.
-_STUCK_SECONDS = 60.0
 
 # Responses of this size and more are compressed for clients that accept it. The lowest level makes
 # metrics and lists ten times smaller.
@@ -71,12 +68,10 @@ class Site:
         """
         api, http = settings.api, settings.http
         self._loop = asyncio.get_running_loop()
-        self._asked_at = 0.0  # Time of the first health check that the event loop has not noticed yet.
+        self._monitoring = Monitoring("engine", metrics, is_ready, "has no shards")
         gate = Gate(api, time.monotonic, self._in_thread(add_event))
-        self._backend = Backend(gate, execute, self._on_loop, api.max_message_bytes)
+        self._backend = Backend(gate, execute, self._monitoring.on_loop, api.max_message_bytes)
         self._has_open_metrics = http.open_metrics
-        self._is_ready = is_ready
-        self._metrics = Shared(lambda: self._on_loop(metrics()))
         self._obstacle = http.obstacle(api)
         for_operators = [
             Route("/api/{method:path}", JsonApi(self._backend)),
@@ -85,11 +80,11 @@ class Site:
         ]
         routes = [
             Route("/metrics", self._get_metrics),
-            Route("/healthz", self._get_health),
-            Route("/readyz", self._get_readiness),
+            Route("/healthz", self._monitoring.get_health),
+            Route("/readyz", self._monitoring.get_readiness),
             *([Route("/{path:path}", self._refuse, methods=["GET", "POST"])] if self._obstacle else for_operators),
         ]
-        handlers = {ClusterlinkError: _refused, HTTPException: _not_served, ClientDisconnect: _gone, Exception: _failed}
+        handlers = {ClusterlinkError: _refused, HTTPException: not_served, ClientDisconnect: _gone, Exception: _failed}
         compression = Middleware(GZipMiddleware, minimum_size=_COMPRESSED_BYTES, compresslevel=_COMPRESSION)
         app = Starlette(routes=routes, exception_handlers=handlers, middleware=[compression])
         # Tokens protect from DNS rebinding, because browsers do not send them.
@@ -104,55 +99,30 @@ class Site:
 
         return add
 
-    async def _on_loop(self, coroutine: Coroutine[Any, Any, Result]) -> Result:
-        """Run a coroutine on the event loop of the engine."""
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, self._loop))
-
     async def _refuse(self, _: Request) -> Response:
         raise PermissionDeniedError(f"This server offers only /metrics, /healthz and /readyz: {self._obstacle}.")
 
     async def _get_metrics(self, request: Request) -> Response:
         if not self._has_open_metrics:
             authorize(self._backend.identify(request), "/metrics", Role.VIEWER)
-        return SharedResponse(request, await _in_time(self._metrics.get()), CONTENT_TYPE)
-
-    async def _get_health(self, _: Request) -> Response:
-        """Respond at once, also while the engine is busy. This thread goes on if the event loop of the engine is stuck."""
-        now = time.monotonic()
-        asked_at = self._asked_at  # The other thread can change it at any time.
-        if not asked_at:
-            self._asked_at = asked_at = now
-            self._loop.call_soon_threadsafe(self._notice)
-        if now - asked_at < _STUCK_SECONDS:
-            return PlainTextResponse("ok\n")
-        return PlainTextResponse("the engine is stuck; restart it\n", HTTPStatus.SERVICE_UNAVAILABLE)
-
-    def _notice(self) -> None:
-        self._asked_at = 0.0
-
-    async def _get_readiness(self, _: Request) -> Response:
-        if await _in_time(self._on_loop(self._is_ready())):
-            return PlainTextResponse("ok\n")
-        return PlainTextResponse("has no shards\n", HTTPStatus.SERVICE_UNAVAILABLE)
+        return await self._monitoring.get_metrics(request)
 
 
-async def _in_time(coroutine: Coroutine[Any, Any, Result]) -> Result:
-    try:
-        async with asyncio.timeout(_RESPONSE_SECONDS):
-            return await coroutine
-    except TimeoutError as error:
-        text = f"the engine did not respond within {_RESPONSE_SECONDS:g} s"
-        raise HTTPException(HTTPStatus.SERVICE_UNAVAILABLE, text) from error
+def web_server(settings: Settings, app: ASGIApp) -> WebServer:
+    """Return the HTTP server of an engine.
+
+    Raises:
+        SettingsError: A certificate is invalid.
+    """
+    http = settings.http
+    tls = http.tls_beside(settings.api)
+    context = Certificates(tls, "http.tls" if http.tls else "api.tls").server_context if tls else None
+    return WebServer(http.listen, app, "the console", context)
 
 
 async def _refused(_: Request, error: Exception) -> Response:
     assert isinstance(error, ClusterlinkError)  # noqa: S101 - registered for this type
     return error_response(refusal_of(error))
-
-
-async def _not_served(_: Request, error: Exception) -> Response:
-    assert isinstance(error, HTTPException)  # noqa: S101 - registered for this type
-    return PlainTextResponse(f"{error.detail}\n", error.status_code, error.headers)
 
 
 async def _gone(_: Request, __: Exception) -> Response:
