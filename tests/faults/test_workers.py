@@ -128,7 +128,7 @@ def test_no_worker_outlives_its_supervisor(
     workers = engine.workers()
     engine.kill()
     wait_until(lambda: not any(psutil.pid_exists(pid) for pid in workers), 40, "the workers to end")
-    assert engine.log().count("app: stopped") == 2
+    assert engine.log().count("app.process: stopped") == 2
     _write(source_cluster, topic_name, 1)
     engine.start()
     _wait_for_shares(engine)
