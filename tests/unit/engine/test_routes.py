@@ -282,6 +282,46 @@ async def test_only_a_silent_gateway_can_be_declared_dead(engine):
     assert engine.enrollment.without_dead(engine.route, ["g", "unknown"]).gateways == {}
 
 
+async def _start_gateway(engine, start, workers, name="g"):
+    if workers == 1:
+        await engine.sync(start, name=name)
+    else:
+        for number in range(1, workers + 1):
+            await engine.sync(f"{start}/{number}", name=f"{name}/{number}")
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "names"), [(1, 2, ["g/1", "g/2"]), (3, 2, ["g/1", "g/2"]), (3, 1, ["g"])], ids=str
+)
+async def test_a_restart_with_another_number_of_workers_leaves_no_stale_name(engine, before, after, names):
+    await _start_gateway(engine, "other", 2, "g2")
+    await _start_gateway(engine, "first", before)
+    await engine.begin()
+    old = {name: process for name, process in engine.route.gateways.items() if process.startswith("first")}
+    await _start_gateway(engine, "second", after)
+    assert sorted(engine.route.gateways) == [*names, "g2/1", "g2/2"]
+    assert "was restarted" in engine.route.switchover.abort_reason
+    for name, process in old.items():
+        assert (await refusal(engine.sync(process, name=name, known_revision=1))).reason == "GATEWAY_REPLACED"
+
+
+async def test_a_restarted_worker_replaces_only_itself(engine):
+    await _start_gateway(engine, "first", 2)
+    await engine.sync("first/again", name="g/2")
+    assert engine.route.gateways == {"g/1": "first/1", "g/2": "first/again"}
+
+
+async def test_the_name_of_a_dead_gateway_stands_for_its_workers(engine):
+    await _start_gateway(engine, "first", 2)
+    await _start_gateway(engine, "other", 1, "g2")
+    engine.now += SILENT_SECONDS + 1
+    assert engine.enrollment.without_dead(engine.route, ["g"]).gateways.keys() == {"g2"}
+    assert engine.enrollment.without_dead(engine.route, ["g/1"]).gateways.keys() == {"g/2", "g2"}
+    await engine.sync("first/2", name="g/2", number=1)
+    with pytest.raises(RequestError, match="not known to be dead: g/2"):
+        engine.enrollment.without_dead(engine.route, ["g"])
+
+
 def launch_of(engine, *findings):
     async def start(*_, validate_only):
         if not validate_only and not engine.route.is_switching:

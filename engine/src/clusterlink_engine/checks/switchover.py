@@ -36,6 +36,7 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.gateway_reports import RouteClient
+from clusterlink_engine.model.gateway_workers import named
 from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.mirrors import MIRRORED
 from clusterlink_engine.model.route_tables import PartitionProducer
@@ -79,7 +80,8 @@ class RouteChecks:
         Raises:
             StateUnavailableError: The link of the route is not running.
         """
-        alive = {name: process for name, process in route.gateways.items() if name not in dead_gateways}
+        dead = named(route.gateways, dead_gateways)
+        alive = {name: process for name, process in route.gateways.items() if name not in dead}
         route = route.model_copy(update={"gateways": alive})
         flow = self._flow(route)
         clusters = flow.source.cluster, flow.destination.cluster

@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, LimitExceededError
 from clusterlink_engine.model.gateway_reports import GatewayReport
+from clusterlink_engine.model.gateway_workers import named, rivals
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.printable import printable, some_of
@@ -59,7 +60,7 @@ class Enrollment:
         Raises:
             FailedPreconditionError: One of them still reports.
         """
-        dead = route.gateways.keys() & names
+        dead = named(route.gateways, names)
         if alive := sorted(dead.difference(self._gateways.silent(route))):
             raise FailedPreconditionError(
                 f"These gateways are not known to be dead: {some_of(alive)}. They have reported in the last "
@@ -74,12 +75,14 @@ class Enrollment:
         """Return a route with the process of a report, or None if nothing is to be stored."""
         if _serves(route, report) or report.incarnation in self._left:
             return None
-        gateways = route.gateways | {report.name: report.incarnation}
-        if report.name not in route.gateways:
+        replaced = rivals(route.gateways, report.name, report.incarnation)
+        gateways = {name: kept for name, kept in route.gateways.items() if name not in replaced}
+        gateways[report.name] = report.incarnation
+        if not replaced:
             if sum(len(stored.gateways) for stored in self._state.routes.values()) >= MAX_GATEWAYS:
                 raise LimitExceededError(
-                    f"An engine can have {MAX_GATEWAYS} gateways. Stop one, or remove dead ones with a switchover. "
-                    "Give a gateway the same name after each restart."
+                    f"An engine can have {MAX_GATEWAYS} gateways, and each worker counts as one. Stop one, or remove "
+                    "dead ones with a switchover. Give a gateway the same name after each restart."
                 )
             if report.known_revision:  # It was taken for dead, so it has not held its clients.
                 return route.with_gateways(gateways, f'The gateway "{report.name}" has returned.')
