@@ -4,7 +4,7 @@ import re
 
 from kafka.protocol.api_key import ApiKey
 
-from clusterlink_engine.gateway import clients, connection, exchange, server
+from clusterlink_engine.gateway import clients, connection, exchange, pipeline, pool
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
 from clusterlink_engine.gateway.rules.requests import APIS
 from clusterlink_engine.gateway.settings import GatewaySettings
@@ -48,11 +48,12 @@ def page() -> tuple[str, list[str]]:
             ("routes of an engine", f"{MAX_ROUTES}", "Another route is refused."),
             ("gateways of all routes", f"{MAX_GATEWAYS}", "Another gateway serves no client."),
             ("topics of a route", f"{MAX_TOPICS:,}", "The route is refused."),
-            ("request before a client has logged in", f"{connection._MAX_FIRST_BYTES // _KIB} KiB", closed),
+            ("request before a client has logged in", f"{connection.MAX_FIRST_BYTES // _KIB} KiB", closed),
+            ("requests in flight on one connection", f"{pipeline.MAX_IN_FLIGHT}", "The next one waits."),
             ("topics in a request, and partitions of each", f"{MAX_PARTITIONS:,}", closed),
             ("memory of a decoded request", f"{exchange._MAX_REQUEST_MEMORY // _KIB**2} MiB", closed),
             ("topics, groups and transactional ids of one connection", f"{clients._MAX_NAMES:,}", closed),
-            ("the same of all connections", f"{server._MAX_NAMES:,}", "The connections with the most are closed."),
+            ("the same of all connections", f"{pool.MAX_NAMES:,}", "The connections with the most are closed."),
             (
                 "list of the clients of one gateway",
                 f"{clients._MAX_REPORTED_CLIENTS:,} clients and {clients._MAX_REPORT_BYTES // _KIB} KiB",

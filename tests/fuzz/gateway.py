@@ -1,6 +1,6 @@
 """Damaged requests and responses at a gateway: a connection is served or closed, and leaves nothing behind.
 
-Each case has one real `Connection` between two transports in memory. Its messages are invented from Kafka's schemas, for
+Each case has one real `Connection` between two pairs of sockets. Its messages are invented from Kafka's schemas, for
 each version that the gateway offers.
 """
 
@@ -8,15 +8,19 @@ import asyncio
 import logging
 import random
 import re
+import socket
 import struct
-from collections import deque
+from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, Self
 
 from kafka.protocol.api_key import ApiKey
 
-from clusterlink_engine.gateway.connection import Connection
+from clusterlink_engine.gateway.clients import Client
+from clusterlink_engine.gateway.pool import Pool
 from clusterlink_engine.gateway.rules.requests import APIS
+from clusterlink_engine.gateway.settings import ClientLimits
+from clusterlink_engine.gateway.stream import Events, Stream
 from clusterlink_engine.wire.framing import SIZE
 from clusterlink_proto import v1
 from tests.fuzz.campaign import Case
@@ -50,53 +54,45 @@ _MALFORMED = re.compile(
 )
 
 
-class _Transport(asyncio.Transport):
+class _Peer:
+    """Far end of one of the connection's sockets."""
+
     def __init__(self) -> None:
-        super().__init__()
-        self.frames: deque[bytes] = deque()
+        self.socket, self.other_end = socket.socketpair()
+        self.socket.setblocking(False)
+        self.received = bytearray()
         self.is_closed = False
 
-    def write(self, data: Any) -> None:
-        assert not self.is_closed
-        self.frames.append(bytes(data))
+    async def send(self, data: bytes) -> None:
+        with suppress(OSError):
+            self.socket.sendall(data)
+        for _ in range(3):  # The event loop reads, connects, and continues.
+            await asyncio.sleep(0)
 
-    def close(self) -> None:
-        self.is_closed = True
+    def look(self) -> Self:
+        with suppress(BlockingIOError):
+            try:
+                while data := self.socket.recv(1 << 16):
+                    self.received += data
+            except ConnectionError:
+                pass
+            self.is_closed = True
+        return self
 
-    abort = close
+    def next_frame(self) -> bytes:
+        size = SIZE.size + SIZE.unpack_from(self.received)[0]
+        frame, self.received = bytes(self.received[:size]), self.received[size:]
+        assert len(frame) == size
+        return frame
 
-    def pause_reading(self) -> None:
-        """Do nothing, because the input of a case is small."""
 
-    resume_reading = pause_reading
+def _pool(randomness: random.Random, broker: _Peer) -> Pool:
+    async def connect(events: Events, _broker_id: int | None) -> tuple[Stream, tuple[str, int]]:
+        return Stream(broker.other_end, events), ("broker", 1)
 
-
-class _Gateway:
-    """Owner of the connection, and its way to the broker."""
-
-    max_request_bytes = 1 << 20
-
-    def __init__(self, randomness: random.Random) -> None:
-        flags = {name: randomness.random() < 0.5 for name in ("uses_consumer_protocol", "is_complete")}
-        self.route = route_with("SETTLING", handovers=[v1.GroupHandover(group="t", guests=["t"], **flags)], **_TABLES)
-        self.upstreams, self.broker, self.buffered_bytes = self, _Transport(), 0
-
-    async def connect(self, protocol: asyncio.Protocol, _broker_id: int | None) -> tuple[str, int]:
-        self.broker_side = protocol
-        protocol.connection_made(self.broker)
-        return "broker", 1
-
-    def admit(self, _: Connection) -> bool:
-        return True
-
-    def forget(self, _: Connection) -> None:
-        """Do nothing."""
-
-    def buffered(self, amount: int) -> None:
-        self.buffered_bytes += amount
-
-    def progressed(self) -> None:
-        """Do nothing."""
+    flags = {name: randomness.random() < 0.5 for name in ("uses_consumer_protocol", "is_complete")}
+    route = route_with("SETTLING", handovers=[v1.GroupHandover(group="t", guests=["t"], **flags)], **_TABLES)
+    return Pool(route, connect, lambda: None, **ClientLimits(max_request_bytes=1 << 20).model_dump())
 
 
 class _Log(logging.Handler):
@@ -120,9 +116,7 @@ def _message(randomness: random.Random, key: int, version: int, kind: str) -> by
     return head + b"\0" * has_tags + codec.encode(codec.filled(partial(_choose, randomness)))
 
 
-def _feed(
-    randomness: random.Random, protocol: asyncio.Protocol, transport: _Transport, message: bytes, part: float
-) -> None:
+async def _feed(randomness: random.Random, peer: _Peer, message: bytes, part: float) -> None:
     """Pass a message in two pieces. A part of the messages is damaged, a few of them in their size too."""
     draw = randomness.random()
     message = mutated(randomness, message) if draw < part else message
@@ -130,8 +124,7 @@ def _feed(
     frame = mutated(randomness, frame) if draw < part / 10 else frame
     cut = randomness.randint(0, len(frame))
     for piece in filter(None, (frame[:cut], frame[cut:])):
-        if not transport.is_closed:
-            protocol.data_received(piece)
+        await peer.send(piece)
 
 
 def case() -> Case:
@@ -142,23 +135,23 @@ def case() -> Case:
     async def run(randomness: random.Random) -> str:
         key = randomness.choice(list(APIS))
         version = randomness.randint(APIS[key].lowest, APIS[key].highest)
-        gateway, client = _Gateway(randomness), _Transport()
-        connection = Connection(gateway, None)  # type: ignore[arg-type]
+        client, broker = _Peer(), _Peer()
+        pool = _pool(randomness, broker)
         log.lines.clear()
-        connection.connection_made(client)
-        await asyncio.sleep(0)
-        _feed(randomness, connection, client, _message(randomness, key, version, "Request"), 0.6)
-        while gateway.broker.frames and not client.is_closed:
-            sent = gateway.broker.frames.popleft()
-            size, sent_key, sent_version = struct.unpack_from(">ihh", sent)
-            assert size == len(sent) - SIZE.size
+        pool.admit(client.other_end, Client(""))
+        await _feed(randomness, client, _message(randomness, key, version, "Request"), 0.6)
+        while broker.look().received and not client.look().is_closed:
+            sent_key, sent_version = struct.unpack_from(">4xhh", broker.next_frame())
             assert APIS[sent_key].lowest <= sent_version <= APIS[sent_key].highest
             response = _message(randomness, sent_key, sent_version, "Response")
-            _feed(randomness, gateway.broker_side, gateway.broker, response, 0.4 if sent_key == key else 0.05)
-        end = "closed" if client.is_closed else "served" if client.frames else "waiting"
-        connection.close()
-        assert gateway.broker.is_closed
-        assert gateway.buffered_bytes == 0
+            await _feed(randomness, broker, response, 0.4 if sent_key == key else 0.05)
+        end = "closed" if client.look().is_closed else "served" if client.received else "waiting"
+        for connection in pool.open | pool.closing:
+            connection.abort()
+        for peer in (client, broker):
+            peer.socket.close()
+        broker.other_end.close()  # If the connection has not got that far.
+        assert (pool.open, pool.closing, pool.held, pool.buffered_bytes) == (set(), set(), set(), 0)
         for line in log.lines:
             reason = line.rpartition(" from : ")[2]  # A damaged length can move anything into the client id.
             assert line.isprintable(), line

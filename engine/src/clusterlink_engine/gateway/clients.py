@@ -22,7 +22,8 @@ class Client:
 
     Attributes:
         broker_id: Id of the broker that the client believes to have reached. None at the bootstrap port.
-        mechanism: SASL mechanism that it has asked for. Empty without a login.
+        mechanism: SASL mechanism that its broker has accepted. Empty without a login.
+        sends_bare_tokens: Whether it logs in without requests. See `rules.logins`.
         members: Latest member id by group. It is empty for a client that only commits.
         migrating_offsets: Offset and metadata that it has last committed as a migrating member, by group, topic and partition.
         has_gone: Whether it has closed the connection.
@@ -34,6 +35,7 @@ class Client:
         self.host = host
         self.broker_id = broker_id
         self.client_id = self.software = self.mechanism = ""
+        self.sends_bare_tokens = False
         self.written_topics: set[str] = set()
         self.read_topics: set[str] = set()
         self.members: dict[str, str] = {}

@@ -1,281 +1,338 @@
-"""Connection of one client, with its own connection to a broker. It carries out the rules, one request at a time.
+"""Connection of one client, with its own connection to a broker.
 
-A broker also processes one request of a connection at a time. So a rule knows the result of all earlier requests.
+It moves through the states of `connection_states`, passes requests to its `Pipeline`, and reads from each side only as
+fast as the other one takes the bytes.
 """
 
 import asyncio
-import logging
 import socket
-import struct
-from collections.abc import Callable
-from contextlib import suppress
+import ssl
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable
 from math import inf
-from typing import Any, Protocol, cast
+from typing import Final
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, RefusalError, Reply, Request, Send
+from clusterlink_engine.gateway.connection_states import TRANSITIONS, Event, State
+from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, RefusalError, Request
+from clusterlink_engine.gateway.pipeline import Pipeline
 from clusterlink_engine.gateway.route import Address, RouteView
+from clusterlink_engine.gateway.rules import logins
 from clusterlink_engine.gateway.rules.addresses import find_brokers
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
 from clusterlink_engine.gateway.rules.requests import BEFORE_LOGIN, exchange_of
-from clusterlink_engine.gateway.upstream import Upstreams
-from clusterlink_engine.wire.connection import MAX_RESPONSE_BYTES
+from clusterlink_engine.gateway.stream import Events, Stream
+from clusterlink_engine.gateway.traffic import Fault, Traffic
 from clusterlink_engine.wire.framing import SIZE
 
-log = logging.getLogger(__name__)
+Connect = Callable[[Events, int | None], Awaitable[tuple[Stream, Address]]]
+"""Opens a stream to the active broker with an id, or to any. It raises `OSError` if that fails."""
 
-FULL = "the gateway has as many connections as limits.max_connections allows"
+MAX_FIRST_BYTES: Final = 512 * 1024
+"""Maximum size of a request before a broker has responded to one that needs a login. Brokers have the same limit."""
 
-# Requests behind the current one are read up to this size.
-_READ_AHEAD_BYTES = 64 * 1024
+_SIZE_BYTES: Final = 4
 
-# Maximum size of a request before a broker has responded to one that needs a login. Brokers have the same limit.
-_MAX_FIRST_BYTES = 512 * 1024
+# A request that cannot start yet is read up to this size.
+_READ_AHEAD_BYTES: Final = 64 * 1024
 
-# If the connection to a broker breaks, the broker may still execute its last request within this time.
-_IN_DOUBT_SECONDS = 1.0
+# Maximum number of requests that a connection starts before the others get their turn.
+_STARTS_IN_A_ROW: Final = 64
 
-# Time for which the requests of a client that has gone are still carried out. Its broker may have vanished silently.
-_ORPHAN_SECONDS = 30.0
+# If the connection to a broker breaks, the broker may still execute its last requests within this time.
+_IN_DOUBT_SECONDS: Final = 1.0
+
+# Time for which a connection that ends waits for its broker, which may have vanished silently.
+_ENDING_SECONDS: Final = 30.0
+
+# Time for the broker to show that a client is logged in, once the time for the login has passed.
+_LOGIN_CHECK_SECONDS: Final = 3.0
 
 # A client at the port of an id that the cluster lacks is checked again after this time, because the broker may return.
-_BROKER_CHECK_SECONDS = 1.0
-
-# Time in which a closed client can still read its last response.
-_FLUSH_SECONDS = 2.0
+_BROKER_CHECK_SECONDS: Final = 1.0
 
 # Time after which a client that may be stuck loses its connection.
-_STUCK_SECONDS = 1.2
-
-# Value of SO_LINGER with which closing a socket resets its connection.
-_RESET = struct.pack("ii", 1, 0)
+_STUCK_SECONDS: Final = 1.2
 
 
-class Owner(Protocol):
-    """What a connection needs of its gateway."""
+class Owner(ABC):
+    """What the connections of a gateway share.
 
-    route: RouteView
-    upstreams: Upstreams
-    max_request_bytes: int
+    Attributes:
+        progressed: Called when something may have happened that the engine waits for.
+        has_spare_memory: Whether a connection may have several requests in memory.
+    """
 
-    def admit(self, connection: "Connection") -> bool:
-        """Register a new connection, and return whether there is room for it."""
+    def __init__(
+        self, route: RouteView, connect: Connect, progressed: Callable[[], None], max_request_bytes: int
+    ) -> None:
+        self.route = route
+        self.connect = connect
+        self.progressed = progressed
+        self.max_request_bytes = max_request_bytes
+        self.traffic = Traffic()
+        self.has_spare_memory = True
 
-    def forget(self, connection: "Connection") -> None:
-        """Register that a connection has ended."""
+    @abstractmethod
+    def entered(self, connection: "Connection") -> None:
+        """Register the new state of a connection."""
 
-    def buffered(self, amount: int) -> None:
-        """Count bytes of requests in memory. A negative amount frees them."""
+    @abstractmethod
+    def count(self, connection: "Connection", buffered_bytes: int, names: int) -> None:
+        """Register by how much the memory of a connection has changed. That can close any connection."""
 
-    def progressed(self) -> None:
-        """Register that something may have happened that the engine waits for."""
+    @abstractmethod
+    def set_held(self, connection: "Connection", *, is_held: bool) -> None:
+        """Register whether a connection has a request that waits for `Connection.wake`."""
+
+    @abstractmethod
+    def blame(self, connection: "Connection", fault: Fault, reason: str) -> None:
+        """Count and log why the gateway closes a connection."""
 
 
 class _WrongBrokerError(RefusalError):
     """The connection leads to another broker than its port stands for. The next connection will reach the right one."""
 
 
-class _BrokerSide(asyncio.Protocol):
-    """Passes the events of the broker's transport to the connection.
-
-    Attributes:
-        is_slow: Whether the broker does not read. Nothing else limits requests that have no response.
-    """
-
-    def __init__(
-        self, received: Callable[[bytes], None], drained: Callable[[], None], lost: Callable[[], None]
-    ) -> None:
-        self.transport: asyncio.Transport | None = None
-        self.is_slow = False
-        self._drained = drained
-        self._received = received
-        self._lost = lost
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast("asyncio.Transport", transport)
-
-    def data_received(self, data: bytes) -> None:
-        self._received(data)
-
-    def pause_writing(self) -> None:
-        self.is_slow = True
-
-    def resume_writing(self) -> None:
-        self.is_slow = False
-        asyncio.get_running_loop().call_soon(self._drained)
-
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - signature of asyncio
-        if self.transport is not None:
-            self._lost()
-
-
-class Connection(asyncio.Protocol):
+class Connection:
     """Connection of a client.
 
     Attributes:
         client: What it has used.
-        buffered_bytes: Size of its requests in memory.
+        buffered_bytes: Size of its requests and responses in memory, as last told to the owner.
+        names: Number of names that its client has used, likewise.
         is_logged_in: Whether its broker has responded to a request that needs a login.
     """
 
-    def __init__(self, owner: Owner, broker_id: int | None) -> None:
-        """Wait for the client. `broker_id` belongs to the port, and is None for the bootstrap port."""
-        self.client = Client("", broker_id)
-        self.buffered_bytes = 0
+    def __init__(self, owner: Owner, accepted: socket.socket, client: Client) -> None:
+        """Take over the socket of a client. Nothing is read before `open`."""
+        self.state = State.HANDSHAKING if isinstance(accepted, ssl.SSLSocket) else State.NEW
+        self.client = client
+        self.buffered_bytes = self.names = 0
+        self.is_logged_in = False
         self._owner = owner
         self._route = owner.route
-        self._transport: asyncio.Transport | None = None
-        self._broker = _BrokerSide(self._broker_sent, self._go_on, self.close)
-        self._connecting: asyncio.Task[None] | None = None
-        self._address: Address | None = None  # Of the broker, once it is connected.
-        self.is_logged_in = False
-        self._right_broker_until = -inf  # Time until which the broker is taken for the right one.
-        self._is_closed = self._is_reading_paused = self._is_client_slow = self._has_served = False
+        self._loop = asyncio.get_running_loop()
+        self._downstream = Stream(accepted, Events(self._from_client, self._go_on, self._client_ended))
+        self._upstream: Stream | None = None
+        self._address: Address | None = None  # Of the broker.
+        self._pipeline = Pipeline(owner.route.holds, owner.traffic, self._to_broker, self._to_client)
         self._input = bytearray()
-        self._exchange: Exchange | None = None
-        self._request_bytes = 0
-        self._sent: Send | None = None  # ExchangeStep whose response has not arrived completely.
-        self._response = bytearray()
-        self._missing = -1  # Bytes of the response. -1 until its size is known.
+        self._opening: asyncio.Future[None] | None = None  # TLS handshake of the client, or the connecting.
+        self._timer: asyncio.TimerHandle | None = None
+        self._right_broker_until = -inf  # Time until which the broker is taken for the right one.
+        self._is_login_due = self._has_served = self._is_held = False
 
-    # The client's side.
+    # Commands of the owner.
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start to connect to the broker."""
-        self._transport = cast("asyncio.Transport", transport)
-        self.client.host = str((transport.get_extra_info("peername") or ("",))[0])
-        if self._owner.admit(self):
-            self._connecting = asyncio.create_task(self._connect(), name="connect to a broker")
-        else:
-            self.close(FULL)
-
-    def data_received(self, data: bytes) -> None:
-        """Start the next request when it is complete."""
-        if not self._is_closed:
-            self._input += data
-            self._count(len(data))
-            self._go_on()
-
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - signature of asyncio
-        """Carry out the received requests, as a broker would. A write stays in flight until the broker has responded."""
-        self._transport = None
-        self.client.has_gone = True
-        if self._is_closed:
-            return
-        is_held = self._exchange is not None and self._sent is None
-        is_reading = self._sent is not None and self._sent.kind is None and self._sent.reply is Reply.RELAY
-        if is_held or is_reading or self._is_client_slow:
-            self.close()
-        else:
-            asyncio.get_running_loop().call_later(_ORPHAN_SECONDS, self.close)
-            self._go_on()
-
-    def pause_writing(self) -> None:
-        """Stop reading from the broker, because the client does not read."""
-        self._is_client_slow = True
-        if self._broker.transport is not None and self._sent is not None and self._sent.kind is None:
-            self._broker.transport.pause_reading()
-
-    def resume_writing(self) -> None:
-        """Continue."""
-        self._is_client_slow = False
-        if self._broker.transport is not None and not self._is_closed:
-            self._broker.transport.resume_reading()
-            asyncio.get_running_loop().call_soon(self._go_on)
+    def open(self, login_seconds: float) -> None:
+        """Start to serve the client, which has this time for its handshake and its login."""
+        self._set_timer(login_seconds, self._login_due)
+        if self.state is State.HANDSHAKING:
+            self._opening = self._downstream.handshake()
+            self._opening.add_done_callback(self._secured)
+        self._go_on()
 
     def wake(self) -> None:
-        """Continue a request that is held, because the desired state or the holds have changed."""
-        if self._exchange is not None and self._sent is None:
-            self._step(b"")
-            self._go_on()
+        """Continue a held request, because what it waits for may have changed."""
+        try:
+            self._pipeline.wake()
+        except Exception as error:
+            self._refuse(error)
+        self._go_on()
+
+    def drain(self) -> None:
+        """Close the connection once the requests in flight have their responses."""
+        self._reset_if_unused(is_idle=not self._pipeline.awaits_broker or not self.is_logged_in)
+        self._on(Event.DRAIN)
+        self._go_on()
 
     def interrupt(self) -> None:
-        """Close both sides so that the client tries again.
-
-        franz-go takes an orderly end before the first response for a missing login, and gives up its partitions.
-        """
-        if not self._has_served and not self._is_closed and self._transport is not None:
-            if (opened := self._transport.get_extra_info("socket")) is not None:
-                with suppress(OSError):
-                    opened.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
-            self._transport.abort()
+        """Close the connection so that the client tries again."""
+        self._reset_if_unused(is_idle=True)
         self.close()
 
-    def close(self, reason: str = "") -> None:
-        """Close both sides. A reason is logged."""
-        if self._is_closed:
-            return
-        self._is_closed = True
-        loop = asyncio.get_running_loop()
-        if reason:
-            log.warning("closed the connection of %r from %s: %s", self.client.client_id, self.client.host, reason)
-        if self._connecting is not None:
-            self._connecting.cancel()
-        if self._sent is not None and self._sent.kind is not None:
-            loop.call_later(_IN_DOUBT_SECONDS, self._landed, self._sent.kind)
-        self._exchange = self._sent = None
-        self._input, self._response = bytearray(), bytearray()
-        self._count(-self.buffered_bytes)
-        if self._broker.transport is not None:
-            self._broker.transport.close()  # A request without acknowledgement may still have to be sent.
-            loop.call_later(_FLUSH_SECONDS, self._broker.transport.abort)
-        if self._transport is not None:
-            self._transport.close()
-            loop.call_later(_FLUSH_SECONDS, self._transport.abort)
-        self._owner.forget(self)
+    def close(self) -> None:
+        """Close the connection. The client can still read the responses that it was sent."""
+        self._on(Event.CLOSE)
+        self._go_on()
 
-    def _count(self, amount: int) -> None:
-        self.buffered_bytes += amount
-        self._owner.buffered(amount)
+    def evict(self, fault: Fault, reason: str) -> None:
+        """Close the connection because of a limit, and free its memory at once."""
+        self._owner.blame(self, fault, reason)
+        self._downstream.abort()
+        if self._upstream is not None and self._upstream.unsent:
+            self._upstream.abort()
+        self.close()
+
+    def abort(self) -> None:
+        """Close both sockets at once."""
+        self._downstream.abort()
+        if self._upstream is not None:
+            self._upstream.abort()
+        self.close()
+
+    def _reset_if_unused(self, *, is_idle: bool) -> None:
+        # franz-go takes an orderly end before the first response for a missing login, and gives up its partitions.
+        if is_idle and not self._has_served:
+            self._downstream.abort(is_reset=True)
+
+    # States.
+
+    def _on(self, event: Event) -> None:
+        """Make the transition for an event, and do what the new state begins with."""
+        state = TRANSITIONS[self.state].get(event)
+        if state is None:
+            return
+        self.state = state
+        if state is State.CONNECTING:
+            self._opening = asyncio.create_task(self._connect(), name="connect to a broker")
+        elif state is State.SERVING or state is State.CLOSED:
+            self.is_logged_in = self.is_logged_in or state is State.SERVING
+            self._set_timer(inf, self.abort)
+        elif state is State.ORPHANED or state is State.DRAINING:
+            self._set_timer(_ENDING_SECONDS, self.abort)
+        elif state is State.CLOSING:
+            self._set_timer(_ENDING_SECONDS, self.abort)
+            if self._opening is not None:
+                self._opening.cancel()
+            self._input = bytearray()
+            self._pipeline.cancel()
+            if self.is_logged_in:
+                self._downstream.close()
+            else:  # A stranger must not keep a socket that no longer counts as a connection.
+                self._downstream.abort()
+        self._owner.entered(self)
+
+    def _set_timer(self, seconds: float, due: Callable[[], None]) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._loop.call_later(seconds, due) if seconds < inf else None
+
+    def _go_on(self) -> None:
+        """Do all that is possible after an event."""
+        pipeline = self._pipeline
+        try:
+            self._start_requests()
+        except Exception as error:
+            self._refuse(error)
+        if self.state is State.ORPHANED:
+            if pipeline.is_held or pipeline.is_polling or (pipeline.is_empty and not self._has_request()):
+                self._on(Event.CLOSE)
+        elif self.state is State.DRAINING and not pipeline.awaits_broker:
+            self._on(Event.CLOSE)
+        if self.state is State.CLOSING:
+            self._close_upstream()
+        elif self.state is not State.HANDSHAKING:
+            self._apply_back_pressure()
+        self._tell_owner()
+
+    def _close_upstream(self) -> None:
+        upstream = self._upstream
+        if upstream is not None and upstream.is_open:
+            upstream.set_reading(is_reading=True)
+            if self._pipeline.writes:
+                return
+            if self._pipeline.is_empty and self.is_logged_in:
+                upstream.close()  # A write without acknowledgement may still have to be sent.
+            else:
+                upstream.abort()
+        for kind in self._pipeline.forget():
+            self._loop.call_later(_IN_DOUBT_SECONDS, self._landed, kind)
+        if not self._downstream.is_open and (upstream is None or not upstream.is_open):
+            self._on(Event.SOCKETS_CLOSED)
+
+    def _landed(self, kind: Held) -> None:
+        self._route.holds.in_flight[kind] -= 1
+        self._owner.progressed()
+
+    def _tell_owner(self) -> None:
+        pipeline, owner = self._pipeline, self._owner
+        if pipeline.is_held != self._is_held:
+            self._is_held = pipeline.is_held
+            owner.set_held(self, is_held=self._is_held)
+        # What waits for the broker belongs to unfinished requests, unless these need no response.
+        outgoing = max(pipeline.request_bytes, 0 if self._upstream is None else self._upstream.unsent)
+        size = len(self._input) + outgoing + pipeline.response_bytes + self._downstream.unsent
+        names = 0 if self.state is State.CLOSING or self.state is State.CLOSED else self.client.names
+        if size != self.buffered_bytes or names != self.names:
+            more_bytes, more_names = size - self.buffered_bytes, names - self.names
+            self.buffered_bytes, self.names = size, names
+            owner.count(self, more_bytes, more_names)
+        owner.progressed()
+
+    # Back-pressure.
+
+    def _can_start(self) -> bool:
+        """Return whether the next request can start, or has to wait for a response or for a side that does not read."""
+        pipeline, upstream = self._pipeline, self._upstream
+        if self._downstream.unsent or (upstream is not None and upstream.unsent):
+            return False
+        return pipeline.is_empty or (self.is_logged_in and self._owner.has_spare_memory and pipeline.has_room)
+
+    def _apply_back_pressure(self) -> None:
+        wants_request = self.state is State.NEW or self.state is State.LOGGING_IN or self.state is State.SERVING
+        # A short way ahead, so that the end of the connection is seen. Before the login, that would drop a request.
+        reads_ahead = self.is_logged_in and len(self._input) < _READ_AHEAD_BYTES
+        is_reading = wants_request and (reads_ahead or (self._can_start() and not self._has_request()))
+        self._downstream.set_reading(is_reading=is_reading)
+        if self._upstream is not None:
+            # A client that does not read must not keep a write in flight, because a hold would wait for it.
+            self._upstream.set_reading(is_reading=not self._downstream.unsent or self._pipeline.writes > 0)
 
     # Requests.
 
-    def _go_on(self) -> None:
-        """Start requests until one has to wait, and read from the client only what is needed."""
-        while not self._is_closed:
-            size = SIZE.size + SIZE.unpack_from(self._input)[0] if len(self._input) >= SIZE.size else SIZE.size
-            most = self._owner.max_request_bytes if self.is_logged_in else _MAX_FIRST_BYTES
-            is_slow = self._is_client_slow or self._broker.is_slow
-            is_busy = self._exchange is not None or self._address is None or is_slow
-            if not SIZE.size <= size <= self._owner.max_request_bytes:
-                self.close(
+    def _next_size(self) -> int:
+        """Return the size of the next request, as far as it is known."""
+        size: int = SIZE.unpack_from(self._input)[0] if len(self._input) >= _SIZE_BYTES else 0
+        return _SIZE_BYTES + size
+
+    def _has_request(self) -> bool:
+        return len(self._input) >= self._next_size()
+
+    def _start_requests(self) -> None:
+        for _ in range(_STARTS_IN_A_ROW):
+            state = self.state
+            is_open = state is State.SERVING or state is State.LOGGING_IN or state is State.NEW
+            if not (is_open or state is State.ORPHANED) or not self._can_start():
+                return
+            size, present = self._next_size(), len(self._input)
+            if not _SIZE_BYTES <= size <= self._owner.max_request_bytes:
+                raise RefusalError(
                     f"it announced a request of {size} bytes; check limits.max_request_bytes, and its use of TLS"
                 )
-            elif self._transport is None and self._exchange is None and len(self._input) < size:
-                self.close()
-            elif is_busy or len(self._input) < size:
-                if not is_busy and size > most and len(self._input) >= _READ_AHEAD_BYTES:
-                    self._start(self._check_broker(None))  # Only a client that is logged in may use more memory.
-                    continue
-                self._set_reading(is_paused=is_busy and len(self._input) >= _READ_AHEAD_BYTES)
+            # Only a client that is logged in may stay, or use more memory.
+            is_large = size > MAX_FIRST_BYTES and present >= _READ_AHEAD_BYTES
+            needs_login = not self.is_logged_in and (self._is_login_due or is_large)
+            if present < size and not needs_login:
                 return
+            if state is State.NEW:
+                self._on(Event.FIRST_REQUEST)
+            elif needs_login:
+                self._pipeline.start(self._check_broker(None), 0)
             else:
-                self._begin(size)
+                self._pipeline.start(self._exchange_of(self._take(size)), size)
+        self._loop.call_soon(self._go_on)
 
-    def _set_reading(self, *, is_paused: bool) -> None:
-        if is_paused != self._is_reading_paused and self._transport is not None:
-            self._is_reading_paused = is_paused
-            (self._transport.pause_reading if is_paused else self._transport.resume_reading)()
+    def _take(self, size: int) -> bytearray:
+        """Remove a request from the input, and copy only the smaller part."""
+        frame = self._input
+        if 2 * size >= len(frame):
+            self._input = frame[size:]
+            del frame[size:]
+            return frame
+        frame = frame[:size]
+        del self._input[:size]
+        return frame
 
-    def _begin(self, size: int) -> None:
-        if size == len(self._input):
-            frame, self._input = self._input, bytearray()
-        else:
-            frame = self._input[:size]
-            del self._input[:size]
-        self._request_bytes = size
-        try:
-            request = Request(frame, MAX_PARTITIONS)
-            exchange = exchange_of(request, self._route, self.client)
-        except (ValueError, IndexError, struct.error) as error:
-            self._fail(error)
-            return
+    def _exchange_of(self, frame: bytearray) -> Exchange:
+        if self.client.sends_bare_tokens and not self.is_logged_in and logins.is_bare_token(frame):
+            return logins.bare_token(frame, self.client)
+        request, requests = Request(frame, MAX_PARTITIONS), self._owner.traffic.requests
+        exchange = exchange_of(request, self._route, self.client)
+        requests[request.key] = requests.get(request.key, 0) + 1
         is_right_broker = self._right_broker_until == inf or self._route.clock() < self._right_broker_until
-        self._start(exchange if is_right_broker or request.key in BEFORE_LOGIN else self._check_broker(exchange))
-
-    def _start(self, exchange: Exchange) -> None:
-        self._exchange = exchange
-        self._step(None)
+        return exchange if is_right_broker or request.key in BEFORE_LOGIN else self._check_broker(exchange)
 
     def _check_broker(self, exchange: Exchange | None) -> Exchange:
         """Check the broker before an exchange. It closes the connection instead if the client has not logged in."""
@@ -283,108 +340,97 @@ class Connection(asyncio.Protocol):
         broker_id = self.client.broker_id
         # An id that the active cluster lacks leads to any broker, from which the client learns the new ids.
         address = self._address if broker_id is None else self._route.active_brokers.get(broker_id)
-        if address not in (None, self._address):
+        if address is not None and address != self._address:
             raise _WrongBrokerError
-        self.is_logged_in = True
+        self._on(Event.LOGGED_IN)
         self._right_broker_until = self._route.clock() + _BROKER_CHECK_SECONDS if address is None else inf
-        return None if exchange is None else (yield from exchange)
+        if exchange is None:
+            return None
+        return (yield from exchange)
 
-    def _step(self, response: Any) -> None:
-        """Run the rule until it waits or ends."""
-        while self._exchange is not None:
-            try:
-                step = self._exchange.send(response)
-            except StopIteration as end:
-                self._finish(end.value)
-                break
-            except Exception as error:
-                self._fail(error)
-                break
-            if step is None or self._broker.transport is None:
-                if self._transport is None:
-                    self.close()
-                break
-            self._broker.transport.write(step.frame)
-            if step.reply is not Reply.NONE:
-                self._sent = step
-                if step.kind is not None:
-                    self._route.holds.in_flight[step.kind] += 1
-                break
-            response = b""
-        self._owner.progressed()
+    def _refuse(self, error: Exception) -> None:
+        """End the connection at a bad request. The earlier ones get their responses, as from a broker."""
+        self._owner.blame(self, Fault.BAD_REQUEST, _reason(error))
+        self._input = bytearray()
+        self._on(Event.CLOSE if self.state is State.ORPHANED else Event.DRAIN)
 
-    def _finish(self, response: Frame | None) -> None:
-        self._exchange = None
-        self._has_served = self._has_served or (self.is_logged_in and self._request_bytes > 0)
-        self._count(-self._request_bytes)
-        self._request_bytes = 0
-        if self._transport is not None and response is not None:
-            self._transport.write(response)
-        if self.client.has_too_many_names:
-            self.close("it has used too many topics, groups and transactional ids")
-        if self.client.may_be_stuck:
-            asyncio.get_running_loop().call_later(_STUCK_SECONDS, self._close_if_stuck)
+    def _login_due(self) -> None:
+        """Ask the broker whether an idle client is logged in, because some listeners need no login."""
+        if self.state is State.LOGGING_IN and not self._is_login_due:
+            self._is_login_due = True
+            self._set_timer(_LOGIN_CHECK_SECONDS, self._login_due)
+            self._go_on()
+        else:
+            self.evict(Fault.LOGIN_TIMEOUT, "it has not logged in within limits.login_timeout_ms")
 
     def _close_if_stuck(self) -> None:
         if self.client.may_be_stuck:
             self.close()
 
-    def _fail(self, error: Exception) -> None:
-        if isinstance(error, _WrongBrokerError):
-            self.interrupt()
-            return
-        # Other errors could quote a request, which may have a password.
-        self.close(
-            str(error) if isinstance(error, RefusalError) else f"a message is malformed ({type(error).__name__})"
-        )
+    # The client's side.
+
+    def _secured(self, handshake: "asyncio.Future[None]") -> None:
+        error = None if handshake.cancelled() else handshake.exception()
+        if error is None:
+            self._on(Event.SECURED)
+            self._go_on()
+        elif isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError):
+            self.evict(Fault.TLS_HANDSHAKE, f"its TLS handshake failed ({error.reason}); check its TLS settings")
+        else:  # A health check that only connects.
+            self.abort()
+
+    def _from_client(self, data: memoryview) -> None:
+        self._owner.traffic.received_bytes += len(data)
+        self._input += data
+        self._go_on()
+
+    def _to_client(self, data: Frame) -> None:
+        self._owner.traffic.sent_bytes += len(data)
+        self._has_served = self.is_logged_in
+        self._downstream.write(data)
+
+    def _client_ended(self) -> None:
+        self.client.has_gone = True
+        self._on(Event.CLIENT_GONE)
+        self._go_on()
 
     # The broker's side.
 
     async def _connect(self) -> None:
         try:
-            self._address = await self._owner.upstreams.connect(self._broker, self.client.broker_id)
+            events = Events(self._from_broker, self._go_on, self.close)
+            self._upstream, self._address = await self._owner.connect(events, self.client.broker_id)
         except OSError as error:
-            self._connecting = None
-            self.close(
-                f"cannot connect to its broker: {str(error) or 'there was no response; check the use of TLS in the settings'}"
-            )
+            self._opening = None
+            reason = str(error) or "there was no response; check the use of TLS in the settings"
+            self._owner.blame(self, Fault.BROKER_UNREACHABLE, f"cannot connect to its broker: {reason}")
+            self.interrupt()
         else:
-            self._connecting = None
+            self._opening = None
+            self._on(Event.CONNECTED)
             self._go_on()
 
-    def _broker_sent(self, data: bytes) -> None:
-        sent = self._sent
-        if sent is None:
-            self.close("its broker has sent a response without a request; check the use of TLS in the settings")
-            return
-        if self._missing < 0:
-            if self._response or len(data) < SIZE.size:
-                data, self._response = bytes(self._response + data), bytearray()
-                if len(data) < SIZE.size:
-                    self._response += data
-                    return
-            self._missing = SIZE.size + SIZE.unpack_from(data)[0]
-        self._missing -= len(data)
-        is_read = sent.reply is Reply.READ
-        if self._missing < 0 or (is_read and self._missing > MAX_RESPONSE_BYTES):
-            self.close("its broker has sent a response of an impossible size; check the use of TLS in the settings")
-            return
+    def _to_broker(self, data: Frame) -> None:
+        if self._upstream is not None:
+            self._upstream.write(data)
+
+    def _from_broker(self, data: memoryview) -> None:
+        was_stuck = self.client.may_be_stuck
         try:
-            chunk = data if sent.rewrite is None else sent.rewrite(data)
-        except ValueError as error:
-            self._fail(error)
-            return
-        if is_read:
-            self._response += chunk
-        elif self._transport is not None:
-            self._transport.write(chunk)
-        if not self._missing:
-            response, self._response, self._missing, self._sent = self._response, bytearray(), -1, None
-            if sent.kind is not None:
-                self._route.holds.in_flight[sent.kind] -= 1
-            self._step(response)
-            self._go_on()
+            self._pipeline.receive(data)
+        except Exception as error:
+            if self._upstream is not None:
+                self._upstream.abort()  # The rest of these bytes is lost.
+            if isinstance(error, _WrongBrokerError):
+                self._reset_if_unused(is_idle=True)
+            else:
+                self._owner.blame(self, Fault.BAD_RESPONSE, _reason(error))
+            self._on(Event.CLOSE)
+        if self.client.may_be_stuck and not was_stuck:
+            self._loop.call_later(_STUCK_SECONDS, self._close_if_stuck)
+        self._go_on()
 
-    def _landed(self, kind: Held) -> None:
-        self._route.holds.in_flight[kind] -= 1
-        self._owner.progressed()
+
+def _reason(error: Exception) -> str:
+    # Other errors could quote a request, which may have a password.
+    return str(error) if isinstance(error, RefusalError) else f"a message is malformed ({type(error).__name__})"

@@ -69,6 +69,16 @@ class Send:
         self.rewrite = rewrite
 
 
+class Forward(Send):
+    """Last step of a rule, behind which the next request of the connection may start at once.
+
+    It is only for requests that a broker does not delay, because a write behind it would stay in flight for that long.
+    Later rules must not depend on its response.
+    """
+
+    __slots__ = ()
+
+
 WAIT: Final = None
 """Step that waits until the desired state or the holds have changed."""
 

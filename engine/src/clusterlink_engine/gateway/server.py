@@ -2,7 +2,9 @@
 
 import asyncio
 import logging
-from collections import deque
+import socket
+from collections import Counter
+from contextlib import suppress
 from functools import partial
 from math import inf
 from time import monotonic
@@ -11,23 +13,24 @@ from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.gateway.clients import Client, described
 from clusterlink_engine.gateway.cluster_watch import watch_clusters
-from clusterlink_engine.gateway.connection import FULL, Connection
+from clusterlink_engine.gateway.connection_states import State
+from clusterlink_engine.gateway.listener import Listener, bind
+from clusterlink_engine.gateway.pool import Pool
 from clusterlink_engine.gateway.probe import Endpoint
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
-from clusterlink_engine.gateway.tls import FromClient
 from clusterlink_engine.gateway.upstream import Upstreams
 from clusterlink_proto import v1
 
 log = logging.getLogger(__name__)
 
-# A client is reported for this time after its connection has ended, because it may be about to connect again.
-_REMEMBER_SECONDS = 10.0
+# Held requests are woken this often, because a rule can wait for a time. The delay of the event loop is measured too.
+_TICK_SECONDS = 0.1
 
-# Maximum number of topics, groups and transactional ids, summed over the connections.
-_MAX_NAMES = 250_000
+# The event loop rounds the time of a timer up to this.
+_TIMER_SECONDS = 0.001
 
-_BACKLOG = 1024
+_LOOK_SECONDS = 0.02
 
 
 class Gateway:
@@ -37,23 +40,37 @@ class Gateway:
         news: Set when the engine should get a report at once. Cleared by `report`.
     """
 
-    def __init__(self, settings: GatewaySettings) -> None:
-        """Configure the gateway. It listens after the first `follow`."""
+    def __init__(self, settings: GatewaySettings, *, reuse_port: bool = False) -> None:
+        """Configure the gateway. It listens after the first `follow`. With `reuse_port`, other processes share its ports."""
         self.route = RouteView(monotonic)
         self.upstreams = Upstreams(settings, self.route)
-        self.max_request_bytes = settings.limits.max_request_bytes
         self.news = asyncio.Event()
+        self._pool = Pool(self.route, self.upstreams.connect, self.progressed, **settings.limits.model_dump())
+        self.traffic = self._pool.traffic
         self._settings = settings
+        self._reuse_port = reuse_port
         self._tls = settings.tls.context() if settings.tls is not None else None
-        self._listeners: dict[int | None, asyncio.Server] = {}
-        self._connections: set[Connection] = set()
-        self._gone: deque[tuple[float, Client]] = deque(maxlen=settings.limits.max_connections)
-        self._buffered_bytes = 0
+        self._listeners: dict[int | None, list[Listener]] = {}
         self._release: asyncio.TimerHandle | None = None
         self._reported = (False, 0)
         self._ordered = asyncio.Event()
-        self._watching: asyncio.Task[None] | None = None
-        self._tls_connections = 0
+        self._tasks: list[asyncio.Task[None]] = []
+        self._is_ending = False
+
+    @property
+    def held_requests(self) -> int:
+        """Number of connections with a held request."""
+        return len(self._pool.held)
+
+    @property
+    def buffered_bytes(self) -> int:
+        """Size of all requests and responses in memory."""
+        return self._pool.buffered_bytes
+
+    def states(self) -> dict[State, int]:
+        """Return the number of connections in each state."""
+        found = Counter(connection.state for connection in self._pool.open | self._pool.closing)
+        return {state: found[state] for state in State if state is not State.CLOSED}
 
     async def check_port(self) -> None:
         """Try the bootstrap port, without accepting a client.
@@ -61,7 +78,8 @@ class Gateway:
         Raises:
             InvalidArgumentError: The gateway cannot listen there.
         """
-        (await self._listen(None, 0, is_serving=False)).close()
+        for listening in await self._bind(None, 0, reuse_port=False):
+            listening.close()
 
     async def follow(self, desired: v1.GatewayOrders) -> None:
         """Apply a new desired state.
@@ -71,37 +89,38 @@ class Gateway:
         """
         if self.route.is_switched_by(desired):
             # Each client logs in at the new cluster by itself, and sends its held requests again.
-            self._close_connections()
+            for connection in list(self._pool.open):
+                connection.interrupt()
         if (desired.phase, desired.active) != (self.route.desired.phase, self.route.desired.active):
             phase, side = v1.RoutePhase.Name(desired.phase), v1.RouteSide.Name(desired.active)
             log.info("%s, active is %s", phase.removeprefix("ROUTE_PHASE_"), side.removeprefix("ROUTE_SIDE_"))
         self.route.follow(desired)
         self._holds_changed()
         self._ordered.set()
-        if self._watching is None:
+        if not self._tasks:
             watch = watch_clusters(self.route, self._endpoints, self._ordered, self.progressed)
-            self._watching = asyncio.create_task(watch, name="try the clusters")
+            self._tasks.append(asyncio.create_task(watch, name="try the clusters"))
+            self._tasks.append(asyncio.create_task(self._tick(), name="wake held requests"))
         advertised = parse_address(desired.advertise)[1]
         ports: dict[int | None, int] = {None: advertised}
         ports.update(desired.broker_ports.items())
         for broker_id, port in ports.items():
-            if broker_id not in self._listeners:
-                self._listeners[broker_id] = await self._listen(broker_id, port - advertised)
+            if broker_id not in self._listeners and not self._is_ending:
+                sockets = await self._bind(broker_id, port - advertised, reuse_port=self._reuse_port)
+                self._listeners[broker_id] = [Listener(bound, partial(self._accept, broker_id)) for bound in sockets]
+        if self._is_ending:
+            self._stop_listening()
 
     def report(self, name: str) -> v1.GatewayReport:
         """Return what the engine has to know of the connections. `name` is that of the gateway."""
-        while self._gone and self._gone[0][0] < monotonic() - _REMEMBER_SECONDS:
-            self._gone.popleft()
-        self._limit_names()
-        everyone = [*(connection.client for connection in self._connections), *(client for _, client in self._gone)]
-        clients, has_more = described(everyone, name)
+        clients, has_more = described(self._pool.clients(), name)
         self.news.clear()
         self._reported = self.route.confirms, len(self.route.arrived_members)
         return v1.GatewayReport(
             known_revision=self.route.desired.revision,
             confirms=self._reported[0],
             abandoned_attempt=self.route.holds.abandoned_attempt,
-            connections=len(self._connections),
+            connections=len(self._pool.open),
             clients=clients,
             has_more_clients=has_more,
             arrived_guests=sorted(self.route.arrived_members),
@@ -110,34 +129,27 @@ class Gateway:
             target_problem=self.route.target_problem or "",
         )
 
+    async def drain(self, seconds: float) -> None:
+        """Stop listening, and close each connection once its requests in flight have their responses, for a time at most."""
+        self._stop_listening()
+        for connection in list(self._pool.open):
+            connection.drain()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while self._pool.open or self._pool.closing:  # noqa: ASYNC110 - once in the life of a process
+                    await asyncio.sleep(_LOOK_SECONDS)
+
     def close(self) -> None:
-        """Close all listeners and connections."""
-        if self._watching is not None:
-            self._watching.cancel()
-        for listener in self._listeners.values():
-            listener.close()
-        self._close_connections()
-
-    def admit(self, connection: Connection) -> bool:
-        """See `connection.Owner`."""
-        self._connections.add(connection)
-        return len(self._connections) <= self._settings.limits.max_connections
-
-    def forget(self, connection: Connection) -> None:
-        """See `connection.Owner`."""
-        self._connections.discard(connection)
-        if connection.client.names and not connection.client.has_too_many_names:
-            self._gone.append((monotonic(), connection.client))
-
-    def buffered(self, amount: int) -> None:
-        """See `connection.Owner`."""
-        self._buffered_bytes += amount
-        if amount > 0 and self._buffered_bytes > self._settings.limits.max_buffered_bytes:
-            largest = max(self._connections, key=_dispensability)
-            largest.close("the requests of all clients take more memory than limits.max_buffered_bytes allows")
+        """Close all listeners and connections at once."""
+        self._stop_listening()
+        for task in self._tasks:
+            task.cancel()
+        for connection in self._pool.open | self._pool.closing:
+            connection.interrupt()
+            connection.abort()
 
     def progressed(self) -> None:
-        """See `connection.Owner`."""
+        """Register that something may have happened that the engine waits for."""
         route = self.route
         if route.desired.phase != v1.ROUTE_PHASE_READY and self._reported != (
             route.confirms,
@@ -145,12 +157,10 @@ class Gateway:
         ):
             self.news.set()
 
-    async def _listen(self, broker_id: int | None, offset: int, *, is_serving: bool = True) -> asyncio.Server:
+    async def _bind(self, broker_id: int | None, offset: int, *, reuse_port: bool) -> list[socket.socket]:
         host, port = parse_address(self._settings.listen)
         try:
-            return await asyncio.get_running_loop().create_server(
-                partial(self._accept, broker_id), host, port + offset, backlog=_BACKLOG, start_serving=is_serving
-            )
+            return await bind(host, port + offset, reuse_port=reuse_port)
         except (OSError, OverflowError) as error:
             use = "bootstrapping" if broker_id is None else f"broker {broker_id}"
             raise InvalidArgumentError(
@@ -158,51 +168,45 @@ class Gateway:
                 "port of `listen`, and one port after it for each broker id."
             ) from error
 
-    def _accept(self, broker_id: int | None) -> asyncio.BaseProtocol:
-        connection = Connection(self, broker_id)
-        return connection if self._tls is None else FromClient(connection, self._tls, self._count_tls)
+    def _stop_listening(self) -> None:
+        self._is_ending = True
+        for listeners in self._listeners.values():
+            for listener in listeners:
+                listener.close()
 
-    def _count_tls(self, change: int) -> bool:
-        self._tls_connections += change
-        has_room = self._tls_connections <= self._settings.limits.max_connections
-        if change > 0 and not has_room:
-            log.warning("closed a connection before its TLS handshake: %s", FULL)
-        return has_room
+    def _accept(self, broker_id: int | None, accepted: socket.socket, host: str) -> None:
+        if self._tls is not None:
+            try:
+                with accepted:  # TLS takes it over, unless the client has gone already.
+                    accepted = self._tls.wrap_socket(accepted, server_side=True, do_handshake_on_connect=False)
+            except OSError:
+                return
+        self._pool.admit(accepted, Client(host, broker_id))
 
     def _endpoints(self) -> tuple[Endpoint, Endpoint]:
-        mechanisms = (connection.client.mechanism for connection in self._connections if connection.is_logged_in)
+        mechanisms = (connection.client.mechanism for connection in self._pool.open if connection.is_logged_in)
         return self.upstreams.active, self.upstreams.target(mechanisms)
 
-    def _limit_names(self) -> None:
-        """Close the connections that have used the most names, while all of them together have too many."""
-        total = sum(connection.client.names for connection in self._connections)
-        for connection in (
-            sorted(self._connections, key=lambda connection: -connection.client.names) if total > _MAX_NAMES else ()
-        ):
-            if total > _MAX_NAMES:
-                total -= connection.client.names
-                connection.client = Client(connection.client.host)
-                connection.close("all clients together have used too many topics, groups and transactional ids")
+    async def _tick(self) -> None:
+        while True:
+            due = monotonic() + _TICK_SECONDS
+            await asyncio.sleep(_TICK_SECONDS)
+            self.traffic.loop_delay = max(monotonic() - due - _TIMER_SECONDS, 0.0)
+            self._wake()
 
-    def _close_connections(self) -> None:
-        for connection in list(self._connections):
-            connection.interrupt()
+    def _wake(self) -> None:
+        for connection in list(self._pool.held):
+            connection.wake()
 
     def _holds_changed(self) -> None:
         if self._release is not None:
             self._release.cancel()
         at = self.route.holds.release_at
         self._release = asyncio.get_running_loop().call_at(at, self._abandon) if at < inf else None
-        for connection in list(self._connections):
-            connection.wake()
+        self._wake()
 
     def _abandon(self) -> None:
         log.warning("the time limit of the switchover has passed, so the clients continue on the same cluster")
         self.route.holds.release()
         self._holds_changed()
         self.news.set()
-
-
-def _dispensability(connection: Connection) -> tuple[bool, int]:
-    """Return the order in which connections are closed for memory. Clients without a login must not displace others."""
-    return connection.buffered_bytes > 0 and not connection.is_logged_in, connection.buffered_bytes

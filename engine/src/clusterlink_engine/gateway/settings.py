@@ -80,13 +80,17 @@ class ClientLimits(Section):
     """Limits for clients. A connection beyond one of them is closed."""
 
     max_connections: int = Field(default=5000, ge=1)
-    """Maximum number of client connections."""
+    """Maximum number of client connections. Beyond it, the oldest connection without a login is closed."""
+
+    login_timeout_ms: int = Field(default=10_000, ge=100)
+    """Time in which a new connection must finish its TLS handshake and its login. Without SASL, one request is enough."""
 
     max_request_bytes: int = Field(default=16 * _MIB, ge=1024)
     """Maximum size of a request."""
 
     max_buffered_bytes: int = Field(default=256 * _MIB, ge=_MIB)
-    """Maximum size of all requests that are being received or held. Beyond it, the connection with the most is closed."""
+    """Maximum size of all requests and responses in memory. Beyond it, the connection with the most is closed: first one
+    without a login, and then one that has used no topic, group or transactional id."""
 
 
 class GatewaySettings(Section):

@@ -32,6 +32,7 @@ class Traffic:
         latencies: Number of requests in each bucket of `LATENCY_BOUNDS`, and last of those beyond them. The latency is
             the time that a request and its response spend in the gateway, without holds and without the broker's time.
         latency_seconds: Sum of these latencies.
+        loop_delay: Latest sample of the time for which an event waits for the event loop.
     """
 
     def __init__(self) -> None:
@@ -39,9 +40,10 @@ class Traffic:
         self.requests: dict[int, int] = {}
         self.faults = dict.fromkeys(Fault, 0)
         self.latencies = [0] * (len(LATENCY_BOUNDS) + 1)
-        self.latency_seconds = 0.0
+        self.latency_seconds = self.loop_delay = 0.0
 
     def add_latency(self, seconds: float) -> None:
-        """Count the latency that the gateway has added to a request."""
+        """Count a request on which the gateway has worked for this time."""
+        seconds += 2 * self.loop_delay  # The request has waited for the event loop, and so has its response.
         self.latencies[bisect_left(LATENCY_BOUNDS, seconds)] += 1
         self.latency_seconds += seconds

@@ -2,14 +2,16 @@
 
 import asyncio
 import random
+import socket
 import ssl
 from collections.abc import Iterable
+from contextlib import ExitStack
 
 from clusterlink_engine.address import parse_address
 from clusterlink_engine.gateway.probe import Endpoint
 from clusterlink_engine.gateway.route import Address, RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
-from clusterlink_engine.gateway.tls import ToBroker
+from clusterlink_engine.gateway.stream import Events, Stream
 from clusterlink_engine.security import pem
 from clusterlink_proto import v1
 
@@ -46,8 +48,8 @@ class Upstreams:
         servers = tuple(map(parse_address, self._settings[side].bootstrap_servers or changed))
         return Endpoint(servers, self._contexts.get(side), cluster_id, frozenset(mechanisms))
 
-    async def connect(self, protocol: asyncio.Protocol, broker_id: int | None) -> Address:
-        """Connect to an active broker, and return its address. For an id with an unknown address, any broker is used.
+    async def connect(self, events: Events, broker_id: int | None) -> tuple[Stream, Address]:
+        """Connect to an active broker, and return the stream and its address. For an unknown id, any broker is used.
 
         Raises:
             OSError: No broker accepts the connection.
@@ -60,24 +62,45 @@ class Upstreams:
         for host, port in [known] if known is not None else others:
             try:
                 async with asyncio.timeout(_CONNECT_SECONDS):
-                    await _open(protocol, host, port, active.tls)
+                    return await _open(events, host, port, active.tls), (host, port)
             except OSError as error:
                 failure = error
-            else:
-                return host, port
         if known is not None and broker_id is not None:
             brokers.pop(broker_id, None)  # The broker may have another address now.
         raise failure
 
 
-async def _open(protocol: asyncio.Protocol, host: str, port: int, context: ssl.SSLContext | None) -> None:
-    loop = asyncio.get_running_loop()
+async def _open(events: Events, host: str, port: int, context: ssl.SSLContext | None) -> Stream:
+    connected = await _dial(host, port)
     if context is None:
-        await loop.create_connection(lambda: protocol, host, port)
-        return
-    transport, layer = await loop.create_connection(lambda: ToBroker(protocol, context, host), host, port)
+        return Stream(connected, events)
+    with connected:  # TLS takes it over, unless that fails.
+        stream = Stream(context.wrap_socket(connected, server_hostname=host, do_handshake_on_connect=False), events)
     try:
-        await layer.handshake
+        await stream.handshake()
     except BaseException:
-        transport.abort()
+        stream.abort()
         raise
+    return stream
+
+
+async def _dial(host: str, port: int) -> socket.socket:
+    loop = asyncio.get_running_loop()
+    failure = OSError(f"{host} has no address")
+    try:  # A number needs no thread, which could be waiting for a name server.
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    except socket.gaierror:
+        found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    except UnicodeError as error:
+        raise failure from error
+    for family, *_, address in found:
+        try:
+            with ExitStack() as unless_connected:
+                dialing = unless_connected.enter_context(socket.socket(family))
+                dialing.setblocking(False)
+                await loop.sock_connect(dialing, address)
+                unless_connected.pop_all()
+                return dialing
+        except OSError as error:
+            failure = error
+    raise failure

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
-from clusterlink_engine.gateway.exchange import Exchange, Held, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Forward, Held, Reply, Request, Send
 from clusterlink_engine.gateway.route import RouteView, SequenceKey
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
 from clusterlink_engine.gateway.rules.transactions import active_producer
@@ -76,7 +76,7 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
     if acks and (refused or firsts):
         response = yield from _with_care(request, route, refused, firsts)
     else:
-        yield Send(request.frame, Held.WRITES, Reply.RELAY if acks else Reply.NONE)
+        yield Forward(request.frame, Held.WRITES, Reply.RELAY if acks else Reply.NONE)
     client.written_topics |= topics
     client.uses_acks_zero |= not acks
     client.lacks_idempotence |= lacks_idempotence

@@ -10,13 +10,14 @@ from typing import NamedTuple
 from kafka.protocol.metadata.api_versions import ApiVersionsResponse
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
-from clusterlink_engine.gateway.exchange import Exchange, Held, RefusalError, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Forward, Held, RefusalError, Reply, Request, Send
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules import (
     addresses,
     classic_groups,
     commits,
     consumer_groups,
+    logins,
     produce,
     reads,
     transactions,
@@ -46,19 +47,14 @@ class Api(NamedTuple):
 
 
 def _unchanged(request: Request, _: RouteView, _client: Client) -> Exchange:
-    yield Send(request.frame, reply=Reply.RELAY)
+    yield Forward(request.frame, reply=Reply.RELAY)
     return None
 
 
 def _write(request: Request, route: RouteView, _: Client) -> Exchange:
     yield from route.holds.wait(Held.WRITES)
-    yield Send(request.frame, Held.WRITES, Reply.RELAY)
+    yield Forward(request.frame, Held.WRITES, Reply.RELAY)
     return None
-
-
-def _sasl_handshake(request: Request, route: RouteView, client: Client) -> Exchange:
-    client.mechanism = request.reader.old_text()[:MAX_NAME_LENGTH]
-    return _unchanged(request, route, client)
 
 
 def _api_versions(request: Request, route: RouteView, client: Client) -> Exchange:
@@ -102,7 +98,7 @@ APIS: Mapping[int, Api] = {
     14: Api(classic_groups.sync, 5),
     15: Api(_unchanged, 5),  # DescribeGroups.
     16: Api(_unchanged, 5),  # ListGroups.
-    _SASL_HANDSHAKE: Api(_sasl_handshake, 1, lowest=1),  # After version 0, the login would not consist of requests.
+    _SASL_HANDSHAKE: Api(logins.handshake, 1),
     _API_VERSIONS: Api(_api_versions, 4),
     19: Api(_write, 6),  # CreateTopics.
     20: Api(_write, 5),  # DeleteTopics.
@@ -113,7 +109,7 @@ APIS: Mapping[int, Api] = {
     26: Api(transactions.end_transaction, 3),
     28: Api(transactions.commit_offsets, 3),
     32: Api(_unchanged, 4),  # DescribeConfigs.
-    _SASL_AUTHENTICATE: Api(_unchanged, 2),
+    _SASL_AUTHENTICATE: Api(logins.authenticate, 2),
     37: Api(_write, 3),  # CreatePartitions.
     42: Api(_write, 2),  # DeleteGroups.
     44: Api(_write, 1),  # IncrementalAlterConfigs.

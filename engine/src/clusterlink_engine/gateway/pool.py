@@ -1,0 +1,154 @@
+"""All connections of a gateway, within its limits. At a limit, clients that a broker has not accepted go first."""
+
+import logging
+import socket
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+from clusterlink_engine.gateway.clients import Client
+from clusterlink_engine.gateway.connection import Connect, Connection, Owner
+from clusterlink_engine.gateway.connection_states import State
+from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.traffic import Fault
+
+log = logging.getLogger(__name__)
+
+MAX_NAMES: Final = 250_000
+"""Maximum number of topics, groups and transactional ids, summed over the open and the remembered connections."""
+
+# A client is reported for this time after its connection has ended, because it may be about to connect again.
+_REMEMBER_SECONDS: Final = 10.0
+# The checks take a transactional producer for active during 30 s after its last write.
+_REMEMBER_TRANSACTIONAL_SECONDS: Final = 35.0
+
+# Requests are pipelined only within this part of the memory, so that pipelining never costs a connection.
+_PIPELINING_PART: Final = 4
+
+# Each fault is logged this often within this time. The metrics count all.
+_LOG_LINES: Final = 10
+_LOG_SECONDS: Final = 10.0
+
+
+class Pool(Owner):
+    """Connections of a gateway.
+
+    Attributes:
+        open: Connections that count against the limit.
+        closing: The others, until their sockets are closed.
+        held: Those with a held request.
+        buffered_bytes: Size of all requests and responses in memory.
+    """
+
+    def __init__(
+        self,
+        route: RouteView,
+        connect: Connect,
+        progressed: Callable[[], None],
+        *,
+        max_connections: int,
+        max_request_bytes: int,
+        max_buffered_bytes: int,
+        login_timeout_ms: int,
+    ) -> None:
+        """Start without connections. `settings.ClientLimits` describes the limits."""
+        super().__init__(route, connect, progressed, max_request_bytes)
+        self.open: set[Connection] = set()
+        self.closing: set[Connection] = set()
+        self.held: set[Connection] = set()
+        self.buffered_bytes = 0
+        self._max_connections = max_connections
+        self._max_buffered_bytes = max_buffered_bytes
+        self._login_seconds = login_timeout_ms / 1000
+        self._strangers: dict[Connection, None] = {}  # Open connections without a login, the oldest first.
+        self._gone: deque[tuple[float, Client, int]] = deque()  # End of the remembering, client and its names.
+        self._names = 0
+        self._logged: dict[Fault, deque[float]] = {fault: deque(maxlen=_LOG_LINES) for fault in Fault}
+
+    def admit(self, accepted: socket.socket, client: Client) -> None:
+        """Serve a new client. If the gateway is full, close the oldest connection without a login, which may be this one."""
+        connection = Connection(self, accepted, client)
+        self.traffic.connections += 1
+        self.open.add(connection)
+        self._strangers[connection] = None
+        if len(self.open) > self._max_connections:
+            reason = "the gateway has as many connections as limits.max_connections allows"
+            next(iter(self._strangers)).evict(Fault.CONNECTION_LIMIT, reason)
+        if connection in self.open:
+            connection.open(self._login_seconds)
+
+    def clients(self) -> list[Client]:
+        """Return the clients of the open connections, and of those that have just ended."""
+        now = self.route.clock()
+        self._names -= sum(names for until, _, names in self._gone if until < now)
+        self._gone = deque(gone for gone in self._gone if gone[0] >= now)
+        return [connection.client for connection in self.open] + [client for _, client, _ in self._gone]
+
+    def entered(self, connection: Connection) -> None:
+        """See `Owner`."""
+        if connection.state is State.SERVING:
+            del self._strangers[connection]
+        elif connection.state is State.CLOSING:
+            self._strangers.pop(connection, None)
+            self.open.remove(connection)
+            self.closing.add(connection)
+            self._remember(connection.client)
+        elif connection.state is State.CLOSED:
+            self.closing.remove(connection)
+
+    def count(self, connection: Connection, buffered_bytes: int, names: int) -> None:
+        """See `Owner`."""
+        self.buffered_bytes += buffered_bytes
+        self._names += names
+        self.has_spare_memory = self.buffered_bytes * _PIPELINING_PART < self._max_buffered_bytes
+        while buffered_bytes > 0 and self.buffered_bytes > self._max_buffered_bytes:
+            reason = "the messages of all clients take more memory than limits.max_buffered_bytes allows"
+            largest = max(self.open | self.closing, key=_dispensability)
+            if largest.state is State.CLOSING:
+                largest.abort()
+            else:
+                largest.evict(Fault.MEMORY_LIMIT, reason)
+        if names > 0:
+            self._limit_names(connection)
+
+    def set_held(self, connection: Connection, *, is_held: bool) -> None:
+        """See `Owner`."""
+        if is_held:
+            self.held.add(connection)
+        else:
+            self.held.remove(connection)
+
+    def blame(self, connection: Connection, fault: Fault, reason: str) -> None:
+        """See `Owner`."""
+        self.traffic.faults[fault] += 1
+        logged, now, client = self._logged[fault], self.route.clock(), connection.client
+        if len(logged) < _LOG_LINES or logged[0] < now - _LOG_SECONDS:
+            logged.append(now)
+            log.warning("closed the connection of %r from %s: %s", client.client_id, client.host, reason)
+
+    def _remember(self, client: Client) -> None:
+        if client.names and not client.has_too_many_names:
+            seconds = _REMEMBER_TRANSACTIONAL_SECONDS if client.transactional_ids else _REMEMBER_SECONDS
+            self._gone.append((self.route.clock() + seconds, client, client.names))
+            self._names += client.names
+            if len(self._gone) > self._max_connections:
+                self._names -= self._gone.popleft()[2]
+
+    def _limit_names(self, grown: Connection) -> None:
+        if grown.client.has_too_many_names:
+            self.blame(grown, Fault.MEMORY_LIMIT, "it has used too many topics, groups and transactional ids")
+            grown.close()
+        while self._names > MAX_NAMES:
+            if self._gone:
+                self._names -= self._gone.popleft()[2]
+            else:
+                largest = max(self.open, key=lambda connection: connection.names)
+                reason = "all clients together have used too many topics, groups and transactional ids"
+                self.blame(largest, Fault.MEMORY_LIMIT, reason)
+                largest.close()
+
+
+def _dispensability(connection: Connection) -> tuple[bool, bool, bool, int]:
+    """Return the order in which connections are closed for memory: without a login, without any use, and then by size."""
+    size = connection.buffered_bytes
+    return size > 0, not connection.is_logged_in, not connection.names, size
