@@ -10,7 +10,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from clusterlink_engine.aio import Tasks, now_ms
-from clusterlink_engine.checks.switchover import stray_client
+from clusterlink_engine.checks import newcomers
+from clusterlink_engine.checks.facts.route import Accepted, Compatibility, GatewayClients
+from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
@@ -45,7 +47,7 @@ class _Scene:
         for changes in ({"route/r": _ROUTE}, *transactions):
             self.state.put(changes)
         self.unconfirmed, self.stuck = set(), set()
-        self.held_ms, self.written = 0, ("a",)
+        self.held_ms, self.written, self.others = 0, ("a",), ()
         self.abandoned, self.arrived, self.log_end = 0, {"member"}, 9
         handover = GroupHandover(group="app", members=("member",), placeholder=_PLACEHOLDER)
         self.kafka = Mock()
@@ -63,6 +65,8 @@ class _Scene:
             (producers, "refreshed_tables", _TABLES),
             (producers, "served_ids", {}),
             (departure, "is_applied", True),
+            (newcomers, "read_access", None),
+            (newcomers, "read_accepted", Accepted({8: (2, 9)})),
             (switchover, "prepare_failback", None),
         ):
             self.kafka.attach_mock(AsyncMock(return_value=result), name)
@@ -71,9 +75,15 @@ class _Scene:
         worker = SimpleNamespace(find=lambda _: SimpleNamespace(flow=self.flows.get))
         coordinator = SimpleNamespace(statuses=self._statuses, wait_until=self._wait_until)
         self.gateways, self.tasks = Gateways(self.state), Tasks(Mock(side_effect=AssertionError))
+        self.newcomers = newcomers.Newcomers(self.gateways)
         self.switchovers = switchover.Switchovers(
             stage.RouteParts(
-                self.state, worker, coordinator, self.gateways, lambda _: "a broker is slow", stray_client
+                self.state,
+                worker,
+                coordinator,
+                self.gateways,
+                lambda _: "a broker is slow",
+                self.newcomers,
             ),
             self.tasks,
         )
@@ -119,7 +129,10 @@ class _Scene:
 
     async def gateway(self):
         while True:
-            clients = (RouteClient(groups=("app",), transactional_ids=("tx",), written_topics=self.written),)
+            clients = (
+                RouteClient(groups=("app",), transactional_ids=("tx",), written_topics=self.written),
+                *self.others,
+            )
             self.gateways.take(
                 GatewayReport(
                     *("r", "g", "one"),
@@ -261,6 +274,39 @@ async def test_a_client_that_has_begun_to_write_another_topic_is_named(scene) ->
     await scene.start()
     assert 'topics that do not move with the route: "other"' in (await scene.end()).message
     _assert_aborted(scene)
+
+
+@pytest.mark.parametrize(
+    ("uses", "words"),
+    [
+        ({"request_versions": (801,)}, "OffsetCommit version 1"),
+        ({"request_versions": (802, 6800)}, "accepts no version"),
+    ],
+)
+async def test_a_client_that_has_begun_to_send_what_the_target_lacks_is_named(scene, uses, words) -> None:
+    scene.others = (RouteClient("late", groups=("app",), **uses),)
+    scene.kafka.read_accepted.return_value = Accepted({8: (2, 9)}, has_consumer_protocol=False)
+    await scene.start()
+    message = (await scene.end()).message
+    assert '"late"' in message
+    assert words in message
+    _assert_aborted(scene)
+
+
+@pytest.mark.parametrize("phase", [RoutePhase.DRAINING, RoutePhase.COPYING_GROUPS])
+async def test_only_a_risk_that_has_appeared_after_the_checks_is_a_warning(scene, phase) -> None:
+    scene.others = (RouteClient("known", lacks_idempotence=True),)
+    found = judge(GatewayClients(("a",), scene.others))
+    scene.newcomers.begin(scene.route, [Compatibility(Side.LOCAL, (), Accepted({}), Accepted({}), {})], found)
+    scene.unconfirmed = {phase}
+    await scene.start()
+    await scene.reach(phase)
+    scene.others += (RouteClient("hasty", uses_acks_zero=True),)
+    scene.unconfirmed = set()
+    ended = await scene.end()
+    assert ended.result is SwitchoverResult.COMPLETED
+    assert ['after the checks: The client "hasty"' in warning for warning in ended.warnings] == [True]
+    scene.kafka.read_accepted.assert_not_called()
 
 
 async def test_groups_that_were_held_for_longer_than_a_session_are_a_warning(scene, monkeypatch) -> None:

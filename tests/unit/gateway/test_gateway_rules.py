@@ -413,6 +413,7 @@ def test_only_what_a_broker_has_accepted_is_reported():
     talk.respond(produced({}))
     expected = v1.RouteClient(client_id="app", host="10.0.0.1", gateway="a", written_topics=["t"])
     expected.uses_acks_zero = expected.lacks_idempotence = True
+    expected.request_versions[:] = [9, 2204]
     assert described([client], "a") == ([expected], False)
 
 

@@ -9,6 +9,7 @@ from kafka.protocol.metadata.metadata import MetadataResponse
 from kafka.protocol.sasl import SaslHandshakeResponse
 
 from clusterlink_engine.devkit.ports import free_port
+from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.probe import NO_LOGIN, Endpoint, problem_of
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
@@ -61,6 +62,16 @@ async def test_the_target_must_take_the_logins_of_the_clients(broker, mechanism,
     async with _broker(port, **broker):
         found = await problem_of(Endpoint(((_HOST, port), (_HOST, dead)), None, "target", frozenset({mechanism})))
     assert problem in found if problem else not found
+
+
+@pytest.mark.parametrize("mechanism", ["SCRAM-SHA-256", NO_LOGIN])
+async def test_the_clients_of_a_missing_login_are_named(mechanism):
+    port, clients = free_port(), [Client("10.0.0.1") for _ in range(3)]
+    for client, name, login in zip(clients, ("app", "fine", "idle"), (mechanism, "PLAIN", mechanism), strict=True):
+        client.client_id, client.mechanism, client.read_topics = name, login, set() if name == "idle" else {"t"}
+    async with _broker(port, mechanism="PLAIN"):
+        found = await problem_of(Endpoint(((_HOST, port),), None, "target", frozenset({mechanism, "PLAIN"})), clients)
+    assert found.endswith('("app" at 10.0.0.1)')
 
 
 async def test_each_advertised_address_must_be_reachable():

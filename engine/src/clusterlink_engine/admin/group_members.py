@@ -88,6 +88,20 @@ async def describe_members(cluster: Cluster, groups: Collection[str]) -> Outcome
     return await at_coordinators(cluster, GROUP, groups, ask, "Reading the members of the group")
 
 
+async def has_consumer_protocol(cluster: Cluster, node: int, group: str) -> bool:
+    """Return whether a broker accepts groups of KIP-848. It lists their requests also if they are switched off.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    if not await cluster.offers(node, ConsumerGroupDescribeRequest.API_KEY):
+        return False
+    # A broker checks its settings before it checks permissions, or whether it is the coordinator.
+    request = ConsumerGroupDescribeRequest(group_ids=[group], include_authorized_operations=False)
+    response = await cluster.call(node, request, ConsumerGroupDescribeResponse, CONSUMER_GROUP_DESCRIBE)
+    return all(described.error_code != Code.UNSUPPORTED_VERSION for described in response.groups)
+
+
 def _classic(group: Any) -> Group:
     is_consumer = group.protocol_type == PROTOCOL_TYPE
     members = tuple(

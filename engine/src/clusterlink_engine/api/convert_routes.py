@@ -136,6 +136,10 @@ def _reported_client(message: v1.RouteClient, gateway: str) -> RouteClient:
         transactional_ids=tuple(message.transactional_ids),
         uses_acks_zero=message.uses_acks_zero,
         lacks_idempotence=message.lacks_idempotence,
+        request_versions=tuple(message.request_versions),
+        mechanism=message.mechanism,
+        user=message.user,
+        unlisted_names=message.unlisted_names,
     )
 
 

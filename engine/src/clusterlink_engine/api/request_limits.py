@@ -51,6 +51,7 @@ _LISTS: Mapping[str, int] = {
     "VerifyMirrorTopicsRequest.names": 10_000,
     "Route.topics": MAX_TOPICS,
     "GatewayReport.clients": 2_000,
+    "RouteClient.request_versions": 1000,
     **dict.fromkeys(_CLIENT_LISTS, 10_000),
 }
 

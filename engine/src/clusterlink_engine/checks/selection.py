@@ -9,7 +9,7 @@ from clusterlink_engine.checks import rules
 from clusterlink_engine.checks.facts import preview, status
 from clusterlink_engine.checks.facts.link.observed import LinkFact
 from clusterlink_engine.checks.facts.move import Access, Coverage, Cutover, Failover
-from clusterlink_engine.checks.facts.route import GatewayClients, RouteClients, RouteContact, RouteSetup
+from clusterlink_engine.checks.facts.route import Compatibility, GatewayClients, RouteClients, RouteContact, RouteSetup
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import Rule
 from clusterlink_engine.printable import counted
@@ -37,7 +37,7 @@ GATHERED: Mapping[str, tuple[type, ...]] = {
     "mirror failover": (Failover, Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
     "mirror promote": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
     "mirror reverse-and-start": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
-    "switchover": (RouteContact, RouteSetup, GatewayClients, RouteClients, Coverage, Access),
+    "switchover": (RouteContact, RouteSetup, GatewayClients, Compatibility, RouteClients, Coverage, Access),
 }
 """Kinds of facts by the command that gathers them."""
 

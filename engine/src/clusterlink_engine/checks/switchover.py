@@ -13,10 +13,12 @@ from clusterlink_engine.admin.group_offsets import Offsets
 from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.admin.producers import describe_transactions
 from clusterlink_engine.admin.share_offsets import fetch_start_offsets, has_share_groups
-from clusterlink_engine.aio import all_of, now_ms
+from clusterlink_engine.aio import all_of, both, now_ms
+from clusterlink_engine.checks.facts.compatibility import consumer_groups, read_accepted, with_consumer_protocol
 from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.checks.facts.move import Access, Coverage, SourceTopics
 from clusterlink_engine.checks.facts.route import (
+    Compatibility,
     GatewayClients,
     RouteClients,
     RouteContact,
@@ -28,6 +30,7 @@ from clusterlink_engine.checks.facts.route import (
 )
 from clusterlink_engine.checks.facts.survey import mirrored_topics, own_users, read_access, read_topics
 from clusterlink_engine.checks.finding import Finding
+from clusterlink_engine.checks.newcomers import Newcomers
 from clusterlink_engine.checks.selection import for_switchover, judge
 from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, Side, StateUnavailableError
 from clusterlink_engine.lifecycle.parts import Parts
@@ -58,7 +61,11 @@ Value = TypeVar("Value")
 
 
 class RouteChecks:
-    """Checks of all routes. It exists only in the process that leads."""
+    """Checks of all routes. It exists only in the process that leads.
+
+    Attributes:
+        newcomers: Checks of the clients that appear while a switchover runs.
+    """
 
     def __init__(
         self, parts: Parts, gateways: Gateways, lags: Lags, state_tracker: StateTracker, local_security: Security
@@ -68,14 +75,18 @@ class RouteChecks:
         self._lags = lags
         self._state_tracker = state_tracker
         self._local_security = local_security
+        self.newcomers = Newcomers(gateways)
 
-    async def findings(self, route: Route, max_pause_ms: int = 0, dead_gateways: Collection[str] = ()) -> list[Finding]:
+    async def findings(
+        self, route: Route, max_pause_ms: int = 0, dead_gateways: Collection[str] = (), *, may_start: bool = False
+    ) -> list[Finding]:
         """Return what is in the way of a switchover to the other cluster, with the refusals first.
 
         Args:
             route: Route that is READY.
             max_pause_ms: Time limit of the write stall, or 0 for that of the route.
             dead_gateways: Gateways that do not count, because the user knows that they are dead.
+            may_start: Whether the switchover starts next, unless a finding prevents it.
 
         Raises:
             StateUnavailableError: The link of the route is not running.
@@ -88,9 +99,14 @@ class RouteChecks:
         errors = zip(clusters, await all_of(map(_silence, clusters)), strict=True)
         if silent := {cluster.side: error for cluster, error in errors if error is not None}:
             return for_switchover(judge(RouteContact(route, silent)))
-        overfull = [name for name, report in self._gateways.reports(route).items() if report.has_more_clients]
+        gateways = self._gateways
         setup = RouteSetup(
-            route, self._topics(route), self._gateways.absent(route), overfull, self._gateways.target_problems(route)
+            route,
+            self._topics(route),
+            gateways.absent(route),
+            gateways.overfull(route),
+            gateways.target_problems(route),
+            gateways.clients(route),
         )
         facts: list[object] = [setup]
         try:
@@ -101,7 +117,10 @@ class RouteChecks:
                 )
         except KafkaError as error:
             facts.append(RouteContact(route, {}, error))
-        return for_switchover(await asyncio.to_thread(judge, *facts))
+        found = await asyncio.to_thread(judge, *facts)
+        if may_start:
+            self.newcomers.begin(route, facts, found)
+        return for_switchover(found)
 
     async def clients_past_gateways(self, route: Route) -> list[RouteClient]:
         """Return the clients that use the topics of a route on its active cluster without a gateway.
@@ -186,28 +205,27 @@ class RouteChecks:
         others = await _other_groups(old, listed, usage.topics, moving)
         clients = RouteClients(route, max_pause_ms, usage, moving, others, denied=denied)
         if not denied:
-            there, transactions, target_transactions = await asyncio.gather(
+            members, transactions, target_transactions = await asyncio.gather(
                 describe_members(target, moving), describe_transactions(old, ids), describe_transactions(target, ids)
             )
             clients = replace(
                 clients,
-                target_groups=there.complete(),
+                target_groups=members.complete(),
                 transactions=transactions,
                 target_transactions=target_transactions,
             )
         used = {"TOPIC": usage.topics, "GROUP": moving, "TRANSACTIONAL_ID": clients.transactions}
         names = {kind: {name: name for name in some} for kind, some in used.items()}
         users = own_users(self._state, self._local_security)
+        here, there = await both(read_accepted(old, old_access), read_accepted(target, target_access))
+        described = {name: group for name, group in usage.groups.items() if name in moving}
+        newer = consumer_groups(usage.clients, described)
         return [
             GatewayClients(usage.topics, usage.clients),
+            Compatibility(target.side, usage.clients, here, await with_consumer_protocol(target, there, newer), newer),
             clients,
             Access(target.side, old_access, target_access, names, users),
         ]
-
-
-def stray_client(topics: Collection[str], clients: Collection[RouteClient]) -> str | None:
-    """Return the sentences about a client of the gateways that uses other topics than these, or None."""
-    return next((finding.text for finding in judge(GatewayClients(topics, clients))), None)
 
 
 async def _in_time(cluster: Cluster, work: Awaitable[Value], seconds: float = _CHECK_SECONDS) -> Value:

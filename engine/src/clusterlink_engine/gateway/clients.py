@@ -3,15 +3,25 @@
 Rules add a name only after a broker has responded, so a client that cannot log in adds nothing.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from time import monotonic
 
+from clusterlink_engine.model.gateway_reports import VERSIONS_PER_KEY
 from clusterlink_proto import v1
 
 # Maximum number of names of one connection, and the size and number of the clients in a report, which the API limits.
 _MAX_NAMES = 10_000
-_MAX_REPORT_BYTES = 256 * 1024
+_MAX_REPORT_BYTES = 320 * 1024
 _MAX_REPORTED_CLIENTS = 2_000
 MAX_NAME_LENGTH = 300
+
+# Time for which the requests of a closed connection count, and how often older ones are removed.
+_CLOSED_SECONDS, _TIDY_SECONDS = 600.0, 10.0
+
+# Maximum number of clients with closed connections that no broker has accepted yet.
+_MAX_STRANGERS = 1_000
+
+_Identity = tuple[str, str, str, str]
 
 # Beginnings of `Client.software`.
 _JAVA, _FRANZ_GO = "apache-kafka-java ", "kgo "
@@ -24,6 +34,9 @@ class Client:
         broker_id: Id of the broker that the client believes to have reached. None at the bootstrap port.
         mechanism: SASL mechanism that its broker has accepted. Empty without a login.
         sends_bare_tokens: Whether it logs in without requests. See `rules.logins`.
+        has_sent_token: Whether `user` is final. A broker keeps a connection open that names another user later.
+        user: User that it has named in its login. Empty if the gateway cannot read it.
+        request_versions: See `v1.RouteClient`. Only those that the gateway offers, so their number is limited.
         members: Latest member id by group. It is empty for a client that only commits.
         migrating_offsets: Offset and metadata that it has last committed as a migrating member, by group, topic and partition.
         has_gone: Whether it has closed the connection.
@@ -34,8 +47,9 @@ class Client:
     def __init__(self, host: str, broker_id: int | None = None) -> None:
         self.host = host
         self.broker_id = broker_id
-        self.client_id = self.software = self.mechanism = ""
-        self.sends_bare_tokens = False
+        self.sends_bare_tokens = self.has_sent_token = False
+        self.client_id = self.software = self.mechanism = self.user = ""
+        self.request_versions: set[int] = set()
         self.written_topics: set[str] = set()
         self.read_topics: set[str] = set()
         self.members: dict[str, str] = {}
@@ -43,6 +57,16 @@ class Client:
         self.transactional_ids: set[str] = set()
         self.uses_acks_zero = self.lacks_idempotence = self.has_added_offsets = self.may_be_stuck = False
         self.has_gone, self.has_partitions = False, True
+
+    @property
+    def identity(self) -> _Identity:
+        """What the connections of one client have in common. Any client can choose the id, but not the login."""
+        return self.client_id, self.host, self.mechanism, self.user
+
+    @property
+    def has_unknown_user(self) -> bool:
+        """Whether it has a login whose user the gateway cannot read."""
+        return bool(self.mechanism) and not self.user
 
     @property
     def names(self) -> int:
@@ -72,33 +96,144 @@ class Client:
         self.members[group] = member_id or self.members.get(group, "")
 
 
-def described(clients: Iterable[Client], gateway: str) -> tuple[list[v1.RouteClient], bool]:
-    """Return the clients that use something, merged by client id and host, and whether some are left out."""
-    alike: dict[tuple[str, str], list[Client]] = {}
+class _Entry:
+    """Entry of a client in the latest report. `stamps` tells whether its connections have used something new."""
+
+    def __init__(self, stamps: list[object], message: v1.RouteClient) -> None:
+        self.stamps = stamps
+        self.message = message
+        self.size: int = message.ByteSize()
+
+
+class ClientMemory:
+    """What a gateway keeps from one report to the next, by the identity of each client.
+
+    Attributes:
+        entries: Clients of the latest report that a broker has accepted.
+        closed: Time and requests of connections that have ended. A client can open one for a single request.
+    """
+
+    def __init__(self, clock: Callable[[], float] = monotonic) -> None:
+        self.entries: dict[_Identity, _Entry] = {}
+        self.closed: dict[_Identity, dict[int, float]] = {}
+        self._strangers: dict[_Identity, None] = {}  # Keys of `closed` that are not among the entries, oldest first.
+        self._clock = clock
+        self._tidied_at = clock()
+
+    def keep_requests(self, client: Client) -> None:
+        """Remember the requests of a connection that was logged in, and has ended."""
+        if not client.names and client.has_unknown_user:
+            return
+        identity = client.identity
+        earlier = self.closed.get(identity, {})
+        times = {number: earlier[number] for number in _not_replaced(earlier, client.request_versions)}
+        self.closed[identity] = times | dict.fromkeys(client.request_versions, self._clock())
+        if identity not in self.entries:
+            self._add_stranger(identity)
+
+    def replace_entries(self, entries: dict[_Identity, _Entry]) -> None:
+        """Keep the entries of a new report, and forget clients that have stopped and requests that are old."""
+        for identity in self.entries.keys() - entries.keys():
+            self.closed.pop(identity, None)
+        for identity in self._strangers.keys() & entries.keys():
+            del self._strangers[identity]
+        self.entries = entries
+        if (now := self._clock()) > self._tidied_at + _TIDY_SECONDS:
+            self._tidied_at = now
+            for times in self.closed.values():
+                for number in [number for number, at in times.items() if at < now - _CLOSED_SECONDS]:
+                    del times[number]
+
+    def _add_stranger(self, identity: _Identity) -> None:
+        self._strangers[identity] = None
+        if len(self._strangers) > _MAX_STRANGERS:
+            oldest = next(iter(self._strangers))
+            del self._strangers[oldest], self.closed[oldest]
+
+
+def described(
+    clients: Iterable[Client], gateway: str, memory: ClientMemory | None = None
+) -> tuple[list[v1.RouteClient], bool]:
+    """Return the clients that use something, merged by identity, and whether some are left out.
+
+    `clients` must be logged in. A connection without names counts for a client of the same identity that has some.
+    """
+    memory = memory or ClientMemory()
+    alike: dict[_Identity, list[Client]] = {}
+    stamps: dict[_Identity, list[object]] = {}
+    accepted: set[_Identity] = set()
     for client in clients:
-        if client.names:
-            alike.setdefault((client.client_id, client.host), []).append(client)
-    found: list[v1.RouteClient] = []
-    size = 0
-    for (client_id, host), same in sorted(alike.items()):
-        merged = v1.RouteClient(
-            client_id=client_id,
-            host=host,
-            software=max(client.software for client in same),
-            gateway=gateway,
-            written_topics=_union(client.written_topics for client in same),
-            read_topics=_union(client.read_topics for client in same),
-            groups=_union(client.members for client in same),
-            member_ids=_union(client.members.values() for client in same),
-            transactional_ids=_union(client.transactional_ids for client in same),
-            uses_acks_zero=any(client.uses_acks_zero for client in same),
-            lacks_idempotence=any(client.lacks_idempotence for client in same),
-        )
-        if size + merged.ByteSize() <= _MAX_REPORT_BYTES and len(found) < _MAX_REPORTED_CLIENTS:
-            size += merged.ByteSize()
-            found.append(merged)
-    return found, len(found) < len(alike)
+        identity, names = client.identity, client.names
+        if names:
+            accepted.add(identity)
+        elif client.has_unknown_user:  # It may be another user, who has no permission at all.
+            continue
+        if identity not in alike:
+            alike[identity], stamps[identity] = [], [set(memory.closed.get(identity, ()))]
+        alike[identity].append(client)
+        # The sets of a connection only grow.
+        flags = client.uses_acks_zero, client.lacks_idempotence
+        stamps[identity] += client, names, len(client.request_versions), client.members.copy(), client.software, flags
+    entries: dict[_Identity, _Entry] = {}
+    for identity in accepted:
+        entry = memory.entries.get(identity)
+        if entry is None or entry.stamps != stamps[identity]:
+            entry = _Entry(stamps[identity], _merged(alike[identity], gateway, memory.closed.get(identity, ())))
+        entries[identity] = entry
+    memory.replace_entries(entries)
+    return _fitting([entries[identity] for identity in alike if identity in accepted])
+
+
+def _merged(same: list[Client], gateway: str, earlier: Iterable[int]) -> v1.RouteClient:
+    versions = {number for client in same for number in client.request_versions}
+    versions.update(_not_replaced(earlier, versions))
+    return v1.RouteClient(
+        client_id=same[0].client_id,
+        host=same[0].host,
+        mechanism=same[0].mechanism,
+        user=same[0].user,
+        software=max(client.software for client in same),
+        gateway=gateway,
+        written_topics=_union(client.written_topics for client in same),
+        read_topics=_union(client.read_topics for client in same),
+        groups=_union(client.members for client in same),
+        member_ids=_union(client.members.values() for client in same),
+        transactional_ids=_union(client.transactional_ids for client in same),
+        uses_acks_zero=any(client.uses_acks_zero for client in same),
+        lacks_idempotence=any(client.lacks_idempotence for client in same),
+        request_versions=sorted(versions),
+    )
+
+
+def _not_replaced(earlier: Iterable[int], now: set[int]) -> list[int]:
+    """Return the earlier requests of which a client sends no version now. With another version, it was upgraded."""
+    keys = {number // VERSIONS_PER_KEY for number in now}
+    return [number for number in earlier if number // VERSIONS_PER_KEY not in keys]
 
 
 def _union(names: Iterable[Iterable[str]]) -> list[str]:
     return sorted({name for some in names for name in some if name})
+
+
+def _fitting(entries: list[_Entry]) -> tuple[list[v1.RouteClient], bool]:
+    """Return the entries that fit into a report, and whether some do not. The largest is then named without its lists."""
+    if len(entries) <= _MAX_REPORTED_CLIENTS and sum(entry.size for entry in entries) <= _MAX_REPORT_BYTES:
+        return [entry.message for entry in entries], False
+    entries.sort(key=lambda entry: entry.size)
+    largest = entries.pop().message
+    lists = largest.written_topics, largest.read_topics, largest.groups, largest.transactional_ids
+    named = v1.RouteClient(
+        client_id=largest.client_id,
+        host=largest.host,
+        mechanism=largest.mechanism,
+        user=largest.user,
+        software=largest.software,
+        gateway=largest.gateway,
+        unlisted_names=sum(map(len, lists)),
+    )
+    found, size = [named], named.ByteSize()
+    for entry in entries[: _MAX_REPORTED_CLIENTS - 1]:
+        size += entry.size
+        if size <= _MAX_REPORT_BYTES:
+            found.append(entry.message)
+    return found, True

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable
 
 from clusterlink_engine.aio import all_of, wait_for
+from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.probe import Endpoint, problem_of
 from clusterlink_engine.gateway.route import RouteView
 
@@ -18,6 +19,7 @@ _LOOK_SECONDS = 1.0
 async def watch_clusters(
     route: RouteView,
     endpoints_of: Callable[[], tuple[Endpoint, Endpoint]],
+    clients_of: Callable[[], list[Client]],
     changed: asyncio.Event,
     progressed: Callable[[], None],
 ) -> None:
@@ -26,6 +28,7 @@ async def watch_clusters(
     Args:
         route: Gets the results.
         endpoints_of: Returns the active cluster, and the target of the next switchover.
+        clients_of: Returns the clients that are logged in.
         changed: Set by a new desired state.
         progressed: Called after each result.
     """
@@ -34,7 +37,7 @@ async def watch_clusters(
         changed.clear()
         endpoints, attempt, generation = endpoints_of(), route.desired.attempt, route.generation
         if (endpoints, attempt) != tried or route.clock() > due:
-            active, target = await all_of(map(problem_of, endpoints))
+            active, target = await all_of(problem_of(endpoint, clients_of()) for endpoint in endpoints)
             if route.generation == generation:
                 if active and active != route.active_problem:
                     log.warning("clients cannot reach the active cluster, because %s", active)

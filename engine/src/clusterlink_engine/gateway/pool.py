@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from clusterlink_engine.gateway.clients import Client
+from clusterlink_engine.gateway.clients import Client, ClientMemory
 from clusterlink_engine.gateway.connection import Connect, Connection, Owner
 from clusterlink_engine.gateway.connection_states import State
 from clusterlink_engine.gateway.route import RouteView
@@ -38,6 +38,7 @@ class Pool(Owner):
         closing: The others, until their sockets are closed.
         held: Those with a held request.
         buffered_bytes: Size of all requests and responses in memory.
+        memory: What is kept of the clients between reports.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class Pool(Owner):
         self.closing: set[Connection] = set()
         self.held: set[Connection] = set()
         self.buffered_bytes = 0
+        self.memory = ClientMemory(route.clock)
         self._max_connections = max_connections
         self._max_buffered_bytes = max_buffered_bytes
         self._login_seconds = login_timeout_ms / 1000
@@ -77,12 +79,16 @@ class Pool(Owner):
         if connection in self.open:
             connection.open(self._login_seconds)
 
+    def logged_in(self) -> list[Client]:
+        """Return the clients of the open connections that are logged in."""
+        return [connection.client for connection in self.open if connection.is_logged_in]
+
     def clients(self) -> list[Client]:
-        """Return the clients of the open connections, and of those that have just ended."""
+        """Return the clients that are logged in at open connections, and those whose connections have just ended."""
         now = self.route.clock()
         self._names -= sum(names for until, _, names in self._gone if until < now)
         self._gone = deque(gone for gone in self._gone if gone[0] >= now)
-        return [connection.client for connection in self.open] + [client for _, client, _ in self._gone]
+        return self.logged_in() + [client for _, client, _ in self._gone]
 
     def entered(self, connection: Connection) -> None:
         """See `Owner`."""
@@ -93,6 +99,8 @@ class Pool(Owner):
             self.open.remove(connection)
             self.closing.add(connection)
             self._remember(connection.client)
+            if connection.is_logged_in:
+                self.memory.keep_requests(connection.client)
         elif connection.state is State.CLOSED:
             self.closing.remove(connection)
 

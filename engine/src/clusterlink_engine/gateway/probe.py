@@ -16,9 +16,10 @@ from kafka.protocol.sasl import SaslHandshakeRequest, SaslHandshakeResponse
 
 from clusterlink_engine.address import format_address
 from clusterlink_engine.aio import all_of
+from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Request
 from clusterlink_engine.gateway.route import Address
-from clusterlink_engine.printable import printable
+from clusterlink_engine.printable import printable, quoted_name, some_of
 from clusterlink_engine.wire.framing import SIZE
 
 NO_LOGIN = ""
@@ -38,23 +39,36 @@ class Endpoint(NamedTuple):
 
 
 class _UnusableError(Exception):
-    """Clients could not work there. The message is a clause about one broker."""
+    """Clients could not work there. The message is a clause about one broker.
+
+    Attributes:
+        mechanism: Login of the clients that are concerned. None if all are.
+    """
+
+    def __init__(self, message: str, mechanism: str | None = None) -> None:
+        super().__init__(message)
+        self.mechanism = mechanism
 
 
-async def problem_of(endpoint: Endpoint) -> str | None:
+async def problem_of(endpoint: Endpoint, clients: Collection[Client] = ()) -> str | None:
     """Return why clients could not work on a cluster. None if nothing speaks against it."""
     problems = await all_of(_problem_at(server, endpoint) for server in endpoint.servers)
-    return problems[0] if problems and all(problems) else None
+    if not problems or not all(text for text, _ in problems):
+        return None
+    text, mechanism = problems[0]
+    concerned = {(one.client_id, one.host) for one in clients if one.mechanism == mechanism and one.names}
+    names = some_of([f"{quoted_name(client_id)} at {host}" for client_id, host in sorted(concerned)])
+    return printable(f"{text} ({names})" if names else text)
 
 
-async def _problem_at(server: Address, endpoint: Endpoint) -> str | None:
+async def _problem_at(server: Address, endpoint: Endpoint) -> tuple[str, str | None]:
     try:
         await _try_logins(server, endpoint.tls, endpoint.mechanisms - {NO_LOGIN})
         if NO_LOGIN in endpoint.mechanisms:
             await all_of(_try_logins(broker, endpoint.tls, ()) for broker in await _brokers(server, endpoint))
     except _UnusableError as error:
-        return printable(str(error))
-    return None
+        return str(error), error.mechanism
+    return "", None
 
 
 async def _try_logins(broker: Address, tls: SSLContext | None, mechanisms: Collection[str]) -> None:
@@ -64,11 +78,12 @@ async def _try_logins(broker: Address, tls: SSLContext | None, mechanisms: Colle
         async with _Talk.at(broker, tls, "check whether its listener has SASL") as talk:
             response = await talk.ask(SaslHandshakeRequest(version=1, mechanism=mechanism), SaslHandshakeResponse)
         if response.error_code:
-            raise _UnusableError(f"{format_address(*broker)} does not offer the login {mechanism}, which clients use")
+            text = f"{format_address(*broker)} does not offer the login {mechanism}, which clients use"
+            raise _UnusableError(text, mechanism)
 
 
 async def _brokers(server: Address, endpoint: Endpoint) -> Sequence[Address]:
-    async with _Talk.at(server, endpoint.tls, "it may need a login, which some clients do not have") as talk:
+    async with _Talk.at(server, endpoint.tls, "it may need a login, which some clients do not have", NO_LOGIN) as talk:
         asked = MetadataRequest(version=4, topics=[], allow_auto_topic_creation=False)
         response = await talk.ask(asked, MetadataResponse)
     if endpoint.cluster_id and response.cluster_id != endpoint.cluster_id:
@@ -84,7 +99,9 @@ class _Talk(NamedTuple):
 
     @classmethod
     @asynccontextmanager
-    async def at(cls, broker: Address, tls: SSLContext | None, hint: str) -> AsyncIterator["_Talk"]:
+    async def at(
+        cls, broker: Address, tls: SSLContext | None, hint: str, mechanism: str | None = None
+    ) -> AsyncIterator["_Talk"]:
         """Connect to a broker, and describe each failure. `hint` is for one that ends the connection or sends nonsense."""
         address, writer = format_address(*broker), None
         try:
@@ -93,7 +110,7 @@ class _Talk(NamedTuple):
                 yield cls(reader, writer)
         except Exception as error:  # Any program can be at that address.
             if writer is not None:
-                raise _UnusableError(f"{address} does not respond like a broker; {hint}") from error
+                raise _UnusableError(f"{address} does not respond like a broker; {hint}", mechanism) from error
             reason = str(error) or ("the TLS handshake failed" if isinstance(error, ConnectionError) else "no response")
             raise _UnusableError(f"there is no connection to {address}: {reason}") from error
         finally:

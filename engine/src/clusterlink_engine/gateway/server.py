@@ -98,7 +98,7 @@ class Gateway:
         self._holds_changed()
         self._ordered.set()
         if not self._tasks:
-            watch = watch_clusters(self.route, self._endpoints, self._ordered, self.progressed)
+            watch = watch_clusters(self.route, self._endpoints, self._pool.logged_in, self._ordered, self.progressed)
             self._tasks.append(asyncio.create_task(watch, name="try the clusters"))
             self._tasks.append(asyncio.create_task(self._tick(), name="wake held requests"))
         advertised = parse_address(desired.advertise)[1]
@@ -113,7 +113,7 @@ class Gateway:
 
     def report(self, name: str) -> v1.GatewayReport:
         """Return what the engine has to know of the connections. `name` is that of the gateway."""
-        clients, has_more = described(self._pool.clients(), name)
+        clients, has_more = described(self._pool.clients(), name, self._pool.memory)
         self.news.clear()
         self._reported = self.route.confirms, len(self.route.arrived_members)
         return v1.GatewayReport(
@@ -184,7 +184,7 @@ class Gateway:
         self._pool.admit(accepted, Client(host, broker_id))
 
     def _endpoints(self) -> tuple[Endpoint, Endpoint]:
-        mechanisms = (connection.client.mechanism for connection in self._pool.open if connection.is_logged_in)
+        mechanisms = (client.mechanism for client in self._pool.logged_in() if client.names)
         return self.upstreams.active, self.upstreams.target(mechanisms)
 
     async def _tick(self) -> None:

@@ -63,7 +63,9 @@ class Launch:
             if not route.is_switching:
                 if route.active is wanted.to:
                     return Launched(route)
-                findings = await self.checks.findings(route, wanted.max_pause_ms, wanted.dead_gateways)
+                findings = await self.checks.findings(
+                    route, wanted.max_pause_ms, wanted.dead_gateways, may_start=not validate_only
+                )
                 if any(refuses(found) if validate_only else not wanted.accepts(found) for found in findings):
                     return Launched(self.state.route(name), findings)
                 if not validate_only:

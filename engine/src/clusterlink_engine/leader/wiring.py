@@ -12,7 +12,7 @@ from clusterlink_engine.checks.facts.link.gathering import EngineSettings
 from clusterlink_engine.checks.link_check import LinkCheck
 from clusterlink_engine.checks.permission_watch import PermissionWatch
 from clusterlink_engine.checks.readiness import Readiness
-from clusterlink_engine.checks.switchover import RouteChecks, stray_client
+from clusterlink_engine.checks.switchover import RouteChecks
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.group import Membership
 from clusterlink_engine.coordination.messages import WorkerReport
@@ -103,7 +103,7 @@ class Routing:
             parts, self.gateways, status.lags, status.state_tracker, leader.settings.local_cluster
         )
         self.switchovers = Switchovers(
-            RouteParts(*parts, self.gateways, leader.reconciler.waits_for, stray_client), tasks
+            RouteParts(*parts, self.gateways, leader.reconciler.waits_for, self.checks.newcomers), tasks
         )
         self.launch = Launch(state, self.enrollment, self._clusters, self.checks, self.switchovers)
 

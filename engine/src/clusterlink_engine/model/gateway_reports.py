@@ -1,11 +1,15 @@
 """What gateways tell the engine about themselves and their clients. None of it is stored."""
 
 from dataclasses import dataclass
+from typing import Final
+
+VERSIONS_PER_KEY: Final = 100
+"""Factor of the API key in a number of `RouteClient.request_versions`."""
 
 
 @dataclass(frozen=True, slots=True)
 class RouteClient:
-    """Connections with one client id from one host. The .proto file describes the fields."""
+    """Connections with one client id and one login from one host. The .proto file describes the fields."""
 
     client_id: str = ""
     host: str = ""
@@ -19,6 +23,15 @@ class RouteClient:
     uses_acks_zero: bool = False
     lacks_idempotence: bool = False
     producer_ids: tuple[int, ...] = ()
+    request_versions: tuple[int, ...] = ()
+    mechanism: str = ""
+    user: str = ""
+    unlisted_names: int = 0
+
+    @property
+    def requests(self) -> list[tuple[int, int]]:
+        """API key and version of each request that it has sent."""
+        return [divmod(number, VERSIONS_PER_KEY) for number in self.request_versions]
 
 
 @dataclass(frozen=True, slots=True)

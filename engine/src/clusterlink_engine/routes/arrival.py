@@ -126,6 +126,7 @@ async def settle(stage: Stage) -> str | None:
         return None  # `hand_over` has the reason.
     if seals := describe_seals({mirror.name: mirror.seals for mirror in stage.mirrors}):
         warnings.append(seals)
+    warnings += stage.parts.newcomers.warnings(stage.route)
     await stage.store(
         lambda route: switchovers.completed(route, warnings, stage.parts.gateways.pause_ms(route), now_ms())
     )

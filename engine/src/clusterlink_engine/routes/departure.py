@@ -70,8 +70,9 @@ async def hold(stage: Stage) -> str | None:
     if reason := stage.unconfirmed():
         return reason
     # A client may have begun since the checks. What it has written to another topic would stay behind.
-    if stray := stage.parts.stray_client(stage.switchover.topics, stage.parts.gateways.clients(stage.route)):
-        raise FailedPreconditionError(stray)
+    refusal, warnings = await stage.parts.newcomers.check(stage.route, stage.old, stage.target)
+    if refusal:
+        raise FailedPreconditionError(refusal)
     placeholders, prepared = await stage.once(_prepare_newcomers)
     if reason := await _open_transactions(stage, prepared):
         return reason
@@ -81,7 +82,13 @@ async def hold(stage: Stage) -> str | None:
     sums = {name: sum(some.values()) for name, some in ends.items()}
     await stage.store(
         lambda route: switchovers.advanced(
-            route, RoutePhase.COMMITTING, placeholders=placeholders, prepared_ids={}, pending=tables, end_sums=sums
+            route,
+            RoutePhase.COMMITTING,
+            warnings,
+            placeholders=placeholders,
+            prepared_ids={},
+            pending=tables,
+            end_sums=sums,
         )
     )
     return None

@@ -78,6 +78,10 @@ class Gateways:
         """Return why the clients of gateways could not work on the cluster that is not active, by gateway."""
         return {report.name: report.target_problem for report in self._in_phase(route) if report.target_problem}
 
+    def overfull(self, route: Route) -> list[str]:
+        """Return the gateways that cannot list all their clients."""
+        return [name for name, report in self.reports(route).items() if report.has_more_clients]
+
     def ages(self, route: Route) -> dict[str, float]:
         """Return the seconds since the latest report of each gateway that this leader has heard."""
         return {name: self._clock() - at for name, (_, at) in self._heard(route).items()}

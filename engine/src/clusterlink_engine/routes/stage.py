@@ -2,16 +2,15 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError, NotLeadingError, Side
 from clusterlink_engine.model import switchovers
-from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Route, RoutePhase, Switchover, other_side
@@ -35,8 +34,21 @@ LOOK_SECONDS = 0.1
 _LOST_SECONDS = 3.0
 
 
-StrayClient = Callable[[Collection[str], Collection[RouteClient]], str | None]
-"""Check that describes a client which uses other topics than those that move. It returns None if there is none."""
+class ClientCheck(NamedTuple):
+    """Why a client that has appeared since the checks cannot be moved, or None, and the risks of such clients."""
+
+    refusal: str | None
+    warnings: Sequence[str]
+
+
+class NewcomerChecks(Protocol):
+    """Checks of the clients that appear while a switchover runs. See `checks.newcomers`."""
+
+    async def check(self, route: Route, old: Cluster, target: Cluster) -> ClientCheck:
+        """Return what is new about the clients before the point of no return."""
+
+    def warnings(self, route: Route) -> list[str]:
+        """Return the risks of the clients that have appeared only in the write stall."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +60,7 @@ class RouteParts:
     coordinator: Coordinator
     gateways: Gateways
     waits_for: Callable[[str], str | None]
-    stray_client: StrayClient
+    newcomers: NewcomerChecks
 
     def flow_from(self, route: Route, side: Side) -> ReplicationFlow:
         """Return the flow of a route's link that has its sources on a side.

@@ -95,6 +95,8 @@ def test_gateways_must_exist_and_report_all_clients() -> None:
     _is_one(_of_setup(_ROUTE.changed(gateways={})), "NO_GATEWAY", "serve --route apps")
     _is_one(_of_setup(silent=["g"]), "GATEWAY_SILENT", '"g"')
     _is_one(_of_setup(overfull=["g"]), "TOO_MANY_CLIENTS", '"g"')
+    large = RouteClient("large", "10.0.0.3", gateway="g", unlisted_names=1100)
+    _is_one(_of_setup(overfull=["g"], clients=[_CLIENT, large]), "TOO_MANY_CLIENTS", '"large" at 10.0.0.3, with 1,100')
 
 
 @pytest.mark.parametrize(

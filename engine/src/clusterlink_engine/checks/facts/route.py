@@ -5,13 +5,17 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from clusterlink_engine.admin.group_members import Group
+from clusterlink_engine.checks.facts.known import Known
+from clusterlink_engine.checks.facts.move import Pairs
 from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.producer_ids import is_through_gateway
+from clusterlink_engine.model.route_rules import Versions
 from clusterlink_engine.model.route_tables import PartitionProducer, TransactionState
 from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.printable import printable, quoted_name
 from clusterlink_engine.replication.gap_strategy import fills_gaps
 from clusterlink_engine.routes.groups import is_placeholder
 
@@ -50,6 +54,7 @@ class RouteSetup:
         silent: Gateways that do not report.
         overfull: Gateways that cannot list all their clients.
         target_problems: Why gateways cannot use the other cluster, by gateway.
+        clients: Clients that the gateways have listed.
     """
 
     route: Route
@@ -57,6 +62,7 @@ class RouteSetup:
     silent: Collection[str] = ()
     overfull: Collection[str] = ()
     target_problems: Mapping[str, str] = field(default_factory=dict)
+    clients: Collection[RouteClient] = ()
 
     @property
     def has_all_clients(self) -> bool:
@@ -69,6 +75,37 @@ class GatewayClients(NamedTuple):
 
     topics: Collection[str]
     clients: Collection[RouteClient]
+
+
+class Accepted(NamedTuple):
+    """What a cluster accepts of its clients.
+
+    Attributes:
+        versions: Lowest and highest version that all its brokers offer, by API key.
+        users: Name and mechanism of its SCRAM users.
+        has_consumer_protocol: Whether all its brokers accept groups of KIP-848. None if they were not asked.
+    """
+
+    versions: Versions
+    users: Known[Pairs] = Known()
+    has_consumer_protocol: bool | None = None
+
+
+class Compatibility(NamedTuple):
+    """Clients of the gateways, and what the clusters accept.
+
+    Attributes:
+        to: Cluster to which the clients move.
+        active: What the cluster accepts that they leave.
+        target: What the other one accepts.
+        consumer_groups: Client ids of the members of each KIP-848 group that moves.
+    """
+
+    to: Side
+    clients: Collection[RouteClient]
+    active: Accepted
+    target: Accepted
+    consumer_groups: Mapping[str, Collection[str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +167,11 @@ class RouteClients:
     def target(self) -> Side:
         """Cluster to which the clients move."""
         return other_side(self.route.active)
+
+
+def client_name(client_id: str, host: str) -> str:
+    """Return the words for a client in a finding, after "client"."""
+    return f"{quoted_name(client_id)} at {printable(host)}"
 
 
 def past_gateways(usage: Usage) -> list[RouteClient]:

@@ -10,14 +10,16 @@ from clusterlink_engine.checks.facts.route import (
     RECENT_MS,
     GatewayClients,
     RouteClients,
+    client_name,
     past_gateways,
 )
 from clusterlink_engine.checks.finding import Finding, Severity
+from clusterlink_engine.checks.libraries import flaws_of
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model import route_tables
 from clusterlink_engine.model.names import OFFSETS_TOPIC
 from clusterlink_engine.model.routes import PreparedId
-from clusterlink_engine.printable import duration, printable, quoted_name, some_of
+from clusterlink_engine.printable import duration, quoted_name, some_of
 from clusterlink_engine.routes.groups import is_placeholder
 
 
@@ -49,16 +51,17 @@ def topics_of_clients(facts: GatewayClients) -> Iterator[Finding]:
         yield from _outside(facts.topics, who, {*client.written_topics, *client.read_topics})
 
 
-@rule(RouteClients, "ACKS_ZERO", "NO_IDEMPOTENCE")
-def weak_producers(facts: RouteClients) -> Iterator[Finding]:
+@rule(GatewayClients, "ACKS_ZERO", "NO_IDEMPOTENCE")
+def weak_producers(facts: GatewayClients) -> Iterator[Finding]:
     """Warn of producers that can lose or double records."""
-    for client in facts.usage.clients:
+    for client in facts.clients:
         who = _client(client.client_id, client.host)
         if client.uses_acks_zero:
             yield Finding(
                 "ACKS_ZERO",
                 Severity.WARNING,
                 f"The {who} writes with acks=0, so its records of the write stall are lost without an error. Set acks=all.",
+                subject=(who,),
             )
         elif client.lacks_idempotence:
             yield Finding(
@@ -66,7 +69,18 @@ def weak_producers(facts: RouteClients) -> Iterator[Finding]:
                 Severity.WARNING,
                 f"The {who} writes without idempotence, so a record that it sends again can be doubled or reordered. "
                 "Set enable.idempotence=true.",
+                subject=(who,),
             )
+
+
+@rule(GatewayClients, "INEXACT_LIBRARY")
+def libraries(facts: GatewayClients) -> Iterator[Finding]:
+    """Warn of clients whose library is known to repeat or invent records in a switchover."""
+    for client in facts.clients:
+        who = _client(client.client_id, client.host)
+        for flaw in flaws_of(client):
+            text = f"The {who} seems to use {flaw.library.name}, which {flaw.consequence}. {flaw.remedy}"
+            yield Finding("INEXACT_LIBRARY", Severity.WARNING, text, subject=(text,))
 
 
 @rule(RouteClients, "GROUP_NOT_MOVABLE", "GROUP_ON_TARGET", "TOPIC_OUTSIDE_ROUTE")
@@ -165,7 +179,7 @@ def _outside(moving: Collection[str], who: str, topics: Iterable[str]) -> Iterat
 
 
 def _client(client_id: str, host: str) -> str:
-    return f"client {quoted_name(client_id)} at {printable(host)}"
+    return f"client {client_name(client_id, host)}"
 
 
 def _names(names: Iterable[str]) -> str:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from clusterlink_engine.checks.facts.route import (
     RouteContact,
     RouteSetup,
+    client_name,
 )
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
@@ -62,11 +63,17 @@ def gateways(facts: RouteSetup) -> Iterator[Finding]:
             "its process has certainly ended, name it as a dead gateway (--dead-gateway).",
         )
     for name in facts.overfull:
+        largest = "".join(
+            f" The largest is the client {client_name(client.client_id, client.host)}, with {client.unlisted_names:,} "
+            "topics, groups and transactional ids."
+            for client in facts.clients
+            if client.gateway == name and client.unlisted_names
+        )
         yield Finding(
             "TOO_MANY_CLIENTS",
             Severity.ERROR,
-            f"The gateway {quoted_name(name)} has more clients than it can list, so they cannot be checked. Start more "
-            "gateways, or divide the clients among several routes.",
+            f"The gateway {quoted_name(name)} has more clients than it can list, so they cannot be checked.{largest} "
+            "Start more gateways, or divide the clients among several routes.",
         )
     side = other_side(route.active)
     for name, problem in facts.target_problems.items():

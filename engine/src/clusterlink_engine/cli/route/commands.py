@@ -181,9 +181,14 @@ def _usage(client: v1.RouteClient) -> str:
         ("transactional id", client.transactional_ids),
         ("producer id", client.producer_ids),
     )
-    risks = (("acks=0", client.uses_acks_zero), ("no idempotence", client.lacks_idempotence))
+    notes = (
+        (f"{client.unlisted_names:,} topics, groups and transactional ids", client.unlisted_names),
+        ("acks=0", client.uses_acks_zero),
+        ("no idempotence", client.lacks_idempotence),
+        (f"login {client.user or 'unknown'} ({client.mechanism})", client.mechanism),
+    )
     return "; ".join(
-        [*(f"{word} {some_of(values)}" for word, values in lists if values), *(text for text, has in risks if has)]
+        [*(f"{word} {some_of(values)}" for word, values in lists if values), *(text for text, has in notes if has)]
     )
 
 

@@ -10,6 +10,7 @@ from kafka.protocol.sasl import SaslAuthenticateRequest, SaslAuthenticateRespons
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
 from clusterlink_engine.gateway.exchange import Exchange, RefusalError, Reply, Request, Send
+from clusterlink_engine.gateway.login_user import user_of
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.wire.framing import SIZE
 
@@ -33,10 +34,17 @@ def handshake(request: Request, _: RouteView, client: Client) -> Exchange:
     return frame
 
 
-def authenticate(request: Request, _: RouteView, _client: Client) -> Exchange:
+def authenticate(request: Request, _: RouteView, client: Client) -> Exchange:
     """Pass SaslAuthenticate on."""
+    if not client.has_sent_token:
+        _note_user(client, bytes(request.decode(SaslAuthenticateRequest).auth_bytes))
     yield Send(request.frame, reply=Reply.RELAY)
     return None
+
+
+def _note_user(client: Client, token: bytes) -> None:
+    """Note the user of the first token. It is reported only after the broker has accepted the login."""
+    client.user, client.has_sent_token = user_of(client.mechanism, token), True
 
 
 def is_bare_token(frame: bytearray) -> bool:
@@ -53,7 +61,10 @@ def bare_token(frame: bytearray, client: Client) -> Exchange:
     Raises:
         RefusalError: The broker refuses the login. This version has no way to say so, except by closing the connection.
     """
-    request = Request.of(SaslAuthenticateRequest(version=0, auth_bytes=bytes(frame[SIZE.size :])))
+    sent = bytes(frame[SIZE.size :])
+    if not client.has_sent_token:
+        _note_user(client, sent)
+    request = Request.of(SaslAuthenticateRequest(version=0, auth_bytes=sent))
     response = request.decode_response(SaslAuthenticateResponse, (yield Send(request.frame)))
     if response.error_code:
         raise RefusalError("its broker has refused its login; check its user and password")

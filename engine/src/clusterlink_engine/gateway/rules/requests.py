@@ -22,6 +22,7 @@ from clusterlink_engine.gateway.rules import (
     reads,
     transactions,
 )
+from clusterlink_engine.model.gateway_reports import VERSIONS_PER_KEY
 from clusterlink_engine.wire.error_codes import Code
 
 Rule = Callable[[Request, RouteView, Client], Exchange]
@@ -131,4 +132,5 @@ def exchange_of(request: Request, route: RouteView, client: Client) -> Exchange:
             return _older_api_versions(request)
         raise RefusalError(f"the gateway does not offer version {request.version} of the request {request.key}")
     client.client_id = request.client_id[:MAX_NAME_LENGTH]
+    client.request_versions.add(request.key * VERSIONS_PER_KEY + request.version)
     return api.rule(request, route, client)

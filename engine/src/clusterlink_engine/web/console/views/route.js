@@ -194,6 +194,7 @@ function usage(client) {
     ["group", client.groups],
     ["transactional id", client.transactional_ids],
     ["producer id", client.producer_ids],
+    ["login", client.mechanism ? [`${client.user || "unknown"} (${client.mechanism})`] : []],
   ];
   const some = (names) =>
     names.slice(0, NAMED).join(", ") + (names.length > NAMED ? ` and ${number(names.length - NAMED)} more` : "");

@@ -4058,7 +4058,7 @@ class Switchover(google.protobuf.message.Message):
     """Whether it runs, and neither has passed its point of no return nor is being aborted."""
     @property
     def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
-        """One sentence for each group that was not handed over cleanly."""
+        """Groups that were not handed over cleanly, and risks of clients that appeared after the checks."""
 
     @property
     def started_at(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
@@ -4234,7 +4234,7 @@ global___ListRouteClientsResponse = ListRouteClientsResponse
 
 @typing.final
 class RouteClient(google.protobuf.message.Message):
-    """Connections with one client id from one host, and what they have used recently."""
+    """Connections with one client id and one login from one host, and what they have used recently."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -4250,6 +4250,10 @@ class RouteClient(google.protobuf.message.Message):
     USES_ACKS_ZERO_FIELD_NUMBER: builtins.int
     LACKS_IDEMPOTENCE_FIELD_NUMBER: builtins.int
     PRODUCER_IDS_FIELD_NUMBER: builtins.int
+    REQUEST_VERSIONS_FIELD_NUMBER: builtins.int
+    MECHANISM_FIELD_NUMBER: builtins.int
+    USER_FIELD_NUMBER: builtins.int
+    UNLISTED_NAMES_FIELD_NUMBER: builtins.int
     client_id: builtins.str
     """Empty for a producer past the gateways, because brokers do not tell it."""
     host: builtins.str
@@ -4259,6 +4263,12 @@ class RouteClient(google.protobuf.message.Message):
     """Name of the gateway. Empty for a client that goes past the gateways."""
     uses_acks_zero: builtins.bool
     lacks_idempotence: builtins.bool
+    mechanism: builtins.str
+    """SASL mechanism of its login. Empty without a login."""
+    user: builtins.str
+    """User of its login. Empty if the gateway cannot read it."""
+    unlisted_names: builtins.int
+    """Number of its topics, groups and transactional ids, if the report of its gateway has no room to list them."""
     @property
     def written_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
     @property
@@ -4272,6 +4282,10 @@ class RouteClient(google.protobuf.message.Message):
     @property
     def producer_ids(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
         """Only for a producer past the gateways."""
+
+    @property
+    def request_versions(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """Requests that it has sent, each as 100 times its API key plus its version. 801 is version 1 of OffsetCommit."""
 
     def __init__(
         self,
@@ -4288,8 +4302,12 @@ class RouteClient(google.protobuf.message.Message):
         uses_acks_zero: builtins.bool = ...,
         lacks_idempotence: builtins.bool = ...,
         producer_ids: collections.abc.Iterable[builtins.int] | None = ...,
+        request_versions: collections.abc.Iterable[builtins.int] | None = ...,
+        mechanism: builtins.str = ...,
+        user: builtins.str = ...,
+        unlisted_names: builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["client_id", b"client_id", "gateway", b"gateway", "groups", b"groups", "host", b"host", "lacks_idempotence", b"lacks_idempotence", "member_ids", b"member_ids", "producer_ids", b"producer_ids", "read_topics", b"read_topics", "software", b"software", "transactional_ids", b"transactional_ids", "uses_acks_zero", b"uses_acks_zero", "written_topics", b"written_topics"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["client_id", b"client_id", "gateway", b"gateway", "groups", b"groups", "host", b"host", "lacks_idempotence", b"lacks_idempotence", "mechanism", b"mechanism", "member_ids", b"member_ids", "producer_ids", b"producer_ids", "read_topics", b"read_topics", "request_versions", b"request_versions", "software", b"software", "transactional_ids", b"transactional_ids", "unlisted_names", b"unlisted_names", "user", b"user", "uses_acks_zero", b"uses_acks_zero", "written_topics", b"written_topics"]) -> None: ...
 
 global___RouteClient = RouteClient
 
