@@ -5,8 +5,9 @@ import re
 from kafka.protocol.api_key import ApiKey
 
 from clusterlink_engine.gateway import clients, connection, exchange, pipeline, pool
+from clusterlink_engine.gateway.patching import MAX_ELEMENTS
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
-from clusterlink_engine.gateway.rules.requests import APIS
+from clusterlink_engine.gateway.rules.requests import APIS, NOT_OFFERED
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS, MAX_ROUTES, MAX_TOPICS
 from clusterlink_engine.model.route_tables import MAX_TABLE_BYTES
@@ -51,6 +52,7 @@ def page() -> tuple[str, list[str]]:
             ("request before a client has logged in", f"{connection.MAX_FIRST_BYTES // _KIB} KiB", closed),
             ("requests in flight on one connection", f"{pipeline.MAX_IN_FLIGHT}", "The next one waits."),
             ("topics in a request, and partitions of each", f"{MAX_PARTITIONS:,}", closed),
+            ("all topics and partitions in a request for metadata or offsets", f"{MAX_ELEMENTS:,}", closed),
             ("memory of a decoded request", f"{exchange._MAX_REQUEST_MEMORY // _KIB**2} MiB", closed),
             ("topics, groups and transactional ids of one connection", f"{clients._MAX_NAMES:,}", closed),
             ("the same of all connections", f"{pool.MAX_NAMES:,}", "The connections with the most are closed."),
@@ -79,4 +81,14 @@ def page() -> tuple[str, list[str]]:
         """
     )
     rows = (table_row(ApiKey(key).name, str(api.lowest), str(api.highest)) for key, api in APIS.items())
-    return "Gateway", [*lines, *table_head("request", "lowest version", "highest version"), *sorted(rows)]
+    lines += [*table_head("request", "lowest version", "highest version"), *sorted(rows), ""]
+    lines += paragraph(
+        """
+        Later versions have real addresses or topic ids, or belong to the second version of transactions. For the same
+        reason, ApiVersions lists no features. The settings of a broker are passed as they are, with its listeners. A
+        delegation token is valid only on the cluster that has issued it. These requests are not offered:
+        """
+    )
+    lines += table_head("requests", "reason")
+    lines += [table_row(", ".join(ApiKey(key).name for key in keys), why) for keys, why in NOT_OFFERED.items()]
+    return "Gateway", lines

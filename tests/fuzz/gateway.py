@@ -26,7 +26,7 @@ from clusterlink_proto import v1
 from tests.fuzz.campaign import Case
 from tests.support.gateway import ACTIVE, SHOWN, batch, route_with
 from tests.support.mutation import mutated
-from tests.support.schemas import Codec
+from tests.support.schemas import Codec, has_schema
 
 _PRIVATE = b"confidential"
 _API_VERSIONS = 18
@@ -110,7 +110,9 @@ def _choose(randomness: random.Random, name: str, kind: str) -> Any:
 
 def _message(randomness: random.Random, key: int, version: int, kind: str) -> bytes:
     """Return a request or a response with its header, and without its size."""
-    codec = Codec(f"{ApiKey(key).name}{kind}", version)
+    name = f"{ApiKey(key).name}{kind}"
+    # The gateway reads only the header of a message without a schema, so any body will do.
+    codec = Codec(name, version) if has_schema(name) else Codec(f"ListGroups{kind}", 5)
     head = struct.pack(">hhih3s", key, version, 7, 3, b"app") if kind == "Request" else struct.pack(">i", 7)
     has_tags = codec.is_flexible and (key, kind) != (_API_VERSIONS, "Response")
     return head + b"\0" * has_tags + codec.encode(codec.filled(partial(_choose, randomness)))

@@ -9,7 +9,7 @@ from kafka.protocol.consumer.group import LeaveGroupRequest, OffsetFetchRequest
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Request
+from clusterlink_engine.gateway.exchange import Reply, Request
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
 from clusterlink_engine.gateway.rules.requests import APIS, exchange_of
@@ -99,7 +99,12 @@ class Talk:
 
     def respond(self, message: Any) -> Self:
         assert self.sent is not None
-        return self._go_on(frame_of(message, self.sent.API_VERSION))
+        step, frame = self.step, bytes(frame_of(message, self.sent.API_VERSION))
+        frame = frame if step.rewrite is None else bytes(step.rewrite(frame))
+        self._go_on(frame if step.reply is Reply.READ else b"")
+        if step.reply is Reply.RELAY:
+            self.response = frame
+        return self
 
     def got(self, kind: Any) -> Any:
         """Return the response for the client as a message."""

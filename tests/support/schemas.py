@@ -28,6 +28,11 @@ def _schema(name):
     return load_json(name, next((own for own in _OWN if (files(own) / f"{name}.json").is_file()), None))
 
 
+def has_schema(name):
+    """Return whether kafka-python or the product describes a message."""
+    return any((files(package) / f"{name}.json").is_file() for package in (*_OWN, "kafka.protocol.schemas.resources"))
+
+
 def _has(versions, version):
     low, _, high = versions.replace("+", "-999").partition("-")
     return versions != "none" and int(low) <= version <= int(high or low)
@@ -79,7 +84,8 @@ class Codec:
         if kind in _FORMATS:
             return struct.pack(">" + _FORMATS[kind], value)
         if isinstance(value, dict):
-            return self._struct(value, self._fields(field))
+            is_nullable = kind == field["type"] and _has(field.get("nullableVersions", "none"), self._version)
+            return b"\1" * is_nullable + self._struct(value, self._fields(field))  # KIP-893.
         size = -1 if value is None else len(value)
         head = _varint(size + 1) if self.is_flexible else self._value(size, field, _size_type(kind))
         if isinstance(value, list):

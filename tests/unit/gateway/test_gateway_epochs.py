@@ -7,10 +7,8 @@ from itertools import pairwise
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from kafka.protocol.api_key import ApiKey
 from kafka.protocol.consumer import group, offsets
 from kafka.protocol.consumer.fetch import FetchRequest, FetchResponse
-from kafka.protocol.schemas import load_json
 from kafka.record import MemoryRecords, MemoryRecordsBuilder
 
 from clusterlink_engine.gateway.clients import Client
@@ -208,29 +206,3 @@ def test_committed_offsets_lose_their_epochs_and_nothing_else(version):
     # The metadata is not UTF-8, because the gateway must not depend on it.
     frames = (frame_of(committed(epoch), version).replace(b"meta", b"\xc3\x28\xfe\xfe") for epoch in (_EPOCH, -1))
     _assert_relayed(group.OffsetFetchRequest(), version, *frames)
-
-
-def _epochs(fields, highest, path):
-    for field in fields:
-        if int(field["versions"].rstrip("+").partition("-")[0]) <= highest:
-            name = f"{path}.{field['name']}"
-            yield from [name] if name.endswith("Epoch") and "fields" not in field else ()
-            yield from _epochs(field.get("fields", ()), highest, name)
-
-
-def test_no_other_response_has_a_leader_epoch():
-    """A new request or version in `APIS` fails here if it needs a rule for an epoch."""
-    found = set()
-    for key, api in APIS.items():
-        name = ApiKey(key).name
-        schema = load_json(f"{name}Response", "clusterlink_engine.gateway.messages" if key == 68 else None)
-        found.update(_epochs([*schema["fields"], *schema.get("commonStructs", ())], api.highest, name))
-    assert {name for name in found if not name.endswith(("ProducerEpoch", "MemberEpoch", "FeaturesEpoch"))} == {
-        "Fetch.Responses.Partitions.CurrentLeader.LeaderEpoch",
-        "Fetch.Responses.Partitions.DivergingEpoch.Epoch",
-        "Fetch.Responses.Partitions.SnapshotId.Epoch",
-        "ListOffsets.Topics.Partitions.LeaderEpoch",
-        "Metadata.Topics.Partitions.LeaderEpoch",
-        "OffsetFetch.Groups.Topics.Partitions.CommittedLeaderEpoch",
-        "OffsetFetch.Topics.Partitions.CommittedLeaderEpoch",
-    }

@@ -120,12 +120,16 @@ class Request:
         self._body_at = self.reader.position
         return self.reader
 
-    def decode(self, kind: Any) -> Any:
-        """Return the body as a message of kafka-python."""
+    def body_at(self, kind: Any) -> int:
+        """Return the position of the body. `kind` is its class in kafka-python."""
         if not self._body_at:
             self.begin_body(is_flexible=kind.flexible_version_q(self.version))
+        return self._body_at
+
+    def decode(self, kind: Any) -> Any:
+        """Return the body as a message of kafka-python."""
         most = len(self.frame) + _MAX_REQUEST_MEMORY
-        return validation.decode(kind, memoryview(self.frame)[self._body_at :], self.version, most)
+        return validation.decode(kind, memoryview(self.frame)[self.body_at(kind) :], self.version, most)
 
     def with_body(self, message: Any) -> bytes:
         """Return the frame with another body. The request must be decoded."""

@@ -1,4 +1,4 @@
-"""Remove the leader epochs from responses to Fetch, ListOffsets and OffsetFetch while they are streamed.
+"""Remove the leader epochs from a Fetch response while it is streamed.
 
 librdkafka takes the epoch of its position from the last batch, and commits only a position above the committed one. It
 compares epochs first, so it would stop committing at a cluster with lower epochs.
@@ -9,13 +9,12 @@ Epochs are overwritten with a constant, so no size changes. The checksum of a ba
 import struct
 from collections.abc import Generator
 
+from clusterlink_engine.gateway.patching import NO_EPOCH
 from clusterlink_engine.wire.framing import SIZE
 from clusterlink_engine.wire.records.layout import HEADER_BYTES, PREFIX_BYTES
 
 FLEXIBLE_FETCH_SINCE = 12
-_FLEXIBLE_OFFSETS_SINCE, _SEVERAL_GROUPS_SINCE = 6, 8
 
-_NO_EPOCH = b"\xff" * 4
 _INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
 
 # Length and format of a batch. Between them, format 2 has its epoch, and older formats have their checksum.
@@ -32,16 +31,19 @@ _Parsing = Generator[None, None, None]
 _Number = Generator[None, None, int]
 
 
-class _Epochs:
-    """Rewriter of one response. Between two chunks it keeps at most 16 bytes, the part of a batch before its format.
+class FetchEpochs:
+    """Rewriter of one response of versions 4 to 12. Its batches get `batch_epoch`.
+
+    Between two chunks it keeps at most 16 bytes, the part of a batch before its format.
 
     The parser is a generator that yields when it needs bytes that have not arrived. It skips bytes by moving its position,
     also beyond the current chunk.
     """
 
-    def __init__(self, version: int, flexible_since: int) -> None:
+    def __init__(self, version: int, batch_epoch: int = -1) -> None:
         self._version = version
-        self._is_flexible = version >= flexible_since
+        self._is_flexible = version >= FLEXIBLE_FETCH_SINCE
+        self._batch_epoch = _INT32.pack(batch_epoch)
         self._data = bytearray()  # Bytes that have not been returned yet.
         self._at = 0  # Position of the parser, from the start of `_data`.
         self._end = SIZE.size  # End of the response, likewise. At first only its size is certain to come.
@@ -68,18 +70,11 @@ class _Epochs:
         self._end += SIZE.unpack_from(self._data)[0]
         self._at += SIZE.size + 4  # Correlation id.
         yield from self._tags()
-        self._at += 4  # Throttle time.
-        yield from self._body()
+        self._at += 4 + 6 * (self._version >= 7)  # Throttle time. Error code and session id.
+        yield from self._topics()
         yield from self._tags()
         if self._at != self._end:
             raise ValueError("the response does not have its announced size")
-
-    def _body(self) -> _Parsing:
-        """Pass the fields between the throttle time and the last tagged fields."""
-        raise NotImplementedError
-
-    def _partition(self) -> _Parsing:
-        raise NotImplementedError
 
     def _topics(self) -> _Parsing:
         for _ in range((yield from self._length())):
@@ -88,13 +83,50 @@ class _Epochs:
                 yield from self._partition()
             yield from self._tags()
 
+    def _partition(self) -> _Parsing:
+        self._at += 22 + 8 * (self._version >= 5)  # Index, error code, high watermark, last stable offset. Log start.
+        if self._is_flexible:
+            for _ in range((yield from self._length())):
+                self._at += _ABORTED_TRANSACTION_BYTES
+                yield from self._tags()
+        else:
+            yield from self._skip(_INT32, _ABORTED_TRANSACTION_BYTES)
+        self._at += 4 * (self._version >= 11)  # Preferred read replica.
+        if size := (yield from self._length()):
+            yield from self._batches(size)
+        yield from self._tags(has_epochs=True)
+
+    def _batches(self, left: int) -> _Parsing:
+        """Rewrite `left` bytes of batches. A broker cuts the last batch off at any byte."""
+        if self._at + left > self._end:
+            raise ValueError("the records end after the response")
+        magic, unpack, epoch = _FORMAT, _BATCH.unpack_from, self._batch_epoch
+        while left >= _BATCH.size:
+            yield from self._wait(_BATCH.size)
+            data, at = self._data, self._at
+            end = at + left
+            last = min(end, len(data)) - _BATCH.size
+            while at <= last:  # This loop runs for each batch, so it calls no method.
+                length, magic = unpack(data, at)
+                at += PREFIX_BYTES
+                if magic == _FORMAT and length >= _MIN_LENGTH:
+                    data[at : at + 4] = epoch
+                elif magic not in _OLD_FORMATS or length < _MIN_OLD_LENGTH:
+                    # The next batch cannot be found. The client reports the damage, and reads its other partitions.
+                    self._at = end
+                    return
+                at += length
+            self._at, left = min(at, end), max(end - at, 0)
+        # A batch that is cut off before its format is taken to be like the one before. Clients discard it.
+        yield from self._overwrite(left, PREFIX_BYTES if magic == _FORMAT else left, epoch)
+
     def _tags(self, *, has_epochs: bool = False) -> _Parsing:
         for _ in range((yield from self._varint()) if self._is_flexible else 0):
             tag = yield from self._varint()
             size = yield from self._varint()
             yield from self._overwrite(size, _EPOCH_IN_TAG.get(tag, size) if has_epochs else size)
 
-    def _overwrite(self, size: int, epoch_at: int, epoch: bytes = _NO_EPOCH) -> _Parsing:
+    def _overwrite(self, size: int, epoch_at: int, epoch: bytes = NO_EPOCH) -> _Parsing:
         """Pass `size` bytes, and overwrite as much of an epoch as they have from `epoch_at` on."""
         if epoch_at < size:
             present = min(size - epoch_at, len(epoch))
@@ -135,92 +167,3 @@ class _Epochs:
             raise ValueError("the response ends too early")
         while self._at + size > len(self._data):
             yield
-
-
-class FetchEpochs(_Epochs):
-    """Rewriter of a Fetch response of versions 4 to 12. Its batches get `batch_epoch`."""
-
-    def __init__(self, version: int, batch_epoch: int = -1) -> None:
-        super().__init__(version, FLEXIBLE_FETCH_SINCE)
-        self._batch_epoch = _INT32.pack(batch_epoch)
-
-    def _body(self) -> _Parsing:
-        self._at += 6 * (self._version >= 7)  # Error code and session id.
-        yield from self._topics()
-
-    def _partition(self) -> _Parsing:
-        self._at += 22 + 8 * (self._version >= 5)  # Index, error code, high watermark, last stable offset. Log start.
-        if self._is_flexible:
-            for _ in range((yield from self._length())):
-                self._at += _ABORTED_TRANSACTION_BYTES
-                yield from self._tags()
-        else:
-            yield from self._skip(_INT32, _ABORTED_TRANSACTION_BYTES)
-        self._at += 4 * (self._version >= 11)  # Preferred read replica.
-        if size := (yield from self._length()):
-            yield from self._batches(size)
-        yield from self._tags(has_epochs=True)
-
-    def _batches(self, left: int) -> _Parsing:
-        """Rewrite `left` bytes of batches. A broker cuts the last batch off at any byte."""
-        if self._at + left > self._end:
-            raise ValueError("the records end after the response")
-        magic, unpack, epoch = _FORMAT, _BATCH.unpack_from, self._batch_epoch
-        while left >= _BATCH.size:
-            yield from self._wait(_BATCH.size)
-            data, at = self._data, self._at
-            end = at + left
-            last = min(end, len(data)) - _BATCH.size
-            while at <= last:  # This loop runs for each batch, so it calls no method.
-                length, magic = unpack(data, at)
-                at += PREFIX_BYTES
-                if magic == _FORMAT and length >= _MIN_LENGTH:
-                    data[at : at + 4] = epoch
-                elif magic not in _OLD_FORMATS or length < _MIN_OLD_LENGTH:
-                    # The next batch cannot be found. The client reports the damage, and reads its other partitions.
-                    self._at = end
-                    return
-                at += length
-            self._at, left = min(at, end), max(end - at, 0)
-        # A batch that is cut off before its format is taken to be like the one before. Clients discard it.
-        yield from self._overwrite(left, PREFIX_BYTES if magic == _FORMAT else left, epoch)
-
-
-class ListOffsetsEpochs(_Epochs):
-    """Rewriter of a ListOffsets response of versions 4 to 9."""
-
-    def __init__(self, version: int) -> None:
-        super().__init__(version, _FLEXIBLE_OFFSETS_SINCE)
-
-    def _body(self) -> _Parsing:
-        return self._topics()
-
-    def _partition(self) -> _Parsing:
-        self._at += 22  # Index, error code, timestamp, offset.
-        yield from self._overwrite(_INT32.size, 0)
-        yield from self._tags()
-
-
-class OffsetFetchEpochs(_Epochs):
-    """Rewriter of an OffsetFetch response of versions 5 to 9."""
-
-    def __init__(self, version: int) -> None:
-        super().__init__(version, _FLEXIBLE_OFFSETS_SINCE)
-
-    def _body(self) -> _Parsing:
-        if self._version < _SEVERAL_GROUPS_SINCE:
-            yield from self._topics()
-            self._at += 2  # Error code.
-            return
-        for _ in range((yield from self._length())):
-            yield from self._skip(_INT16)  # Name of the group.
-            yield from self._topics()
-            self._at += 2  # Error code.
-            yield from self._tags()
-
-    def _partition(self) -> _Parsing:
-        self._at += 12  # Index, offset.
-        yield from self._overwrite(_INT32.size, 0)
-        yield from self._skip(_INT16)  # Metadata.
-        self._at += 2  # Error code.
-        yield from self._tags()

@@ -40,6 +40,8 @@ class RouteView:
     Attributes:
         desired: Latest desired state from the engine.
         brokers: Real addresses by cluster id and broker id, as the brokers have told them.
+        virtual_ids: Topic ids that clients see, by the ids on the active cluster, if they differ.
+        active_ids: The reverse.
         last_sequences: Last sequence numbers from before the switchover.
         continued: Those of them whose next batch the active cluster has.
         open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
@@ -59,8 +61,8 @@ class RouteView:
         self.advertised_host = ""
         self.brokers: defaultdict[str, dict[int, Address]] = defaultdict(dict)
         self.apis: dict[int, tuple[int, int]] = {}
-        self.virtual_ids: dict[UUID, UUID] = {}
-        self.active_ids: dict[UUID, UUID] = {}
+        self.virtual_ids: dict[bytes, bytes] = {}
+        self.active_ids: dict[bytes, bytes] = {}
         self.last_sequences: dict[SequenceKey, int] = {}
         self.continued: set[SequenceKey] = set()
         self.moved_ids: dict[str, v1.MovedTransactionalId] = {}
@@ -91,9 +93,9 @@ class RouteView:
         self.advertised_host = parse_address(desired.advertise)[0]
         self.apis = {api.api_key: (api.min_version, api.max_version) for api in desired.apis}
         self.virtual_ids = {
-            UUID(topic.active_id): UUID(topic.shown_id)
+            UUID(topic.active_id).bytes: UUID(topic.shown_id).bytes
             for topic in desired.topics
-            if topic.active_id and topic.shown_id
+            if topic.active_id and topic.shown_id and topic.active_id != topic.shown_id
         }
         self.active_ids = {virtual: active for active, virtual in self.virtual_ids.items()}
         sequences = {
@@ -132,6 +134,14 @@ class RouteView:
             is_reachable = self.tried_attempt == self.desired.attempt and not self.target_problem
             return is_reachable and self.clock() >= self.slow_heartbeats_until
         return self.holds.is_complete
+
+    def virtual_topic_id(self, active: bytes) -> bytes:
+        """Return the id that clients see for a topic id of the active cluster."""
+        return self.virtual_ids.get(active, active)
+
+    def active_topic_id(self, virtual: bytes) -> bytes:
+        """Return the id on the active cluster for a topic id that clients see."""
+        return self.active_ids.get(virtual, virtual)
 
     def handover_of(self, group: str, member_id: str) -> Handover | None:
         """Return the handover of a group if the member is one of its migrating members."""

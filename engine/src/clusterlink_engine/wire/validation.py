@@ -25,7 +25,7 @@ MAX_MEMORY_AT_ONCE = 1024 * 1024
 # number, and for a string.
 _OBJECT, _SLOT, _NUMBER, _TEXT = 80, 40, 40, 64
 
-_SIZES = {
+FIXED_SIZES = {
     "int8": 1,
     "bool": 1,
     "int16": 2,
@@ -104,7 +104,7 @@ def _struct(described: Any, version: int, *, compact: bool, tags: bool | None) -
     steps: list[_Walk] = []
     fixed = 0
     for field in described.untagged_fields(version):
-        size = _SIZES.get(field.type_str)
+        size = FIXED_SIZES.get(field.type_str)
         if size is not None:
             fixed += size
             continue
@@ -133,7 +133,7 @@ def _field(field: Any, version: int, *, compact: bool, tags: bool | None) -> _Wa
     if field.is_struct():
         inner = _struct(field, version, compact=compact, tags=tags)
         return _nullable(inner) if nullable else inner
-    size = _SIZES.get(field.type_str)
+    size = FIXED_SIZES.get(field.type_str)
     if size is not None:
         return _skip(size)
     is_text = field.type_str == "string"
@@ -152,7 +152,7 @@ def _field(field: Any, version: int, *, compact: bool, tags: bool | None) -> _Wa
 def _array(field: Any, version: int, *, compact: bool, tags: bool | None) -> _Walk:
     nullable = field.nullable_for_version_q(version)
     element = field.array_of
-    size = _SIZES.get(element.type_str)
+    size = FIXED_SIZES.get(element.type_str)
     inner = (
         _struct(element, version, compact=compact, tags=tags)
         if element.is_struct()

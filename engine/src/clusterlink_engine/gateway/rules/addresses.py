@@ -6,7 +6,7 @@ epoch below the one that they know, they stall or read a topic again.
 
 import re
 import struct
-from collections.abc import Generator, Iterable
+from collections.abc import Callable, Generator, Iterable
 from typing import Any
 
 from kafka.protocol.admin.cluster import DescribeClusterResponse
@@ -14,17 +14,22 @@ from kafka.protocol.metadata.find_coordinator import FindCoordinatorResponse
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Frame, RefusalError, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Frame, RefusalError, Reply, Request, Send
+from clusterlink_engine.gateway.patching import NO_EPOCH, Patches, patch_request, rewriter
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.wire.error_codes import Code
-
-NO_EPOCH = -1
+from clusterlink_engine.wire.framing import SIZE
+from clusterlink_engine.wire.protocol.reader import Reader
 
 _CLUSTER_ID = re.compile(r"[\w.-]{1,64}", re.ASCII)
 
-_TOPIC_IDS_SINCE = 10
+_FLEXIBLE_SINCE = 9
 _CLUSTER_ID_SINCE = 2
 _SEVERAL_COORDINATORS_SINCE = 4
+_BROKER_ENDPOINTS = 1  # The other type of endpoints is that of controllers (KIP-919).
+
+# Limits of the fields of a Metadata response before its topics.
+_MAX_BROKERS, _MAX_HEAD_BYTES = 10_000, 1024 * 1024
 
 # Metadata of version 4, without a client id, for no topics and without creating any.
 _BROKERS_REQUEST = struct.pack(">ihhihib", 15, 3, 4, 0, -1, 0, 0)
@@ -61,25 +66,84 @@ def _shown(route: RouteView, broker_id: int, entry: Any) -> bool:
 
 
 def metadata(request: Request, route: RouteView, _: Client) -> Exchange:
-    """Translate Metadata."""
-    frame: Frame = request.frame
-    if request.version >= _TOPIC_IDS_SINCE:
-        asked = request.decode(MetadataRequest)
-        for topic in asked.topics or ():
-            topic.topic_id = route.active_ids.get(topic.topic_id, topic.topic_id)
-        frame = request.with_body(asked)
-    response = request.decode_response(MetadataResponse, (yield Send(frame)))
-    if request.version >= _CLUSTER_ID_SINCE:
-        _learn(route, response.cluster_id, response.brokers)
-    if route.generation > 1:
-        _add_former_brokers(route, response)
-    response.brokers = [broker for broker in response.brokers if _shown(route, broker.node_id, broker)]
-    response.cluster_id = route.desired.cluster_id
-    for topic in response.topics:
-        topic.topic_id = route.virtual_ids.get(topic.topic_id, topic.topic_id)
-        for partition in topic.partitions:
-            partition.leader_epoch = NO_EPOCH
-    return request.response(response)
+    """Translate Metadata. Its response is streamed."""
+    if route.active_ids:
+        patch_request(request, MetadataRequest, {"topic_id": route.active_topic_id})
+    yield Send(request.frame, reply=Reply.RELAY, rewrite=_Metadata(request, route).rewrite)
+    return None
+
+
+class _Metadata:
+    """Rewriter of a Metadata response.
+
+    Only its head changes in size: the fields before the topics. So the head is collected, and decoded as a response without
+    topics. The rest is patched while it passes.
+    """
+
+    def __init__(self, request: Request, route: RouteView) -> None:
+        self._request, self._route = request, route
+        self._is_flexible = request.version >= _FLEXIBLE_SINCE
+        self._head: bytes | None = b""  # None after it was returned.
+        self._rest: Callable[[bytes], bytearray] | None = None
+
+    def rewrite(self, chunk: bytes) -> Frame:
+        """Take the next chunk of the frame, and return the bytes that the client can get now.
+
+        Raises:
+            RefusalError: The broker belongs to another cluster.
+            ValueError: The response is malformed.
+        """
+        if self._head is None:
+            return chunk if self._rest is None else self._rest(chunk)
+        data = self._head = self._head + chunk
+        if len(data) < SIZE.size:
+            return b""
+        size = SIZE.size + SIZE.unpack_from(data)[0]
+        try:
+            end = self._end_of_head(Reader(memoryview(data), _MAX_BROKERS))
+        except (ValueError, IndexError, struct.error) as error:
+            if len(data) < min(size, _MAX_HEAD_BYTES):
+                return b""
+            raise ValueError("the response has no valid list of brokers") from error
+        self._head = None
+        patches: Patches = {"leader_epoch": NO_EPOCH, "topic_id": self._route.virtual_topic_id}
+        self._rest = rewriter(MetadataResponse, self._request.version, patches, "topics", size - end)
+        head = self._translated(data[:end])
+        return b"".join((SIZE.pack(len(head) + size - end), head, self.rewrite(data[end:])))
+
+    def _end_of_head(self, reader: Reader) -> int:
+        version, text = self._request.version, reader.text if self._is_flexible else reader.old_text
+        reader.skip(SIZE.size + 4)  # Correlation id.
+        if self._is_flexible:
+            reader.tags()
+        reader.skip(4 * (version >= 3))  # Throttle time.
+        for _ in range(reader.array(_MAX_BROKERS) if self._is_flexible else reader.old_array(_MAX_BROKERS)):
+            reader.skip(4)  # Id.
+            text()  # Host.
+            reader.skip(4)  # Port.
+            if version >= 1:
+                text()  # Rack.
+            if self._is_flexible:
+                reader.tags()
+        if version >= _CLUSTER_ID_SINCE:
+            text()
+        reader.skip(4 * (version >= 1))  # Controller.
+        return reader.position
+
+    def _translated(self, head: bytes) -> bytes:
+        """Return the head for the client, without the size of the frame."""
+        request, route = self._request, self._route
+        # No topics, the authorized operations of versions 8 to 10, and no tagged fields.
+        operations = bytes(4 * (8 <= request.version <= 10))
+        tail = b"\1" + operations + b"\0" if self._is_flexible else bytes(4) + operations
+        response = request.decode_response(MetadataResponse, head + tail)
+        if request.version >= _CLUSTER_ID_SINCE:
+            _learn(route, response.cluster_id, response.brokers)
+        if route.generation > 1:
+            _add_former_brokers(route, response)
+        response.brokers = [broker for broker in response.brokers if _shown(route, broker.node_id, broker)]
+        response.cluster_id = route.desired.cluster_id
+        return request.response(response)[SIZE.size : -len(tail)]
 
 
 def _add_former_brokers(route: RouteView, response: Any) -> None:
@@ -96,10 +160,11 @@ def _add_former_brokers(route: RouteView, response: Any) -> None:
 
 
 def describe_cluster(request: Request, route: RouteView, _: Client) -> Exchange:
-    """Translate DescribeCluster."""
+    """Translate DescribeCluster. Controllers have no address at the gateway, so they are never listed."""
     response = request.decode_response(DescribeClusterResponse, (yield Send(request.frame)))
-    response.brokers = [broker for broker in response.brokers if _shown(route, broker.broker_id, broker)]
-    response.cluster_id = route.desired.cluster_id
+    brokers = response.brokers if response.endpoint_type == _BROKER_ENDPOINTS else []
+    response.brokers = [broker for broker in brokers if _shown(route, broker.broker_id, broker)]
+    response.cluster_id = response.cluster_id and route.desired.cluster_id
     return request.response(response)
 
 

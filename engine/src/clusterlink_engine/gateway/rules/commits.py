@@ -15,20 +15,14 @@ from kafka.protocol.consumer.group import (
 
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
-from clusterlink_engine.gateway.response_epochs import OffsetFetchEpochs
+from clusterlink_engine.gateway.patching import NO_EPOCH, patch_request, rewriter
 from clusterlink_engine.gateway.route import RouteView
-from clusterlink_engine.gateway.rules.addresses import NO_EPOCH
 from clusterlink_engine.wire.error_codes import Code
 
-_GROUP_ERRORS_SINCE, _EPOCHS_SINCE, _MEMBERS_IN_FETCH_SINCE = 2, 5, 9
+NO_EPOCHS = {"committed_leader_epoch": NO_EPOCH}
+
+_GROUP_ERRORS_SINCE, _MEMBERS_IN_FETCH_SINCE = 2, 9
 _NO_COORDINATOR = (Code.NOT_COORDINATOR, Code.COORDINATOR_NOT_AVAILABLE, Code.COORDINATOR_LOAD_IN_PROGRESS)
-
-
-def remove_epochs(commit: Any) -> None:
-    """Remove the leader epochs from a request that commits offsets."""
-    for topic in commit.topics:
-        for partition in topic.partitions:
-            partition.committed_leader_epoch = NO_EPOCH
 
 
 def has_accepted(response: Any) -> bool:
@@ -48,8 +42,8 @@ def coordinator_error(group: str) -> Generator[Send, Frame, int]:
 
 def commit(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate OffsetCommit."""
+    patch_request(request, OffsetCommitRequest, NO_EPOCHS)
     message = request.decode(OffsetCommitRequest)
-    remove_epochs(message)
     yield from route.holds.wait(Held.GROUP_CHANGES)
     handover = route.handover_of(message.group_id, message.member_id)
     is_classic_migration = handover is not None and not handover.uses_consumer_protocol
@@ -116,6 +110,5 @@ def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
             if route.handover_of(group.group_id, group.member_id) is not None:
                 group.member_id, group.member_epoch = None, -1
         frame = request.with_body(message)
-    rewrite = OffsetFetchEpochs(request.version).rewrite if request.version >= _EPOCHS_SINCE else None
-    yield Send(frame, reply=Reply.RELAY, rewrite=rewrite)
+    yield Send(frame, reply=Reply.RELAY, rewrite=rewriter(OffsetFetchResponse, request.version, NO_EPOCHS))
     return None

@@ -9,6 +9,7 @@ from typing import Any
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import WAIT, Exchange, Held, Request, Send
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
+from clusterlink_engine.gateway.patching import patch_request, rewriter
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.commits import coordinator_error
 from clusterlink_engine.wire.error_codes import Code
@@ -44,9 +45,9 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
 
 
 def _forward(request: Request, route: RouteView, client: Client, message: Any) -> Exchange:
-    for topic in message.topic_partitions or ():
-        topic.topic_id = route.active_ids.get(topic.topic_id, topic.topic_id)
-    frame = yield Send(request.with_body(message), Held.GROUP_CHANGES)
+    patch_request(request, ConsumerGroupHeartbeatRequest, {"topic_id": route.active_topic_id})
+    rewrite = rewriter(ConsumerGroupHeartbeatResponse, request.version, {"topic_id": route.virtual_topic_id})
+    frame = yield Send(request.frame, Held.GROUP_CHANGES, rewrite=rewrite)
     response = request.decode_response(ConsumerGroupHeartbeatResponse, frame)
     # A member may be from the other cluster also if it is not a migrating member, because its session had ended.
     if message.member_epoch > _JOINING and response.error_code in (Code.GROUP_ID_NOT_FOUND, Code.UNKNOWN_MEMBER_ID):
@@ -57,8 +58,6 @@ def _forward(request: Request, route: RouteView, client: Client, message: Any) -
             client.has_partitions = any(topic.partitions for topic in response.assignment.topic_partitions)
         if _tolerates_short_interval(client):
             _set_interval(route, response)
-    for topic in response.assignment.topic_partitions if response.assignment is not None else ():
-        topic.topic_id = route.virtual_ids.get(topic.topic_id, topic.topic_id)
     return request.response(response)
 
 

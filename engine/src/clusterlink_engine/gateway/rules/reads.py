@@ -7,19 +7,18 @@ positions on a cluster with lower epochs.
 import struct
 from functools import cache
 
-from kafka.protocol.consumer.offsets import ListOffsetsRequest
+from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
 from clusterlink_engine.gateway.exchange import Exchange, Reply, Request, Send
-from clusterlink_engine.gateway.response_epochs import FLEXIBLE_FETCH_SINCE, FetchEpochs, ListOffsetsEpochs
+from clusterlink_engine.gateway.patching import NO_EPOCH, patch_request, rewriter
+from clusterlink_engine.gateway.response_epochs import FLEXIBLE_FETCH_SINCE, FetchEpochs
 from clusterlink_engine.gateway.route import RouteView
-from clusterlink_engine.gateway.rules.addresses import NO_EPOCH
 
 MAX_PARTITIONS = 20_000
 """Maximum number of topics, and of partitions, in a Produce or Fetch request."""
 
 _EPOCH = struct.Struct(">i")
-_LISTED_EPOCHS_SINCE = 4
 
 
 @cache
@@ -44,14 +43,14 @@ def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
             begin = reader.position
             reader.skip(size)
             for place in epochs:
-                _EPOCH.pack_into(request.frame, begin + place, NO_EPOCH)
+                _EPOCH.pack_into(request.frame, begin + place, -1)
             if is_flexible:
                 reader.tags()
         if is_flexible:
             reader.tags()
     # franz-go up to 1.20.5 starts a partition without a committed offset at epoch 0, and ignores marks below that. Later
     # versions get 0 too, because the epoch must not fall between a connection without a name and one with a name.
-    batch_epoch = 0 if client.may_be_franz_go else NO_EPOCH
+    batch_epoch = 0 if client.may_be_franz_go else -1
     yield Send(request.frame, reply=Reply.RELAY, rewrite=FetchEpochs(request.version, batch_epoch).rewrite)
     client.read_topics.update(topics)
     return None
@@ -59,10 +58,7 @@ def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
 
 def list_offsets(request: Request, _: RouteView, _client: Client) -> Exchange:
     """Translate ListOffsets."""
-    asked = request.decode(ListOffsetsRequest)
-    for topic in asked.topics:
-        for partition in topic.partitions:
-            partition.current_leader_epoch = NO_EPOCH
-    rewrite = ListOffsetsEpochs(request.version).rewrite if request.version >= _LISTED_EPOCHS_SINCE else None
-    yield Send(request.with_body(asked), reply=Reply.RELAY, rewrite=rewrite)
+    patch_request(request, ListOffsetsRequest, {"current_leader_epoch": NO_EPOCH})
+    rewrite = rewriter(ListOffsetsResponse, request.version, {"leader_epoch": NO_EPOCH})
+    yield Send(request.frame, reply=Reply.RELAY, rewrite=rewrite)
     return None

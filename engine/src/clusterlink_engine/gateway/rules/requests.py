@@ -1,12 +1,15 @@
 """The requests that the gateway offers, and the rule of each.
 
 The highest versions are the last ones without broker addresses (KIP-951), topic ids or the second version of
-transactions (KIP-890) in requests with data. OffsetForLeaderEpoch is not offered, because clients see no epochs.
+transactions (KIP-890) in requests with data. A request is held as a write if it changes something that the clients need
+on the other cluster too. `NOT_OFFERED` has the reasons for all other requests that brokers offer to clients.
 """
 
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from kafka.protocol.admin.topics import CreateTopicsResponse, DescribeTopicPartitionsResponse
+from kafka.protocol.admin.transactions import DescribeProducersResponse, DescribeTransactionsResponse
 from kafka.protocol.metadata.api_versions import ApiVersionsResponse
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
@@ -14,6 +17,7 @@ from clusterlink_engine.gateway.exchange import Exchange, Forward, Held, Refusal
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules import (
     addresses,
+    admin,
     classic_groups,
     commits,
     consumer_groups,
@@ -24,6 +28,7 @@ from clusterlink_engine.gateway.rules import (
 )
 from clusterlink_engine.model.gateway_reports import VERSIONS_PER_KEY
 from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.protocol.messages import ConsumerGroupDescribeResponse
 
 Rule = Callable[[Request, RouteView, Client], Exchange]
 
@@ -88,7 +93,7 @@ def _older_api_versions(request: Request) -> Exchange:
 APIS: Mapping[int, Api] = {
     0: Api(produce.produce, 9, lowest=3),
     1: Api(reads.fetch, 12, lowest=4),
-    2: Api(reads.list_offsets, 9),
+    2: Api(reads.list_offsets, 11),
     3: Api(addresses.metadata, 12),
     8: Api(commits.commit, 9),
     9: Api(commits.fetch_offsets, 9),
@@ -97,26 +102,60 @@ APIS: Mapping[int, Api] = {
     12: Api(classic_groups.heartbeat, 4),
     13: Api(classic_groups.leave, 5),
     14: Api(classic_groups.sync, 5),
-    15: Api(_unchanged, 5),  # DescribeGroups.
+    15: Api(_unchanged, 6),  # DescribeGroups.
     16: Api(_unchanged, 5),  # ListGroups.
     _SASL_HANDSHAKE: Api(logins.handshake, 1),
     _API_VERSIONS: Api(_api_versions, 4),
-    19: Api(_write, 6),  # CreateTopics.
-    20: Api(_write, 5),  # DeleteTopics.
+    19: Api(admin.translated(CreateTopicsResponse, Held.WRITES), 7),
+    20: Api(admin.delete_topics, 6),
     21: Api(_write, 2),  # DeleteRecords.
     22: Api(transactions.init_producer_id, 4),
     24: Api(transactions.add_partitions, 3),
     25: Api(transactions.add_offsets, 3),
     26: Api(transactions.end_transaction, 3),
     28: Api(transactions.commit_offsets, 3),
-    32: Api(_unchanged, 4),  # DescribeConfigs.
+    29: Api(_unchanged, 3),  # DescribeAcls.
+    30: Api(_write, 3),  # CreateAcls.
+    31: Api(_write, 3),  # DeleteAcls.
+    32: Api(admin.describe_configs, 4),
+    33: Api(_write, 2),  # AlterConfigs.
+    34: Api(_unchanged, 2),  # AlterReplicaLogDirs.
+    35: Api(_unchanged, 5),  # DescribeLogDirs.
     _SASL_AUTHENTICATE: Api(logins.authenticate, 2),
     37: Api(_write, 3),  # CreatePartitions.
+    38: Api(_write, 3),  # CreateDelegationToken.
+    39: Api(_unchanged, 2),  # RenewDelegationToken.
+    40: Api(_unchanged, 2),  # ExpireDelegationToken.
+    41: Api(_unchanged, 3),  # DescribeDelegationToken.
     42: Api(_write, 2),  # DeleteGroups.
+    43: Api(_unchanged, 2),  # ElectLeaders.
     44: Api(_write, 1),  # IncrementalAlterConfigs.
+    45: Api(_unchanged, 1),  # AlterPartitionReassignments.
+    46: Api(_unchanged, 0),  # ListPartitionReassignments.
     47: Api(_write, 0),  # OffsetDelete.
-    60: Api(addresses.describe_cluster, 0),
+    48: Api(_unchanged, 1),  # DescribeClientQuotas.
+    49: Api(_write, 1),  # AlterClientQuotas.
+    50: Api(_unchanged, 0),  # DescribeUserScramCredentials.
+    51: Api(_write, 0),  # AlterUserScramCredentials.
+    57: Api(_unchanged, 2),  # UpdateFeatures.
+    60: Api(addresses.describe_cluster, 2),
+    61: Api(admin.translated(DescribeProducersResponse), 0),
+    64: Api(_unchanged, 0),  # UnregisterBroker.
+    65: Api(admin.translated(DescribeTransactionsResponse), 0),
+    66: Api(admin.list_transactions, 2),
     68: Api(consumer_groups.heartbeat, 1),
+    69: Api(admin.translated(ConsumerGroupDescribeResponse), 1),
+    74: Api(_unchanged, 1),  # ListConfigResources.
+    75: Api(admin.translated(DescribeTopicPartitionsResponse), 0),
+}
+
+NOT_OFFERED: Mapping[tuple[int, ...], str] = {
+    (23,): "Clients see no leader epochs.",
+    (27,): "It needs real producer ids and epochs. Abort a hanging transaction directly at the cluster.",
+    (55, 80, 81): "They have the addresses and epochs of the controllers, or the real cluster id.",
+    (71, 72): "A subscription to client metrics belongs to one cluster. Clients work without it.",
+    (76, 77, 78, 79, 90, 91, 92): "A switchover cannot move share groups.",
+    (88, 89): "A switchover cannot move streams groups. Kafka Streams works with `group.protocol=classic`.",
 }
 
 

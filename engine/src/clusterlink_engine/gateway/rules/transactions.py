@@ -23,8 +23,9 @@ from kafka.protocol.producer.transaction import (
 
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Request, Send
+from clusterlink_engine.gateway.patching import patch_request
 from clusterlink_engine.gateway.route import RouteView
-from clusterlink_engine.gateway.rules.commits import has_accepted, remove_epochs
+from clusterlink_engine.gateway.rules.commits import NO_EPOCHS, has_accepted
 from clusterlink_engine.model.producer_ids import issued_id, virtual_id
 from clusterlink_engine.wire.error_codes import Code
 
@@ -100,9 +101,9 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
 
 def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate TxnOffsetCommit. A coordinator accepts it without a member, so a migrating member sends it that way."""
+    patch_request(request, TxnOffsetCommitRequest, NO_EPOCHS)
     message = request.decode(TxnOffsetCommitRequest)
     _translate(route, message)
-    remove_epochs(message)
     yield from route.holds.wait(Held.WRITES)
     handover = route.handover_of(message.group_id, message.member_id)
     if handover is not None and not handover.is_complete:
