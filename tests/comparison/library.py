@@ -2,10 +2,11 @@
 
 import importlib
 import sys
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
+from clusterlink_engine.devkit.kafka import DEFAULT_VERSION
 from tests.applications import programs
 
 ADAPTERS = Path(__file__).with_name("adapters")
@@ -23,6 +24,8 @@ class Library:
         consumers: Modes of `consume`.
         copies: Whether the adapter has `copy`.
         needs: Programs of tests/support/programs.py without which it is skipped.
+        kafka: Version of both clusters. An older one is for a library whose requests Kafka 4 refuses.
+        limits: Its own entries like those of `judge.LIMITS`. The table of clients shows them.
     """
 
     name: str
@@ -32,6 +35,8 @@ class Library:
     consumers: tuple[str, ...] = ("default",)
     copies: bool = False
     needs: tuple[str, ...] = ()
+    kafka: str = DEFAULT_VERSION
+    limits: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def id(self):

@@ -183,8 +183,7 @@ class Proxy:
                 key, request = await asked.get()
                 self.responses[key] += 1
                 if key not in (PRODUCE, FETCH):
-                    for theirs, ours in self._replaced.items():
-                        frame = frame.replace(b"127.0.0.1" + _SIZE.pack(theirs), b"127.0.0.1" + _SIZE.pack(ours))
+                    frame = self._with_own_addresses(frame)
                 if key == METADATA:
                     frame = self._remembered(request, frame)
                 if self._delay and key in self._keys:
@@ -200,6 +199,11 @@ class Proxy:
                     frame = self._damaged(self._random, key, frame)
                 writer.write(frame)
                 await writer.drain()
+
+    def _with_own_addresses(self, frame: bytes) -> bytes:
+        for theirs, ours in self._replaced.items():
+            frame = frame.replace(b"127.0.0.1" + _SIZE.pack(theirs), b"127.0.0.1" + _SIZE.pack(ours))
+        return frame
 
     def _remembered(self, request: bytes, response: bytes) -> bytes:
         """Return the response, or the last one to the same request while metadata are replayed."""

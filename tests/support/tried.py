@@ -4,6 +4,7 @@ Tests name them with the fixture `tried`. `CLUSTERLINK_TEST_WRITE_VERSIONS=1 mak
 `docs/tried-versions.json`. Delete the file before that, to forget the versions of earlier runs.
 
 The results of profiles (`tried_profile` in tests/profiles) go to `docs/tried-profiles/` likewise, one file for each.
+Those of the comparison of clients (tests/comparison) go to `docs/tried-clients.json`.
 """
 
 import json
@@ -17,6 +18,7 @@ VARIABLE = "CLUSTERLINK_TEST_WRITE_VERSIONS"
 FILE = Path(__file__).parents[2] / "docs/tried-versions.json"
 PREFIX = "tried with "
 PROFILE = "tried profile"
+CLIENT = "tried client"
 
 
 class Recorder:
@@ -26,6 +28,7 @@ class Recorder:
         self._file = file
         self._found: defaultdict[str, set[str]] = defaultdict(set)
         self._profiles: list[dict[str, str]] = []
+        self._clients: dict[str, object] = {}
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Take the versions of a test that has passed."""
@@ -35,9 +38,12 @@ class Recorder:
                     self._found[name.removeprefix(PREFIX)].add(str(version))
                 elif name == PROFILE:
                     self._profiles.append(json.loads(str(version)))
+                elif name == CLIENT:
+                    row = json.loads(str(version))
+                    self._clients[f"{row['name']} {row['version']} {row['move']}"] = row
 
     def pytest_sessionfinish(self) -> None:
-        """Add the versions to the file, and write the results of profiles."""
+        """Add the versions to the file, and write the results of profiles and clients."""
         known = json.loads(self._file.read_text()) if self._file.exists() else {}
         for program, versions in self._found.items():
             known[program] = sorted({*known.get(program, []), *versions}, key=_numbers)
@@ -47,6 +53,10 @@ class Recorder:
             directory = self._file.with_name("tried-profiles")
             directory.mkdir(exist_ok=True)
             (directory / f"{name}.json").write_text(json.dumps(row, indent=1) + "\n")
+        if self._clients:
+            file = self._file.with_name("tried-clients.json")
+            earlier = json.loads(file.read_text()) if file.exists() else {}
+            file.write_text(json.dumps(earlier | self._clients, indent=1, sort_keys=True) + "\n")
 
 
 def _numbers(version: str) -> list[int]:

@@ -46,6 +46,7 @@ class Drill:
         name: Prefix of its topics, groups and transactional ids.
         inputs: Topics that the writers write and the readers read.
         output: Topic of the consume-transform-produce applications.
+        ports: Ports of the route, of which the first is for bootstrapping.
         bootstrap: Address of the route.
         periods: Start and end of each measured switchover, in milliseconds.
     """
@@ -56,8 +57,8 @@ class Drill:
         self.inputs, self.output = [], f"{name}-copies"
         self.gateways = []
         self._stack = stack
-        self._ports = ports.free_ports(1 + len({node.node_id for node in (*remote.nodes, *local.nodes)}))
-        self.bootstrap = f"127.0.0.1:{self._ports.start}"
+        self.ports = ports.free_ports(1 + len({node.node_id for node in (*remote.nodes, *local.nodes)}))
+        self.bootstrap = f"127.0.0.1:{self.ports.start}"
         self._applications = []
         self._topics = {}
         self._settings = {}
@@ -109,7 +110,7 @@ class Drill:
             self._settings = {name: self._settings[name] for name in only}
         chosen = [f"--topic={name}" for name in only]
         self.engine.run("route", "create", ROUTE, "--link", LINK, "--advertise", self.bootstrap, *chosen)
-        port = self._ports.start if gateways == 1 else ports.free_ports(len(self._ports)).start
+        port = self.ports.start if gateways == 1 else ports.free_ports(len(self.ports)).start
         addresses = [(f"127.0.0.{index + 1}", port) for index in range(gateways)]
         for index, (host, _) in enumerate(addresses):
             self.gateways.append(
@@ -118,7 +119,7 @@ class Drill:
             self.gateways[-1].start()
         if gateways > 1:
             file = self.directory / "balancer.json"
-            file.write_text(json.dumps({"port": self._ports.start, "count": len(self._ports), "gateways": addresses}))
+            file.write_text(json.dumps({"port": self.ports.start, "count": len(self.ports), "gateways": addresses}))
             command = [sys.executable, "-P", Path(__file__).with_name("balancer.py"), file]
             self._stack.callback(self._stack.enter_context(subprocess.Popen(command, start_new_session=True)).kill)
 

@@ -68,14 +68,14 @@ def of_writer(role, acknowledged, log):
     ]
     return [
         *_compare([record.value for record in acknowledged], [record.value for record in written]),
-        *_fault("reordered", _out_of_order(written, lambda record: int(record.value.rpartition(":")[2]))),
-        *_fault("acknowledged with another offset", moved),
+        *fault("reordered", _out_of_order(written, lambda record: int(record.value.rpartition(":")[2]))),
+        *fault("acknowledged with another offset", moved),
     ]
 
 
 def of_reader(read, log):
     """Return the faults of a consumer or group: it must have read each record once, in the order of its partition."""
-    return [*_compare(log, read), *_fault("reordered", _out_of_order(read, lambda record: record.offset))]
+    return [*_compare(log, read), *fault("reordered", _out_of_order(read, lambda record: record.offset))]
 
 
 def copies(output):
@@ -118,9 +118,9 @@ def _compare(expected, found):
     expected, found = Counter(expected), Counter(found)
     surplus = list((found - expected).elements())
     return [
-        *_fault("lost", list(expected - found)),
-        *_fault("doubled", [each for each in surplus if each in expected]),
-        *_fault("unexpected", [each for each in surplus if each not in expected]),
+        *fault("lost", list(expected - found)),
+        *fault("doubled", [each for each in surplus if each in expected]),
+        *fault("unexpected", [each for each in surplus if each not in expected]),
     ]
 
 
@@ -132,5 +132,12 @@ def _out_of_order(records, position):
     return [b for each in partitions.values() for a, b in pairwise(each) if position(b) < position(a)]
 
 
-def _fault(what, items):
-    return [f"{len(items)} {what}, such as {items[:_EXAMPLES]}"] if items else []
+def fault(kind, items):
+    """Return a list with one fault that counts the items, or an empty one."""
+    return [f"{len(items)} {kind}, such as {items[:_EXAMPLES]}"] if items else []
+
+
+def count_and_kind(text):
+    """Return the number of items and the kind of a fault."""
+    count, kind = text.partition(", such as ")[0].split(" ", 1)
+    return int(count), kind

@@ -1,7 +1,8 @@
 """Adapter for confluent-kafka 1.9 and newer. See ../README.md.
 
-Its own modes of `consume` all use the cooperative-sticky assignor: `cooperative` with `poll()`, `cooperative-batches` with
-`consume()`, and `cooperative-positions` with `consume()` and commits of `position()` in place of automatic ones.
+Its mode `kip848` has the group protocol `consumer`. Three modes use the cooperative-sticky assignor: `cooperative` with
+`poll()`, `cooperative-batches` with `consume()`, and `cooperative-positions` with `consume()` and commits of `position()` in
+place of automatic ones.
 """
 
 import itertools
@@ -17,6 +18,7 @@ _MODES = {
     "default": {},
     "idempotent": {"enable.idempotence": True},
     "read_committed": {"isolation.level": "read_committed"},
+    "kip848": {"group.protocol": "consumer"},
     "cooperative": _COOPERATIVE,
     "cooperative-batches": _COOPERATIVE,
     "cooperative-positions": {**_COOPERATIVE, "enable.auto.commit": False},
@@ -48,7 +50,7 @@ def consume(member):
             try:
                 consumer.commit(offsets=positions, asynchronous=False)
             except KafkaException as error:
-                member.say("error", error=repr(error))
+                member.say("error", error=_text(error))
     consumer.close()
 
 
@@ -66,7 +68,7 @@ def copy(member):
             _retried(producer.send_offsets_to_transaction, _positions(consumer, messages), group)
             _retried(producer.commit_transaction)
         except KafkaException as error:
-            member.say("error", error=repr(error))
+            member.say("error", error=_text(error))
             _abort(producer, error)
             for place in consumer.committed(consumer.assignment()):
                 place.offset = place.offset if place.offset >= 0 else OFFSET_BEGINNING
@@ -127,11 +129,16 @@ def _transact(member):
             _retried(producer.commit_transaction)
         except KafkaException as error:
             for value in values:
-                member.say("failed", value=value.decode(), error=repr(error))
+                member.say("failed", value=value.decode(), error=_text(error))
             _abort(producer, error)
         else:
             for message in sent:
                 _report(member, None, message)
+
+
+def _text(error):
+    error = error.args[0] if isinstance(error, KafkaException) else error
+    return f"{error.name()} {error.str()}"
 
 
 def _settings(member, more):
@@ -148,7 +155,7 @@ def _send(member, producer, on_delivery):
 
 def _report(member, error, message):
     if error:
-        member.say("failed", value=message.value().decode(), error=repr(error))
+        member.say("failed", value=message.value().decode(), error=_text(error))
     else:
         member.say_record("acknowledged", message.partition(), message.offset(), message.value())
 
@@ -176,7 +183,7 @@ def _retried(call, *arguments):
 
 def _subscribed(member, more):
     consumer = Consumer(_settings(member, {"group.id": member.task["group"], "auto.offset.reset": "earliest", **more}))
-    consumer.subscribe([member.task["topic"]], on_lost=lambda *_: member.say("error", error="partitions lost"))
+    consumer.subscribe([member.task["topic"]], on_lost=lambda *_: member.say("error", error="PARTITIONS_LOST"))
     return consumer
 
 
@@ -184,7 +191,7 @@ def _records(member, polled):
     messages = [message for message in polled if message is not None]
     for message in messages:
         if message.error():
-            member.say("error", error=repr(message.error()))
+            member.say("error", error=_text(message.error()))
     return [message for message in messages if not message.error()]
 
 

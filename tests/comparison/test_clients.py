@@ -1,0 +1,134 @@
+"""A client cannot tell the gateway from a broker. README.md explains the comparison, and `-s` shows each fault."""
+# ruff: noqa: T201 - the faults are printed
+
+import json
+import re
+from collections import defaultdict
+from contextlib import ExitStack
+
+import pytest
+
+from clusterlink_engine.devkit import kafka
+from tests.comparison import judge
+from tests.comparison.libraries.librdkafka import CURRENT
+from tests.comparison.library import registered
+from tests.comparison.moves import LeaderChange, Switchover
+from tests.comparison.scenario import PASSWORD, USER, Scenario
+from tests.support import clusters, programs, tried
+from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
+
+# Old records would have markers, which some libraries return in both runs. That would hide those of a switchover.
+pytestmark = [pytest.mark.kafka, pytest.mark.empty_topics]
+
+_SIDE_BY_SIDE = 5  # Libraries that share clusters and moves.
+_SETTINGS = {
+    "super.users": f"User:ANONYMOUS;User:{USER}",
+    # Only the scenario moves leaders, also on a busy machine.
+    "auto.leader.rebalance.enable": False,
+    "broker.session.timeout.ms": 60_000,
+    "controller.quorum.fetch.timeout.ms": 60_000,
+}
+
+
+@pytest.fixture
+def new_clusters(log_directory):
+    """Provide a function that starts a source of two brokers, and a destination of one."""
+    with ExitStack() as stack:
+
+        def start(version, name):
+            options = {"users": {USER: PASSWORD}, "log_directory": log_directory}
+            both = [
+                clusters.AgedCluster(version, nodes, _SETTINGS, past=past, name=f"{name}-{role}", **options)
+                for role, nodes, past in (("source", 2, clusters.SOURCE), ("destination", 1, clusters.DESTINATION))
+            ]
+            stack.enter_context(kafka.running(*both))
+            return both
+
+        yield start
+
+
+@pytest.fixture
+def compare(new_clusters, new_drill):  # noqa: F811
+    """Provide a function that runs the scenario twice, and returns the rows of each library by its id."""
+
+    def run(libraries, kind, moves):
+        drill = new_drill(*new_clusters(libraries[0].kafka, libraries[0].id))
+        with ExitStack() as stack:
+            direct = Scenario(libraries, LeaderChange("direct", drill, stack), stack).run(moves)
+        with ExitStack() as stack:
+            move = kind(drill, stack)
+            through_gateway = Scenario(libraries, move, stack).run(moves)
+        assert not move.faults()
+        return _rows(direct, through_gateway, move.findings)
+
+    return run
+
+
+@pytest.fixture(scope="module")
+def results():
+    """Provide the rows by kind of move and id of the library. They are None if the run has failed."""
+    return {}
+
+
+def _rows(direct, through_gateway, findings):
+    """Return what each role has observed in both runs, and the finding or the limit that explains each difference."""
+    rows = defaultdict(dict)
+    for usual, member in zip(direct, through_gateway, strict=True):
+        for run, faults in (("direct", usual.faults), ("gateway", member.faults)):
+            for fault in faults:
+                print(f"{member.adapter.library.id} {member.role}, {run}: {fault[:400]}")
+        role = re.sub(r"-\d+$", "", member.role)  # Each move has its own admin client.
+        row = rows[member.adapter.library.id].setdefault(role, {"direct": [], "gateway": [], "worse": {}})
+        row["direct"] = sorted({*row["direct"], *judge.kinds(usual.faults)})
+        row["gateway"] = sorted({*row["gateway"], *judge.kinds(member.faults)})
+        for kind in judge.differences(usual.faults, member.faults):
+            code = judge.announcement(kind, member.name, findings)
+            row["worse"][kind] = code or judge.limit(kind, member.adapter.library.limits)
+    return rows
+
+
+def _assert_equal_or_better(rows):
+    worse = [f"{role}: {kind}" for role, row in rows.items() for kind, why in row["worse"].items() if not why]
+    assert not worse, "only through the gateway, and without a warning of the checks:\n" + "\n".join(worse)
+
+
+def _companions(request, library, kind, results):
+    """Return the library, and further selected ones that can share its clusters."""
+    selected = [
+        item.callspec.params["library"]
+        for item in request.session.items
+        if getattr(item, "function", None) is request.function and item.callspec.params["kind"] is kind
+    ]
+    others = [
+        other
+        for other in selected
+        if other is not library
+        and other.kafka == library.kafka
+        and (kind, other.id) not in results
+        and all(map(programs.find, other.needs))
+    ]
+    return [library, *others][:_SIDE_BY_SIDE]
+
+
+@pytest.mark.slow
+def test_librdkafka_observes_the_same_there_and_back(compare):
+    _assert_equal_or_better(compare([CURRENT], Switchover, moves=2)[CURRENT.id])
+
+
+@pytest.mark.slow
+@pytest.mark.whole_machine
+@pytest.mark.parametrize("kind", [Switchover])
+@pytest.mark.parametrize(
+    "library", [pytest.param(each, id=each.id, marks=pytest.mark.needs(*each.needs)) for each in registered()]
+)
+def test_matrix(library, kind, compare, results, request, record_property):
+    """The third move leads to lower leader epochs again, so the orderly close happens there."""
+    if (kind, library.id) not in results:
+        libraries = _companions(request, library, kind, results)
+        results |= {(kind, each.id): None for each in libraries}
+        results |= {(kind, name): rows for name, rows in compare(libraries, kind, moves=3).items()}
+    rows = results[kind, library.id]
+    assert rows, "the run that it shares with an earlier library has failed"
+    _assert_equal_or_better(rows)
+    result = {"name": library.name, "version": library.version, "kafka": library.kafka, "move": kind.__name__.lower()}
+    record_property(tried.CLIENT, json.dumps(result | {"roles": rows}))
