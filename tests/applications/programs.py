@@ -78,13 +78,24 @@ def built(sources, package, tags=""):
     return directory / name
 
 
-def installed(*requirements):
+def installed(*requirements, interpreter=sys.executable):
     """Return a folder for `PYTHONPATH` with packages that the project has in other versions."""
     directory = cache.directory() / "-".join(requirements).replace("==", "-")
     with cache.locked("libraries"):
         if not directory.exists():
             part = Path(tempfile.mkdtemp(dir=directory.parent))
-            pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", part]
+            pip = [
+                sys.executable,
+                "-m",
+                "pip",
+                "--python",
+                interpreter,
+                "install",
+                "--quiet",
+                "--no-deps",
+                "--target",
+                part,
+            ]
             subprocess.run([*pip, *requirements], check=True, timeout=600)
             part.rename(directory)
     return directory

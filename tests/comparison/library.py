@@ -8,6 +8,7 @@ from pathlib import Path
 
 from clusterlink_engine.devkit.kafka import DEFAULT_VERSION
 from tests.applications import programs
+from tests.support.programs import require
 
 ADAPTERS = Path(__file__).with_name("adapters")
 
@@ -43,10 +44,17 @@ class Library:
         return f"{self.name}-{self.version}"
 
 
-def python(adapter, *requirements, interpreter=sys.executable):
-    """Return the command of a Python adapter. Its exact requirements take precedence over the project's packages."""
-    path = [f"PYTHONPATH={programs.installed(*requirements)}"] if requirements else []
-    return ["env", *path, interpreter, ADAPTERS / adapter]
+def python(adapter, *requirements, interpreter=""):
+    """Return the command of a Python adapter.
+
+    Args:
+        adapter: Name of its file.
+        requirements: Exact versions, which take precedence over the project's packages.
+        interpreter: Python of tests/support/programs.py, if the project's does not do.
+    """
+    program = require(interpreter) if interpreter else sys.executable
+    path = [f"PYTHONPATH={programs.installed(*requirements, interpreter=program)}"] if requirements else []
+    return ["env", *path, program, ADAPTERS / adapter]
 
 
 def registered():

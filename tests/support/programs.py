@@ -88,6 +88,7 @@ PROGRAMS: dict[str, Debian | Conda | Library] = {
     "kube-apiserver": Conda("kubernetes-server", "1.34.3"),
     "kubectl": Conda("kubernetes-client", "1.34.3"),
     "opa": Conda("opa", "1.17.0"),
+    "python3.10": Conda("python", "3.10.22", alternative_to="python"),
     "python3.12": Conda("python", "3.12.15", alternative_to="python"),
     "python3.13": Conda("python", "3.13.16", alternative_to="python"),
     "terraform-oldest": Conda("terraform", "1.3.9", alternative_to="terraform", file="terraform"),
