@@ -16,6 +16,7 @@ _FAILED = "failed with "
 # What the message of a finding warns of. A finding covers these kinds of faults, of the clients that it names.
 _ANNOUNCED = {
     "ACKS_ZERO": ("lost", "doubled", "reordered", _FAILED),
+    "INEXACT_LIBRARY": ("lost", "doubled", "unexpected", "errors "),
     "NO_IDEMPOTENCE": ("doubled", "reordered", _FAILED),
 }
 

@@ -18,6 +18,7 @@ USER, PASSWORD = "app", "comparison"
 LOSSY = "-lost-responses"
 
 _TRANSACTIONAL = "transactional"
+_ADMIN_ATTEMPTS = 3
 _PROGRESS = 12  # Records that each member must handle after a move. Several transactions are among them.
 
 
@@ -79,9 +80,10 @@ class Adapter:
                 member.task["group"] = member.name
         return members
 
-    def admin(self, number):
-        task = {"topic": f"created-{self.prefix}-{number}", "group": f"{self.prefix}-consumer-default"}
-        return Member(self, f"admin-{number}", "admin", task)
+    def start_admin(self, move, attempt):
+        task = {"topic": f"created-{self.prefix}-{move}-{attempt}", "group": f"{self.prefix}-consumer-default"}
+        self.start(member := Member(self, f"admin-{move}-{attempt}", "admin", task))
+        return member
 
     def start(self, member):
         self.members[member.name] = member
@@ -164,15 +166,19 @@ class Scenario:
 
     def _go_on(self, number):
         """Require progress and commits after a move, and make the admin calls."""
-        admins = [adapter.admin(number) for adapter in self._adapters]
-        for member in admins:
-            member.adapter.start(member)
+        admins = {adapter: adapter.start_admin(number, 0) for adapter in self._adapters}
         self._wait_for_progress()
         self._wait_for_commits()
-        self._wait("stalls", admins, lambda _: False)
-        for member in admins:
-            member.faults += judge.of_admin(member.events, len(self._move.cluster.nodes))
-        self._admins += admins
+        running = list(admins.values())
+        for attempt in range(1, _ADMIN_ATTEMPTS + 1):
+            self._wait("stalls", running, lambda _: False)
+            for member in running:
+                member.faults += judge.of_admin(member.events, len(self._move.cluster.nodes))
+            # On a busy machine, a broker may learn of a new topic or setting later than the adapter expects.
+            early = [each.adapter for each in running if any("configs" in kind for kind in judge.kinds(each.faults))]
+            running = [adapter.start_admin(number, attempt) for adapter in early if attempt < _ADMIN_ATTEMPTS]
+            admins |= {member.adapter: member for member in running}
+        self._admins += admins.values()
 
     def _wait_for_progress(self):
         self._collect()

@@ -77,7 +77,7 @@ def _rows(direct, through_gateway, findings):
         for run, faults in (("direct", usual.faults), ("gateway", member.faults)):
             for fault in faults:
                 print(f"{member.adapter.library.id} {member.role}, {run}: {fault[:400]}")
-        role = re.sub(r"-\d+$", "", member.role)  # Each move has its own admin client.
+        role = re.sub(r"(-\d+)+$", "", member.role)  # Each move has its own admin client.
         row = rows[member.adapter.library.id].setdefault(role, {"direct": [], "gateway": [], "worse": {}})
         row["direct"] = sorted({*row["direct"], *judge.kinds(usual.faults)})
         row["gateway"] = sorted({*row["gateway"], *judge.kinds(member.faults)})
