@@ -49,7 +49,7 @@ def page() -> tuple[str, list[str]]:
 
 
 def _roles(roles: Iterable[str]) -> str:
-    modes = defaultdict(list)
+    modes = defaultdict[str, list[str]](list)
     for role in sorted(roles):
         work, _, mode = role.partition("-")
         modes[work] += [f"`{mode}`"] if mode else []
