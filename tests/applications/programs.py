@@ -63,39 +63,54 @@ def compiled(source, class_path):
     return classes
 
 
-def built(sources, package, tags=""):
-    """Return the program of a folder with Go files. It is built once on each machine."""
+def built(sources, packages, tags="", replace=""):
+    """Return the program of a folder with Go files. It is built once on each machine.
+
+    Args:
+        sources: The folder.
+        packages: Packages with their exact versions, separated by spaces.
+        tags: Build tags.
+        replace: `MODULE=OTHER@VERSION`, for a version of a module that had another path.
+    """
     go = require("go")
     name = sources.name
     code = b"".join(file.read_bytes() for file in sorted(sources.glob("*.go")))
-    directory = cache.directory() / f"{name}-{sha256(code + package.encode()).hexdigest()[:12]}"
+    directory = cache.directory() / f"{name}-{sha256(code + (packages + tags + replace).encode()).hexdigest()[:12]}"
+    steps = [
+        ["mod", "init", name],
+        *([["mod", "edit", f"-replace={replace}"]] if replace else []),
+        ["get", *packages.split()],
+        ["build", f"-tags={tags}", "-o", name, "."],
+    ]
     with cache.locked(name):
         if not (directory / name).exists():
             shutil.rmtree(directory, ignore_errors=True)
             shutil.copytree(sources, directory)
-            for step in (["mod", "init", name], ["get", package], ["build", f"-tags={tags}", "-o", name, "."]):
+            for step in steps:
                 subprocess.run([go, *step], cwd=directory, check=True, timeout=600)
     return directory / name
 
 
 def installed(*requirements, interpreter=sys.executable):
     """Return a folder for `PYTHONPATH` with packages that the project has in other versions."""
-    directory = cache.directory() / "-".join(requirements).replace("==", "-")
+    pip = [sys.executable, "-m", "pip", "--python", interpreter, "install", "--quiet", "--no-deps"]
+    # Some packages are compiled for one version of Python.
+    python = sys.implementation.cache_tag if interpreter == sys.executable else Path(interpreter).name
+    return _filled("-".join([*requirements, python]).replace("==", "-"), [*pip, *requirements, "--target"])
+
+
+def installed_for_node(package):
+    """Return a folder for `NODE_PATH` with a package of npm that has no dependencies."""
+    npm = [require("npm"), "install", "--silent", "--ignore-scripts", "--no-audit", "--no-save", package, "--prefix"]
+    return _filled(package.replace("@", "-"), npm) / "node_modules"
+
+
+def _filled(name, command):
+    """Return a folder of the cache. `command` fills it once on each machine, and gets it as its last argument."""
+    directory = cache.directory() / name
     with cache.locked("libraries"):
         if not directory.exists():
             part = Path(tempfile.mkdtemp(dir=directory.parent))
-            pip = [
-                sys.executable,
-                "-m",
-                "pip",
-                "--python",
-                interpreter,
-                "install",
-                "--quiet",
-                "--no-deps",
-                "--target",
-                part,
-            ]
-            subprocess.run([*pip, *requirements], check=True, timeout=600)
+            subprocess.run([*command, part], check=True, timeout=600)
             part.rename(directory)
     return directory

@@ -87,6 +87,8 @@ PROGRAMS: dict[str, Debian | Conda | Library] = {
     "helm": Conda("kubernetes-helm", "4.2.0"),
     "kube-apiserver": Conda("kubernetes-server", "1.34.3"),
     "kubectl": Conda("kubernetes-client", "1.34.3"),
+    "node": Conda("nodejs", "22.22.3"),
+    "npm": Conda("nodejs", "22.22.3"),
     "opa": Conda("opa", "1.17.0"),
     "python3.10": Conda("python", "3.10.22", alternative_to="python"),
     "python3.12": Conda("python", "3.12.15", alternative_to="python"),
