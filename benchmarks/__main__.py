@@ -15,7 +15,9 @@ from benchmarks.cases.gaps import gaps
 from benchmarks.cases.gateway import gateway
 from benchmarks.cases.headline import headline
 from benchmarks.cases.live import commits, latency, many
+from benchmarks.cases.pipelining import pipelining
 from benchmarks.cases.provider import provider
+from benchmarks.cases.proxies import proxies
 from benchmarks.cases.round_trip import far
 from benchmarks.cases.scale import scale
 from benchmarks.cases.switchover import switchover
@@ -43,6 +45,8 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "failover": failover,
     "scale": scale,
     "gateway": gateway,
+    "pipelining": pipelining,
+    "proxies": proxies,
     "switchover": switchover,
     "provider": provider,
 }

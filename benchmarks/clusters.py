@@ -157,6 +157,17 @@ def running(
         guard.discard(directory)
 
 
+@contextmanager
+def single(version: str, listeners: Mapping[str, Listener] | None = None) -> Iterator[ClusterPair]:
+    """Start one broker, which is both source and destination."""
+    directory = guard.scratch_directory("bench")
+    try:
+        with kafka.KafkaCluster(version, listeners=listeners, java_options=kafka.LARGE) as cluster:
+            yield ClusterPair(cluster, cluster, directory)
+    finally:
+        guard.discard(directory)
+
+
 def wait(condition: Callable[[], bool], what: str, seconds: float = TIMEOUT, pause: float = 0.02) -> float:
     """Wait for a condition, and return the seconds that it took.
 

@@ -15,7 +15,7 @@ from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersions
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 from kafka.protocol.producer.produce import ProduceRequest
 
-from benchmarks.contenders.gateway import HOST
+from benchmarks.contenders.proxy import HOST
 from clusterlink_engine.gateway.settings import ListenerTls
 from clusterlink_engine.wire.records.batch import crc32c
 from tests.support.gateway import frame_of, produce, produced

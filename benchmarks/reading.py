@@ -1,11 +1,12 @@
-"""A consumer that reads a steady stream of records and measures their latency."""
+"""Consumers that read a backlog, or a steady stream of records with their latency."""
 
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
-from benchmarks.clusters import Topics, Unfinished
+from benchmarks.clusters import TIMEOUT, Topics, Unfinished
 from benchmarks.writing import END, SENT
 
 
@@ -37,16 +38,7 @@ def read(bootstrap: str, topics: Topics, run_in_seconds: float, deadline_seconds
         Unfinished: The last records did not arrive.
     """
     began = time.monotonic()
-    consumer = Consumer(
-        {
-            "bootstrap.servers": bootstrap,
-            "group.id": "reading",
-            "enable.auto.commit": False,
-            "isolation.level": "read_committed",
-            "log_level": 0,
-        }
-    )
-    consumer.assign([TopicPartition(t, p, OFFSET_BEGINNING) for t, count in topics.items() for p in range(count)])
+    consumer = _consumer(bootstrap, topics)
     left = sum(topics.values())
     first, count, times = 0, 0, []
     while left:
@@ -67,3 +59,33 @@ def read(bootstrap: str, topics: Topics, run_in_seconds: float, deadline_seconds
                 times.append((time.monotonic_ns() - sent) / 1e6)
     consumer.close()
     return Latencies(count, sorted(times))
+
+
+def read_backlog(bootstrap: str, topics: Topics, count: int) -> None:
+    """Read `count` records from the beginning.
+
+    Raises:
+        Unfinished: They did not arrive.
+    """
+    # By default, librdkafka stops fetching for a second whenever its queue is full.
+    consumer, end = _consumer(bootstrap, topics, {"fetch.queue.backoff.ms": 10}), time.monotonic() + TIMEOUT
+    while count > 0:
+        if time.monotonic() > end:
+            raise Unfinished(f"{count} records did not come within {TIMEOUT:.0f} s")
+        count -= sum(message.error() is None for message in consumer.consume(min(count, 10_000), 0.1))
+    consumer.close()
+
+
+def _consumer(bootstrap: str, topics: Topics, settings: Mapping[str, int] | None = None) -> Consumer:
+    consumer = Consumer(
+        {
+            "bootstrap.servers": bootstrap,
+            "group.id": "reading",
+            "enable.auto.commit": False,
+            "isolation.level": "read_committed",
+            "log_level": 0,
+            **(settings or {}),
+        }
+    )
+    consumer.assign([TopicPartition(t, p, OFFSET_BEGINNING) for t, count in topics.items() for p in range(count)])
+    return consumer

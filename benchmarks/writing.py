@@ -33,6 +33,7 @@ class Backlog:
         codec: Compression codec of the batches.
         batch_bytes: Maximum size of a batch before compression.
         batch_records: Maximum number of records in a batch.
+        is_idempotent: Whether the producer is idempotent.
     """
 
     count: int
@@ -41,6 +42,7 @@ class Backlog:
     codec: str = "none"
     batch_bytes: int = 65_536
     batch_records: int = 1_000_000
+    is_idempotent: bool = False
 
     def write(self, bootstrap: str, topic: str, partitions: int) -> None:
         """Write the records."""
@@ -48,6 +50,7 @@ class Backlog:
             bootstrap,
             {
                 "compression.type": self.codec,
+                "enable.idempotence": self.is_idempotent,
                 "batch.size": self.batch_bytes,
                 "batch.num.messages": self.batch_records,
                 "linger.ms": 1000 if self.batch_records > 1 else 0,
@@ -121,6 +124,21 @@ def time_writes(bootstrap: str, topic: str, rate: float, value_bytes: int, stop:
         producer.poll(_SLICE_SECONDS)  # It returns at each acknowledgement, so that waiting does not add to the time.
     assert producer.flush(TIMEOUT) == 0, "the cluster did not take all records"
     return times
+
+
+def requests_per_second(bootstrap: str, topic: str, in_flight: int, batch_bytes: int, seconds: float) -> float:
+    """Write batches of one record as fast as an idempotent producer can, and return their rate after its start."""
+    settings = {"enable.idempotence": True, "max.in.flight": in_flight, "socket.nagle.disable": True}
+    producer = _Producer(bootstrap, settings | {"batch.num.messages": 1, "queue.buffering.max.messages": 4 * in_flight})
+    value, count = os.urandom(batch_bytes), 0
+    producer.write(topic, value, 0)
+    producer.finish()
+    began = time.monotonic()
+    while time.monotonic() - began < seconds:
+        producer.write(topic, value, 0)
+        count += 1
+    producer.finish()
+    return count / (time.monotonic() - began)
 
 
 def write_transactions(

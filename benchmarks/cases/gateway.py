@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 from benchmarks import builds, prepared_traffic, subprocess_jobs
 from benchmarks.clusters import TIMEOUT, wait
 from benchmarks.contenders import gateway as contender
-from benchmarks.contenders.gateway import HOST, Proxy
+from benchmarks.contenders.proxy import HOST, Proxy
 from benchmarks.prepared_traffic import fetch_request, metadata_request, produce_request, receive
 from benchmarks.results import Result, compared
 from benchmarks.running import Options, Rows, rounds
@@ -60,7 +60,7 @@ def _measure(variant: str, pem: str, paths: list[str], seconds: float, notes: li
         wait(lambda: not ports.is_free(broker), "the broker listens")
         start = partial(contender.gateway, f"{HOST}:{broker}", prepared_traffic.CLUSTER_ID, pem)
         loads = [_Load(stack.enter_context(start(path)), broker, context, seconds) for path in paths]
-        notes[:] = [f"Compiled modules in the gateway's package: {loads[0].proxy.compiled_modules()}."]
+        notes[:] = [loads[0].proxy.build()]
         figures = {name: _in_turns(measure, loads) for name, measure in _SPEEDS.items()}
         figures[f"memory with {_CONNECTIONS:,} connections, MB"] = [load.memory_mb() for load in loads]
         if not pem:

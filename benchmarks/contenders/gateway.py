@@ -4,45 +4,20 @@ Only the command line and the API are used, so the gateway can be that of anothe
 """
 
 import json
-import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import grpc
-import psutil
 
 from benchmarks import builds
+from benchmarks.contenders.proxy import HOST, Proxy, serving
 from clusterlink_engine.devkit import guard, ports
 from clusterlink_proto import rpc, v1
 from tests.support.gateway import orders
-
-HOST = "127.0.0.1"
-
-
-class Proxy(NamedTuple):
-    """Running proxy in front of the broker with the id 1, and its bootstrap port."""
-
-    port: int
-    process: psutil.Process
-
-    @property
-    def address(self) -> str:
-        """Bootstrap address."""
-        return f"{HOST}:{self.port}"
-
-    def cpu_seconds(self) -> float:
-        """Return the CPU time so far, user and system."""
-        return float(sum(self.process.cpu_times()[:2]))
-
-    def compiled_modules(self) -> int:
-        """Return the number of compiled modules of the package `gateway` that the process has loaded."""
-        paths = {Path(region.path) for region in self.process.memory_maps()}
-        return sum(path.suffix == ".so" and "/clusterlink_engine/gateway/" in str(path) for path in paths)
 
 
 @contextmanager
@@ -69,22 +44,10 @@ def gateway(broker: str, cluster_id: str, pem: str = "", python_path: str = "") 
     command = ["env", f"PYTHONPATH={python_path or builds.python_path(compiled=True)}", sys.executable, "-P"]
     command += ["-m", "clusterlink_engine", "gateway", "serve", "--config", str(settings), "--log-level", "warning"]
     try:
-        with _engine(desired) as engine, _serving([*command, "--engine", engine]) as pid:
-            yield Proxy(port, psutil.Process(pid))
+        with _engine(desired) as engine, serving([*command, "--engine", engine], port) as proxy:
+            yield proxy
     finally:
         guard.discard(directory)
-
-
-@contextmanager
-def _serving(command: Sequence[str]) -> Iterator[int]:
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            assert process.stdout is not None
-            assert any(line.startswith("Serving") for line in process.stdout), "the gateway did not start"
-            yield process.pid
-            assert process.poll() is None, f"the gateway ended with code {process.returncode}"
-        finally:
-            process.kill()
 
 
 @contextmanager
