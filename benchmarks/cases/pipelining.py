@@ -30,6 +30,8 @@ def pipelining(options: Options) -> Result:
         gateway(far, pair.source.cluster_id) as proxy,
     ):
         pair.create(pair.source, {_TOPIC: 1})
+        # A cold broker would be the limit, and hide the round trip. Without the delay it warms up much sooner.
+        requests_per_second(pair.source.bootstrap_servers, _TOPIC, _IN_FLIGHT, _BATCH_BYTES, options.seconds)
 
         def measure() -> Rows:
             rates = [

@@ -103,6 +103,17 @@ def test_a_case_of_the_engine_runs(case: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.kafka
+@pytest.mark.parametrize(
+    ("case", "row"), [("pipelining", "requests for each round trip"), ("proxies", "peak memory, MB")]
+)
+def test_the_gateway_is_compared_on_a_real_broker(case: str, row: str) -> None:
+    result = CASES[case](_TINY)
+    assert not result.failures
+    assert result.runs[row]["ratio"][0] > 0
+
+
+@pytest.mark.slow
 def test_the_tuning_reaches_the_consumer_and_the_producer(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, topic_name: str, tmp_path: Path
 ) -> None:
