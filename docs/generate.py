@@ -19,6 +19,9 @@ from clusterlink_engine.checks.permissions import RIGHTS
 from clusterlink_engine.cli import main
 from clusterlink_engine.cli.shared.examples import EXAMPLES
 from clusterlink_engine.cli.shared.parser import GLOBAL, Parser
+from clusterlink_engine.gateway import metrics as gateway_metrics
+from clusterlink_engine.gateway.server import Gateway
+from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.model import topic_settings
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_engine.observability import metrics
@@ -221,12 +224,29 @@ def _metrics() -> tuple[str, list[str]]:
         `process_open_fds`, `process_max_fds` and `process_virtual_memory_bytes`.
         """
     )
-    lines += table_head("metric", "type", "labels", "meaning")
-    for family in asyncio.run(_families()):
+    lines += _metric_table(asyncio.run(_families()))
+    lines += ["", "## Gateway", ""]
+    lines += paragraph(
+        """
+        A [gateway](../operations/gateways.md) serves these metrics at its own `http.listen`, with the same label `worker`
+        and the same metrics of the process.
+        """
+    )
+    return "Metrics", [*lines, *_metric_table(_gateway_families())]
+
+
+def _gateway_families() -> list[Any]:
+    settings = GatewaySettings(route="apps", listen="127.0.0.1:9192")
+    return gateway_metrics.describe(Gateway(settings), settings, hears_engine=False)
+
+
+def _metric_table(families: list[Any]) -> list[str]:
+    lines = [*table_head("metric", "type", "labels", "meaning")]
+    for family in families:
         name = family.name + ("_total" if family.type == "counter" else "")
         labels = ", ".join(f"`{label}`" for label in family._labelnames)
         lines.append(table_row(f"`{name}`", family.type, labels, family.documentation))
-    return "Metrics", lines
+    return lines
 
 
 def _alerts() -> tuple[str, list[str]]:

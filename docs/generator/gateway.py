@@ -25,16 +25,18 @@ _KIB = 1024
 def _settings() -> list[str]:
     """Return the tables of the settings, with the required keys first, and one table for both clusters."""
     text = "\n".join(line for line in sections(GatewaySettings) if not _CLIENT_CERTIFICATE.match(line))
-    cluster, _, limits, top = re.split(r"\n(?=## )", text.replace("the engine's machine", "the gateway's machine"))
-    return [top, "", cluster.replace("`[remote_cluster]`", "`[remote_cluster]` and `[local_cluster]`"), limits]
+    cluster, _, limits, http, top = re.split(
+        r"\n(?=## )", text.replace("the engine's machine", "the gateway's machine")
+    )
+    return [top, "", cluster.replace("`[remote_cluster]`", "`[remote_cluster]` and `[local_cluster]`"), limits, http]
 
 
 def page() -> tuple[str, list[str]]:
     """Return the title and the lines of the page."""
     lines = paragraph(
         """
-        `clusterlink gateway serve --config gateway.toml` reads these settings at its start. `--route`, `--listen` and
-        `--name` override the file. The address of the engine and the token are
+        `clusterlink gateway serve --config gateway.toml` reads these settings at its start. `--route`, `--listen`,
+        `--name`, `--workers` and `--http-listen` override the file. The address of the engine and the token are
         [options of the command](command-line.md#options-of-all-commands-that-ask-an-engine). A gateway has no login
         and no client certificate for the brokers. [Migrate without downtime](../how-to/migrate-without-downtime.md)
         describes how to use it.
@@ -47,7 +49,11 @@ def page() -> tuple[str, list[str]]:
         table_row(*row)
         for row in (
             ("routes of an engine", f"{MAX_ROUTES}", "Another route is refused."),
-            ("gateways of all routes", f"{MAX_GATEWAYS}", "Another gateway serves no client."),
+            (
+                "gateways of all routes, where each worker counts",
+                f"{MAX_GATEWAYS}",
+                "Another gateway serves no client.",
+            ),
             ("topics of a route", f"{MAX_TOPICS:,}", "The route is refused."),
             ("request before a client has logged in", f"{connection.MAX_FIRST_BYTES // _KIB} KiB", closed),
             ("requests in flight on one connection", f"{pipeline.MAX_IN_FLIGHT}", "The next one waits."),

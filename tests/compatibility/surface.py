@@ -132,7 +132,7 @@ def _of_schema(path, schema, definitions):
 
 
 def metrics():
-    for family in asyncio.run(generate._families()):
+    for family in (*asyncio.run(generate._families()), *generate._gateway_families()):
         yield f"{family.name} {family.type} {','.join(family._labelnames)}".strip()
     alerts = (ROOT / "engine/deploy/chart/files/alerts.yaml").read_text()
     yield from (f"alert {name}" for name in re.findall(r"alert: (\w+)", alerts))

@@ -2,22 +2,17 @@
 
 import asyncio
 
-from prometheus_client import ProcessCollector
-
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.api.overview import all_problems
 from clusterlink_engine.api.routes import all_routes
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.leader.wiring import Leader
-from clusterlink_engine.observability.exposition import render
+from clusterlink_engine.observability.exposition import USAGE, render
 from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.metrics import describe
 from clusterlink_engine.observability.problems import problem_metric
 from clusterlink_engine.observability.routes import route_metrics
 from clusterlink_engine.runtime.link import Local
-
-# CPU time, memory, files and start time of this process, with the names that all programs use for them.
-_USAGE = ProcessCollector(registry=None)
 
 
 async def metrics_text(
@@ -25,7 +20,7 @@ async def metrics_text(
 ) -> str:
     """Return the metrics in the text format of Prometheus. `worker` is the number that the supervisor has assigned."""
     tracker, paused = (leader.status.state_tracker, leader.status.lags.paused()) if leader is not None else (None, {})
-    families = [*await describe(local_worker, local, tracker, paused, turns), *_USAGE.collect()]
+    families = [*await describe(local_worker, local, tracker, paused, turns), *USAGE.collect()]
     if leader is not None:
         families += former_source_metrics(leader.status.former_sources.all())
         families += route_metrics(leader.state.routes.values(), leader.routing.gateways)

@@ -1,5 +1,7 @@
 """Settings of a gateway process."""
 
+import platform
+import socket
 import ssl
 import tomllib
 from pathlib import Path
@@ -13,6 +15,7 @@ from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.security.connection import TlsFiles
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings import SettingsError
+from clusterlink_engine.settings_api import ListenAddress
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 _MIB = 1024 * 1024
@@ -77,7 +80,7 @@ class Upstream(Section):
 
 
 class ClientLimits(Section):
-    """Limits for clients. A connection beyond one of them is closed."""
+    """Limits for clients, in each worker. A connection beyond one of them is closed."""
 
     max_connections: int = Field(default=5000, ge=1)
     """Maximum number of client connections. Beyond it, the oldest connection without a login is closed."""
@@ -93,6 +96,14 @@ class ClientLimits(Section):
     without a login, and then one that has used no topic, group or transactional id."""
 
 
+class GatewayHttp(Section):
+    """HTTP server for `/metrics`, `/healthz` and `/readyz`. It has no TLS and no authentication, and names no client."""
+
+    listen: ListenAddress = "127.0.0.1:0"
+    """Address `host:port`, for all workers. Do not use the ports after `listen`, which belong to the brokers. Port 0
+    selects a free port, which the log names. An empty value disables the server."""
+
+
 class GatewaySettings(Section):
     """Settings of `clusterlink gateway serve`."""
 
@@ -105,6 +116,12 @@ class GatewaySettings(Section):
     name: str = Field(default="", pattern=r"^[\w.:@\[\]-]{0,200}$")
     """Name among the gateways of the route. It must stay the same after a restart. Default: host name and `listen`."""
 
+    workers: int = Field(default=1, ge=1, le=64)
+    """Processes that share the ports. Each one uses at most one CPU core. More than one requires Linux."""
+
+    drain_ms: int = Field(default=10_000, ge=0, le=600_000)
+    """Time after SIGTERM or SIGINT in which requests in flight can still get their responses."""
+
     tls: ListenerTls | None = None
     """TLS for clients. Default: none."""
 
@@ -116,6 +133,24 @@ class GatewaySettings(Section):
 
     limits: ClientLimits = ClientLimits()
     """Limits for clients."""
+
+    http: GatewayHttp = GatewayHttp()
+    """Metrics and health checks."""
+
+    @property
+    def own_name(self) -> str:
+        """Name among the gateways of the route, or its default."""
+        return self.name or f"{socket.gethostname()}@{self.listen}"
+
+    @field_validator("workers")
+    @classmethod
+    def _are_balanced(cls, value: int) -> int:
+        if value > 1 and platform.system() != "Linux":
+            raise ValueError(
+                f"{platform.system()} does not spread the connections of a port over processes; use 1 worker, and run "
+                "several gateways behind a load balancer"
+            )
+        return value
 
     @field_validator("listen")
     @classmethod

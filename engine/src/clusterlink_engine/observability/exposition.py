@@ -2,11 +2,14 @@
 
 from collections.abc import Iterable, Sequence
 
-from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
+from prometheus_client import CONTENT_TYPE_LATEST, ProcessCollector, generate_latest
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 CONTENT_TYPE = CONTENT_TYPE_LATEST
+
+USAGE = ProcessCollector(registry=None)
+"""CPU time, memory, files and start time of this process, with the names that all programs use for them."""
 
 
 class _Collected(Collector):

@@ -1,16 +1,24 @@
 """Command `clusterlink gateway serve`: run a gateway."""
 
 import argparse
+import asyncio
 import gc
+import sys
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
+from uuid import uuid4
 
 import grpc
 
 from clusterlink_engine.cli.serve import set_process_limits
 from clusterlink_engine.cli.shared.output import print_error
-from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, EXIT_FAILURE, Parser, add_global_options
+from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, EXIT_FAILURE, GLOBAL, Parser, add_global_options
 from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.supervisor.child import EXIT_REPLACED, Supervised
+
+if TYPE_CHECKING:
+    from clusterlink_engine.gateway.settings import GatewaySettings
 
 # A gateway can hold writes until an engine responds. By default, gRPC waits up to two minutes between attempts to
 # connect, and keeps the connection to a lost machine for many minutes.
@@ -33,6 +41,12 @@ def add(parser: Parser) -> None:
     serve.add_argument("--route", metavar="ROUTE", help="name of the route")
     serve.add_argument("--listen", metavar="HOST:PORT", help="bootstrap port; the ports of the brokers follow it")
     serve.add_argument("--name", help="name among the gateways of the route; default: host name and --listen")
+    serve.add_argument("--workers", type=int, metavar="N", help="number of processes that share the ports (workers)")
+    serve.add_argument(
+        "--http-listen", metavar="HOST:PORT", help="address of /metrics, /healthz and /readyz (http.listen)"
+    )
+    # Incarnation of the supervisor, number of the worker process, and the file descriptor of their connection.
+    serve.add_argument("--worker", nargs=3, help=argparse.SUPPRESS)
     serve.add_argument("--config", type=Path, metavar="FILE", help="settings in TOML")
     serve.add_argument(
         "--log-level",
@@ -47,12 +61,15 @@ def add(parser: Parser) -> None:
 def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
     from pydantic import ValidationError
 
-    from clusterlink_engine.gateway import process, settings
-    from clusterlink_engine.observability import logging
+    from clusterlink_engine.gateway import settings
     from clusterlink_engine.settings import SettingsError
     from clusterlink_engine.settings_errors import first_problem
 
-    flags = {name: value for name in ("route", "listen", "name") if (value := getattr(options, name)) is not None}
+    flags = {
+        name: value for name in ("route", "listen", "name", "workers") if (value := getattr(options, name)) is not None
+    }
+    if options.http_listen is not None:
+        flags["http"] = {"listen": options.http_listen}
     try:
         values = (settings.load(options.config) if options.config is not None else {}) | flags
         if missing := [name for name in ("route", "listen") if name not in values]:
@@ -66,11 +83,45 @@ def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
         )
         return EXIT_BAD_ARGUMENTS
     set_process_limits()
-    logging.configure(options.log_level)
-    gc.freeze()
     try:
-        process.serve(loaded, channel, partial(print, flush=True))
+        return _run(loaded, channel, options)
     except ClusterlinkError as error:
         print_error(str(error))
-        return EXIT_BAD_ARGUMENTS if isinstance(error, SettingsError) else EXIT_FAILURE
+        if isinstance(error, SettingsError):  # Another process has taken the name.
+            return EXIT_REPLACED if options.worker else EXIT_BAD_ARGUMENTS
+        return EXIT_FAILURE
+
+
+def _run(settings: "GatewaySettings", channel: grpc.Channel, options: argparse.Namespace) -> int:
+    """Run the only process of a gateway, its supervisor, or one of its workers."""
+    from clusterlink_engine.gateway import process, supervisor
+    from clusterlink_engine.observability import logging
+
+    incarnation, number, connection = options.worker or ("", 0, 0)
+    logging.configure(options.log_level, int(number))
+    gc.freeze()
+    say = partial(print, flush=True)
+    if options.worker:
+        worker = process.AsWorker(Supervised(int(number), int(connection)), incarnation)
+        process.serve(settings, channel, lambda _: None, worker)
+    elif settings.workers > 1:
+        code = asyncio.run(supervisor.supervise(settings, _worker_command(settings, options), say))
+        return EXIT_BAD_ARGUMENTS if code == EXIT_REPLACED else code
+    else:
+        process.serve(settings, channel, say)
     return 0
+
+
+def _worker_command(settings: "GatewaySettings", options: argparse.Namespace) -> list[str]:
+    """Return the command that starts a worker. A later change of the file cannot give it another route, port or name."""
+    flags = {name: getattr(options, name) for name in (*GLOBAL, "config", "log_level")}
+    flags |= {
+        "route": settings.route,
+        "listen": settings.listen,
+        "name": settings.own_name,
+        "workers": settings.workers,
+    }
+    given = [
+        f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}") for name, value in flags.items() if value
+    ]
+    return [sys.executable, "-P", "-m", "clusterlink_engine", "gateway", "serve", *given, "--worker", uuid4().hex]

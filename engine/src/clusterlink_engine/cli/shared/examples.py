@@ -100,6 +100,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "gateway serve": (
         "clusterlink gateway serve --route apps --listen 127.0.0.1:9192",
         "clusterlink gateway serve --route apps --name gateway-1 --config gateway.toml",
+        "clusterlink gateway serve --route apps --listen 0.0.0.0:9192 --workers 4 --http-listen 0.0.0.0:9191",
     ),
     "token new": ("clusterlink token new terraform --role admin", "clusterlink token new gateways --role gateway"),
     "state-key new": ("clusterlink state-key new",),
