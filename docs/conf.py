@@ -35,7 +35,7 @@ FOLDERS = {
         "failback",
         "import",
     ),
-    "operations": ("deploy", "kubernetes", "high-availability", "monitoring", "sizing", "upgrade"),
+    "operations": ("deploy", "kubernetes", "gateways", "high-availability", "monitoring", "sizing", "upgrade"),
     "operations/runbooks": ("README", "source-is-down", "mirror-has-failed", "lag-grows", "engine-is-down"),
     "reference": ("settings", "link-properties", "topic-settings"),
     "explanation": ("exactness", "security-model", "benchmarks"),

@@ -6,3 +6,7 @@ scrape_configs:
   - job_name: clusterlink
     static_configs:
       - targets: ["localhost:7172"]
+  # It runs only with switchover.yaml.
+  - job_name: clusterlink-gateways
+    static_configs:
+      - targets: ["localhost:9191"]

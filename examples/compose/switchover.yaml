@@ -18,7 +18,8 @@
 #
 #      docker compose exec engine clusterlink route clients apps
 #
-# 4. Move it to the destination cluster, and back. Follow it in the web console at http://localhost:7172.
+# 4. Move it to the destination cluster, and back. Follow it in the web console at http://localhost:7172, and in
+#    the last rows of the dashboard at http://localhost:3000.
 #
 #      docker compose exec engine clusterlink switchover apps --to local
 #      docker compose exec engine clusterlink switchover apps --to remote
@@ -31,14 +32,17 @@ services:
   # The gateway of the route "apps". It shares the network of the service "gateway" with the engine, so it needs no token.
   apps:
     image: clusterlink
-    command: ["gateway", "serve", "--route", "apps", "--name", "apps-1", "--listen", "0.0.0.0:9192"]
+    command: [gateway, serve, --route=apps, --name=apps-1, "--listen=0.0.0.0:9192", "--http-listen=127.0.0.1:9191"]
     depends_on:
       engine:
         condition: service_healthy
     network_mode: service:gateway
     # The check of the image asks the engine.
     healthcheck:
-      disable: true
+      test: [CMD, python, -c, "import urllib.request as r; r.urlopen('http://127.0.0.1:9191/readyz')"]
+      interval: 5s
+    # Requests in flight have 10 s, and it leaves the route within another 10 s.
+    stop_grace_period: 30s
     restart: on-failure
     read_only: true
     cap_drop: [ALL]

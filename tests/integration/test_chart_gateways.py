@@ -1,6 +1,5 @@
 """Gateways of the Helm chart, with the real Helm: their resources, and a real gateway with their command and files."""
 
-import socket
 import subprocess
 import sys
 import time
@@ -17,6 +16,7 @@ from clusterlink_engine.cli import main
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import Listener
+from clusterlink_engine.gateway.process import stop_seconds
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
@@ -28,6 +28,7 @@ from tests.support.engine import EngineProcess
 from tests.support.kubernetes import needs_helm, rendered, run_helm
 from tests.support.pods import Manifest, Secrets, certificate_secret
 from tests.support.waiting import MAX_WAIT, wait_until
+from tests.switchover.gateway import status_of
 
 pytestmark = [pytest.mark.slow, needs_helm]
 
@@ -212,10 +213,45 @@ def test_wrong_values_are_refused_with_what_to_do(values: str, said: str) -> Non
     assert said in result.stderr
 
 
-def _accepts(port: int) -> bool:
-    """Return the result of a `tcpSocket` probe."""
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
+@pytest.mark.parametrize(
+    ("values", "has_http"),
+    [
+        ("replicaCount=1", True),
+        ("gatewayDefaults.image.tag=v1", False),
+        ("gatewayDefaults.image.tag=v2,gateways.apps.http=enabled", True),
+        ("gateways.apps.http=disabled", False),
+    ],
+)
+def test_only_a_gateway_that_has_health_checks_is_asked_for_them(values: str, has_http: bool) -> None:
+    """An older version would refuse the setting."""
+    manifests = _render(values)
+    (container,) = _template(manifests)["spec"]["containers"]
+    settings = tomllib.loads(_one(manifests, "ConfigMap")["data"]["gateway.toml"])
+    assert settings.get("http") == ({"listen": "0.0.0.0:7172"} if has_http else None)
+    assert ({"name": "http", "containerPort": 7172} in container["ports"]) is has_http
+    for probe in ("livenessProbe", "readinessProbe"):
+        assert ("httpGet" if has_http else "tcpSocket") in container[probe]
+
+
+def test_prometheus_reaches_the_metrics_and_clients_do_not() -> None:
+    manifests = _render("monitoring.serviceMonitor.enabled=true,networkPolicy.from[0].ipBlock.cidr=10.0.0.0/8")
+    monitor = _one(manifests, "ServiceMonitor", "clusterlink-gateways")["spec"]
+    services = (one for one in manifests if one["kind"] == "Service")
+    (service,) = [
+        one for one in services if one["metadata"]["labels"].items() >= monitor["selector"]["matchLabels"].items()
+    ]
+    assert [port["name"] for port in service["spec"]["ports"]] == [monitor["endpoints"][0]["port"]]
+    assert _template(manifests)["metadata"]["labels"].items() >= service["spec"]["selector"].items()
+    assert _one(manifests, "NetworkPolicy")["spec"]["ingress"][1:] == [
+        {"ports": [{"port": "http"}], "from": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]}
+    ]
+
+
+@pytest.mark.parametrize("values", ["workers=2", "drain_ms=0", "drain_ms=120500"])
+def test_a_pod_has_time_to_stop(values: str, tmp_path: Path) -> None:
+    values = f"gateways.apps.settings.{values}"
+    needed = 5 + stop_seconds(_settings(tmp_path, values))
+    assert needed < _template(_render(values))["spec"]["terminationGracePeriodSeconds"] < needed + 10
 
 
 def test_a_gateway_with_the_command_and_the_files_of_the_chart(
@@ -258,7 +294,8 @@ def test_a_gateway_with_the_command_and_the_files_of_the_chart(
             f"gateways.apps.localCluster.bootstrapServers={local.servers('TLS')}",
             "gateways.apps.localCluster.tls.caSecret=dr-cluster-ca-cert",
         )
-        arguments = [*_mounted(manifests, tmp_path / "pod"), f"--listen={address}"]
+        http = f"127.0.0.1:{ports.free_port()}"
+        arguments = [*_mounted(manifests, tmp_path / "pod"), f"--listen={address}", f"--http-listen={http}"]
         log = tmp_path / "gateway.log"
 
         def start() -> subprocess.Popen[bytes]:
@@ -267,6 +304,9 @@ def test_a_gateway_with_the_command_and_the_files_of_the_chart(
                 process = stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output))
             stack.callback(process.kill)
             return process
+
+        def passes(probe: str) -> bool:
+            return status_of(http, _template(manifests)["spec"]["containers"][0][probe]["httpGet"]["path"]) == 200
 
         def gateways() -> list[tuple[str, bool]]:
             route = cutover.as_json(engine, "route", "describe", "apps", *login)
@@ -283,12 +323,13 @@ def test_a_gateway_with_the_command_and_the_files_of_the_chart(
         engine.stop()
         gateway = start()
         wait_until(lambda: "the gateway waits for it" in log.read_text(), MAX_WAIT, "the gateway to wait")
-        assert not _accepts(port)
+        assert passes("livenessProbe")
+        assert not passes("readinessProbe")
         engine.start()
-        wait_until(lambda: _accepts(port), MAX_WAIT, "the gateway to be ready")
+        wait_until(lambda: passes("readinessProbe"), MAX_WAIT, "the gateway to be ready")
         engine.stop()
         wait_until(lambda: "clients keep working" in log.read_text(), MAX_WAIT, "the gateway to miss the engine")
-        assert _accepts(port)
+        assert passes("readinessProbe")
         write()
         engine.start()
 
@@ -296,7 +337,7 @@ def test_a_gateway_with_the_command_and_the_files_of_the_chart(
         gateway.kill()
         gateway.wait()
         gateway = start()
-        wait_until(lambda: _accepts(port), MAX_WAIT, "the successor to be ready")
+        wait_until(lambda: passes("readinessProbe"), MAX_WAIT, "the successor to be ready")
         assert gateways() == [(f"{_NAME}-0", False)]
         write()
         cutover.wait_for_state(engine, [topic_name], "ACTIVE")
@@ -313,5 +354,4 @@ def test_a_gateway_with_the_command_and_the_files_of_the_chart(
         gateway.terminate()
         assert gateway.wait(deadline - time.monotonic()) == 0
         assert gateways() == []
-        # Probes make no TLS handshake, and must not fill the log.
         assert [line for line in log.read_text().splitlines() if "ERROR" in line or "handshake" in line] == []

@@ -118,6 +118,7 @@ def test_the_tutorial_of_the_switchover(
         "source:9092": source.bootstrap_servers,
         "gateway/9192": f"127.0.0.1/{port}",
         **dict.fromkeys(("gateway:9192", "0.0.0.0:9192"), f"127.0.0.1:{port}"),
+        "127.0.0.1:9191": f"127.0.0.1:{ports.free_port()}",
         "/opt/kafka/bin": str(tmp_path),
         "$$": "$",
     }
@@ -159,5 +160,6 @@ def test_the_tutorial_of_the_switchover(
                 program = [sys.executable, "-P", "-m", "clusterlink_engine", "--engine", engine.endpoint]
                 start([*program, *defined["apps"]["command"]])
                 wait_for_orders(source)
+                subprocess.run([sys.executable, *local(defined["apps"]["healthcheck"]["test"][2:])], check=True)
         assert moves == 2
         assert "ERROR" not in log.read_text()

@@ -1,12 +1,14 @@
-"""Dashboard and alert rules with a real Prometheus that scrapes a real engine."""
+"""Dashboard and alert rules with a real Prometheus that scrapes a real engine and a real gateway."""
 
 import json
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Producer
 
+from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from engine.deploy.monitoring import generate
@@ -14,10 +16,13 @@ from tests.support import groups, produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.prometheus import Prometheus, needs_prometheus, scraping
 from tests.support.waiting import wait_until
+from tests.switchover.gateway import GatewayProcess
 
 StartEngine = Callable[..., EngineProcess]
 
-_VARIABLES = {"$__rate_interval": "30s", "$__range": "1h", "$job": ".*", "$link": ".*"}
+_VARIABLES = {"$__rate_interval": "30s", "$__range": "1h"} | dict.fromkeys(
+    ("$job", "$link", "$gateways", "$route"), ".*"
+)
 
 
 def _panels() -> Iterator[tuple[str, list[str]]]:
@@ -54,6 +59,7 @@ def test_every_panel_has_data_and_a_silent_source_is_an_alert(
     start_engine: StartEngine,
     topic_name: str,
     tmp_path: Path,
+    request: pytest.FixtureRequest,
 ) -> None:
     source = source_cluster.bootstrap_servers
     good, failed, late = (f"{topic_name}-{name}" for name in ("good", "failed", "late"))
@@ -67,13 +73,17 @@ def test_every_panel_has_data_and_a_silent_source_is_an_alert(
     for name in (good, failed, late):
         engine.create_mirror("link", name)
         engine.wait_until_caught_up(name, source_cluster)
-    engine.run("route", "create", "apps", "--link", "link", "--advertise", "127.0.0.1:9192", "--topic", good)
+    route = f"127.0.0.1:{ports.free_ports(3).start}"
+    engine.run("route", "create", "apps", "--link", "link", "--advertise", route, "--topic", good)
+    gateway = GatewayProcess("apps", "gateway", route, engine, tmp_path)
+    request.addfinalizer(gateway.kill)
+    gateway.start()
 
     # The alerts of the installation, which need not last here.
     rules = tmp_path / "alerts.yaml"
     rules.write_text(re.sub(r"(?m)^(    for:) .*", r"\1 1s", (generate.FOLDER / "alerts.yaml").read_text()))
     address = engine.http_address.removeprefix("http://")
-    with scraping([address], rules, tmp_path) as prometheus:
+    with scraping([address, gateway.http_address], rules, tmp_path) as prometheus:
         wait_until(
             lambda: prometheus.query("clusterlink_leads") and prometheus.alerts() == {},
             30,
@@ -81,7 +91,7 @@ def test_every_panel_has_data_and_a_silent_source_is_an_alert(
         )
 
         # A mirror topic that fails, one whose source deletes records before they are copied, and one that is blocked.
-        writer = Producer({"bootstrap.servers": source, "transactional.id": topic_name})
+        writer = Producer({"bootstrap.servers": route, "transactional.id": topic_name})
         writer.init_transactions(30)
         writer.begin_transaction()
         writer.produce(good, b"not yet")
@@ -95,6 +105,7 @@ def test_every_panel_has_data_and_a_silent_source_is_an_alert(
         wait_until(lambda: prometheus.alerts() == expected, 60, "both alerts")
         _wait_for_data(prometheus)
         writer.abort_transaction(30)
+        gateway.stop()
 
         (broker,) = source_cluster.nodes
         broker.suspend()

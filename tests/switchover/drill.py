@@ -104,7 +104,7 @@ class Drill:
         unknown = [name for name in names if name not in self._settings]
         self._settings |= aftermath.settings_of(self.clusters["remote"].bootstrap_servers, unknown)
 
-    def serve(self, gateways=1, *, only=()):
+    def serve(self, gateways=1, *, only=(), options=()):
         """Create the route and start its gateways. Several ones are behind a balancer. `only` names its topics."""
         if only:  # The other topics do not move, so their mirrors keep the settings of mirrors.
             self._settings = {name: self._settings[name] for name in only}
@@ -114,7 +114,7 @@ class Drill:
         addresses = [(f"127.0.0.{index + 1}", port) for index in range(gateways)]
         for index, (host, _) in enumerate(addresses):
             self.gateways.append(
-                GatewayProcess(ROUTE, f"gateway-{index}", f"{host}:{port}", self.engine, self.directory)
+                GatewayProcess(ROUTE, f"gateway-{index}", f"{host}:{port}", self.engine, self.directory, *options)
             )
             self.gateways[-1].start()
         if gateways > 1:

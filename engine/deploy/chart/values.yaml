@@ -86,7 +86,7 @@ service:
 
 # Metrics, alerts and dashboard.
 monitoring:
-  # ServiceMonitor for the Prometheus Operator.
+  # ServiceMonitor for the Prometheus Operator. Gateways get a second one.
   serviceMonitor:
     # Whether to create it.
     enabled: false
@@ -94,8 +94,8 @@ monitoring:
     labels: {}
     # Time between two scrapes.
     interval: 15s
-    # Further fields of its endpoint, such as `authorization`. Set `tlsConfig` if the Secret of the
-    # API has no `ca.crt`, as with a public CA.
+    # Further fields of the engine's endpoint, such as `authorization`. Set `tlsConfig` if the
+    # Secret of the API has no `ca.crt`, as with a public CA.
     endpoint: {}
   # Alert rules for the Prometheus Operator.
   prometheusRule:
@@ -126,8 +126,13 @@ gateways: {}
 gatewayDefaults:
   # Name of the route. Default: the key of the entry.
   route: ""
-  # Number of pods. Each one uses at most one core, and can serve any client.
+  # Number of pods. Each one can serve any client, and uses at most one core for each of
+  # `settings.workers`.
   replicaCount: 2
+  # Whether the pods serve metrics and health checks on port 7172. Without them, the probes only
+  # connect to the bootstrap port. `auto` disables them if the gateways have their own `image`,
+  # because older versions lack them.
+  http: auto
   # Connection of the gateways to the API of the engine.
   engine:
     # Secret whose key `token` is a token with the role `gateway`. Its hash must be in `api.tokens`.
@@ -201,14 +206,15 @@ gatewayDefaults:
     tag: ""
     # Digest of the image. It replaces the tag.
     digest: ""
-  # Resources of each pod. Raise the memory together with `settings.limits`.
+  # Resources of each pod. Raise the memory together with `settings.limits` and `settings.workers`.
   resources:
     requests:
       cpu: 500m
       memory: 256Mi
     limits:
       memory: 1Gi
-  # NetworkPolicy. Only the ports of the Service are open.
+  # NetworkPolicy. It opens the ports of the Service, and the metrics for `networkPolicy.from` of
+  # the engine.
   networkPolicy:
     # Whether to create it.
     enabled: true

@@ -167,7 +167,7 @@ class Service(Values):
 
 
 class ServiceMonitor(Values):
-    """ServiceMonitor for the Prometheus Operator."""
+    """ServiceMonitor for the Prometheus Operator. Gateways get a second one."""
 
     enabled: bool = False
     """Whether to create it."""
@@ -179,7 +179,7 @@ class ServiceMonitor(Values):
     """Time between two scrapes."""
 
     endpoint: Object = Field(default_factory=dict)
-    """Further fields of its endpoint, such as `authorization`. Set `tlsConfig` if the Secret of the API has
+    """Further fields of the engine's endpoint, such as `authorization`. Set `tlsConfig` if the Secret of the API has
     no `ca.crt`, as with a public CA."""
 
 
@@ -333,7 +333,7 @@ class GatewayImage(Values):
 
 
 class GatewayNetworkPolicy(Values):
-    """NetworkPolicy. Only the ports of the Service are open."""
+    """NetworkPolicy. It opens the ports of the Service, and the metrics for `networkPolicy.from` of the engine."""
 
     enabled: bool = True
     """Whether to create it."""
@@ -349,7 +349,11 @@ class Gateway(Values):
     """Name of the route. Default: the key of the entry."""
 
     replica_count: int = Field(default=2, ge=0)
-    """Number of pods. Each one uses at most one core, and can serve any client."""
+    """Number of pods. Each one can serve any client, and uses at most one core for each of `settings.workers`."""
+
+    http: Literal["auto", "enabled", "disabled"] = "auto"
+    """Whether the pods serve metrics and health checks on port 7172. Without them, the probes only connect to the
+    bootstrap port. `auto` disables them if the gateways have their own `image`, because older versions lack them."""
 
     engine: GatewayEngine = GatewayEngine()
     service: GatewayService = GatewayService()
@@ -364,7 +368,7 @@ class Gateway(Values):
     image: GatewayImage = GatewayImage()
 
     resources: Object = Field(default={"requests": {"cpu": "500m", "memory": "256Mi"}, "limits": {"memory": "1Gi"}})
-    """Resources of each pod. Raise the memory together with `settings.limits`."""
+    """Resources of each pod. Raise the memory together with `settings.limits` and `settings.workers`."""
 
     network_policy: GatewayNetworkPolicy = GatewayNetworkPolicy()
     pod_disruption_budget: DisruptionBudget = DisruptionBudget()

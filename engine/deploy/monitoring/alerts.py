@@ -1,4 +1,4 @@
-"""Prometheus alerts of the engine.
+"""Prometheus alerts of the engine and its gateways.
 
 Every process reports what it knows, so each expression first combines the processes. A partition moves between
 processes, and for a moment two of them report it: `max` counts it once. The label `job` keeps several engines apart.
@@ -229,5 +229,43 @@ ALERTS = [
         "Producers wait, and soon reach their time limits. `clusterlink route describe {{ $labels.route }}` shows what the "
         "switchover waits for.",
         "route-needs-attention",
+    ),
+    Alert(
+        "ClusterlinkGatewayCannotReachCluster",
+        "critical",
+        "1m",
+        'count by (job, route) (min by (job, route, instance) (clusterlink_gateway_cluster_up{cluster="active"}) == 0)',
+        "Gateways of route {{ $labels.route }} that cannot connect to the active cluster: {{ $value }}.",
+        "Their clients cannot work. The log of each gateway names the reason.",
+        "gateway-turns-clients-away",
+    ),
+    Alert(
+        "ClusterlinkGatewayAtLimit",
+        "critical",
+        "3m",
+        # One closed connection stays in the range for less than the time of the alert.
+        """
+        sum by (job, route, reason) (
+          rate(clusterlink_gateway_errors_total{reason=~"connection_limit|memory_limit"}[2m])
+        ) > 0
+        """,
+        "Gateways of route {{ $labels.route }} keep closing connections at their {{ $labels.reason }}.",
+        "Clients must connect again, and some may not get through. Add gateways or workers, or raise the limit.",
+        "gateway-turns-clients-away",
+    ),
+    Alert(
+        "ClusterlinkGatewayOverloaded",
+        "warning",
+        "10m",
+        # A request that waits for a busy process has not been read yet, so the added latency does not show it.
+        """
+        max by (job, route, instance) (
+          rate(process_cpu_seconds_total[2m])
+          * on (job, instance, worker) group_left (route) clusterlink_gateway_info
+        ) > 0.9
+        """,
+        "A process of gateway {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its CPU core.",
+        "It cannot use more, so its clients wait. Add gateways or workers.",
+        "gateway-turns-clients-away",
     ),
 ]

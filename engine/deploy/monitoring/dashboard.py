@@ -32,6 +32,8 @@ from grafana_foundation_sdk.models.prometheus import PromQueryFormat
 _SOURCE = DataSourceRef(type_val="prometheus", uid="${datasource}")
 _JOB = 'job=~"$job"'
 _LINK = f'{_JOB}, link=~"$link"'
+_GATEWAYS = 'job=~"$gateways"'
+_ROUTE = f'{_GATEWAYS}, route=~"$route"'
 _PARTITION = "job, link, topic, partition"
 _PROCESS = "instance, worker"
 
@@ -392,6 +394,94 @@ def _routes() -> list[timeseries.Panel | table.Panel]:
     ]
 
 
+def _gateways() -> list[timeseries.Panel | table.Panel]:
+    def now(metric: str, labels: str = "") -> str:
+        return f"clusterlink_gateway_{metric}{{{_ROUTE}{labels}}}"
+
+    def rate(metric: str, by: str = "route") -> str:
+        return f"sum by ({by}) (rate({now(metric)}[$__rate_interval]))"
+
+    def reaches(cluster: str) -> str:
+        only = f', cluster="{cluster}"'
+        return f"min by (route, instance) ({now('cluster_up', only)})"
+
+    def latency(share: float) -> str:
+        return f"histogram_quantile({share}, {rate('added_latency_seconds_bucket', 'route, le')})"
+
+    name = "{{instance}} {{worker}}"
+    is_gateway = f" and on (job, {_PROCESS}) {now('info')}"
+    return [
+        _list(
+            "Gateways",
+            "Gateways that respond. 1 means that all workers of a gateway reach the engine or the cluster.",
+            [
+                ("Workers", _COUNT, f"count by (route, instance) ({now('info')})"),
+                ("Engine", _COUNT, f"min by (route, instance) ({now('engine_up')})"),
+                ("Active cluster", _COUNT, reaches("active")),
+                ("Standby cluster", _COUNT, reaches("standby")),
+                ("Connections", _COUNT, f"sum by (route, instance) ({now('connections')})"),
+            ],
+            [("route", "Route"), ("instance", "Gateway")],
+            nothing="No gateway is scraped.",
+            width=16,
+        ),
+        _graph(
+            "Connections",
+            "Open connections of clients, by their state.",
+            [(f"sum by (route, state) ({now('connections')})", "{{route}}: {{state}}")],
+            is_stacked=True,
+        ),
+        _graph(
+            "Requests", "Requests of clients.", [(rate("requests_total", "route, api"), "{{route}}: {{api}}")], "reqps"
+        ),
+        _graph(
+            "Bytes",
+            "Bytes between the clients and the gateways, without TLS.",
+            [
+                (rate("received_bytes_total"), "{{route}}: from clients"),
+                (rate("sent_bytes_total"), "{{route}}: to clients"),
+            ],
+            "Bps",
+        ),
+        _graph(
+            "Added latency",
+            "Time that a request and its response spend in a gateway, without holds and without the broker's time.",
+            [(latency(0.5), "{{route}}: median"), (latency(0.99), "{{route}}: 99th percentile")],
+            _SECONDS,
+        ),
+        _graph(
+            "Errors",
+            "Connections that the gateways have closed, by reason. Their logs name the clients.",
+            [(rate("errors_total", "route, reason"), "{{route}}: {{reason}}")],
+            "cps",
+            width=6,
+        ),
+        _graph(
+            "Held requests",
+            "Requests that wait for a switchover.",
+            [(f"sum by (route) ({now('held_requests')})", "{{route}}")],
+            width=6,
+        ),
+        _graph(
+            "CPU use",
+            "A process uses at most one core. If it does so all the time, add workers or gateways.",
+            [(f"rate(process_cpu_seconds_total{{{_GATEWAYS}}}[$__rate_interval]){is_gateway}", name)],
+            _SHARE,
+            width=6,
+        ),
+        _graph(
+            "Memory",
+            "Resident memory, and the part of it that buffers take.",
+            [
+                (f"process_resident_memory_bytes{{{_GATEWAYS}}}{is_gateway}", name),
+                (now("buffered_bytes"), f"{name}: buffers"),
+            ],
+            _BYTES,
+            width=6,
+        ),
+    ]
+
+
 def _processes() -> list[timeseries.Panel | table.Panel]:
     name = "{{instance}} {{worker}}"
     is_engine = f" and on (job, {_PROCESS}) clusterlink_leads{{{_JOB}}}"
@@ -455,6 +545,8 @@ def render() -> str:
     for name, label, query in (
         ("job", "Engine", "label_values(clusterlink_leads, job)"),
         ("link", "Link", f"label_values(clusterlink_link_up{{{_JOB}}}, link)"),
+        ("gateways", "Gateways", "label_values(clusterlink_gateway_info, job)"),
+        ("route", "Route", f"label_values(clusterlink_gateway_info{{{_GATEWAYS}}}, route)"),
     ):
         board = board.with_variable(
             dashboards.QueryVariable(name)
@@ -474,6 +566,7 @@ def render() -> str:
         ("Sync tasks", _sync_tasks()),
         ("Engine processes", _processes()),
         ("Routes", _routes()),
+        ("Gateways", _gateways()),
     ):
         board = board.with_row(dashboards.Row(title))
         for panel in panels:

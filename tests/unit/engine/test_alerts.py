@@ -16,6 +16,7 @@ _RULES = generate.FOLDER / "alerts.yaml"
 
 _EACH = 'job="clusterlink",instance="%s"'
 _LINK = _EACH + ',link="shop"'
+_GATEWAY = 'job="gateways",instance="g",worker="2"'
 _PARTITION = _LINK + ',topic="orders",partition="0"'
 
 # Two processes, of which the first leads and copies. The values come every 15 seconds, for 45 minutes.
@@ -42,6 +43,11 @@ _HEALTHY = {
     f'clusterlink_problems{{{_LINK},code="RETRYING"}}' % "a": "_x180",
     f'clusterlink_former_source_unacknowledged_offsets{{{_LINK},topic="orders"}}' % "a": "0x180",
     f'clusterlink_mirror_offsets_lost_recently{{{_LINK},topic="orders"}}' % "a": "_x180",
+    f'clusterlink_gateway_info{{{_GATEWAY},route="apps"}}': "1x180",
+    f'clusterlink_gateway_cluster_up{{{_GATEWAY},route="apps",cluster="active"}}': "1x180",
+    f'clusterlink_gateway_errors_total{{{_GATEWAY},route="apps",reason="connection_limit"}}': "3x180",
+    f"process_cpu_seconds_total{{{_GATEWAY}}}": "0+7x180",
+    f"process_cpu_seconds_total{{{_EACH}}}" % "a": "0+15x180",
 }
 
 
@@ -72,7 +78,33 @@ _OF_PROCESS = {"job": "clusterlink", "instance": "a"}
 
 _OF_ROUTE = {"job": "clusterlink", "link": "shop", "route": "apps"}
 
+_OF_GATEWAYS = {"job": "gateways", "route": "apps"}
+
 _CASES = [
+    _Case(
+        {"clusterlink_gateway_cluster_up g": "1x3 0x177"},
+        "ClusterlinkGatewayCannotReachCluster",
+        "1m45s",
+        "2m",
+        "Gateways of route apps that cannot connect to the active cluster: 1.",
+        _OF_GATEWAYS,
+    ),
+    _Case(
+        {"clusterlink_gateway_errors_total g": "3x3 4+1x177"},
+        "ClusterlinkGatewayAtLimit",
+        "3m45s",
+        "4m",
+        "Gateways of route apps keep closing connections at their connection_limit.",
+        {**_OF_GATEWAYS, "reason": "connection_limit"},
+    ),
+    _Case(
+        {"process_cpu_seconds_total g": "0+15x180"},
+        "ClusterlinkGatewayOverloaded",
+        "10m",
+        "12m",
+        "A process of gateway g uses 100% of its CPU core.",
+        {**_OF_GATEWAYS, "instance": "g"},
+    ),
     _Case(
         {"clusterlink_route_silent_gateways a": "0x3 1x177"},
         "ClusterlinkGatewaySilent",
@@ -277,6 +309,8 @@ _ORDINARY = {
         "clusterlink_mirror_lag_seconds a": "0+15x180",
         "clusterlink_mirror_lag_offsets a": "1000000-100x180",
     },
+    "all clients of a gateway reconnect at once": {"clusterlink_gateway_errors_total g": "3x3 500x177"},
+    "the only broker that a gateway tries restarts": {"clusterlink_gateway_cluster_up g": "1x3 0x2 1x175"},
     "a broker of the source restarts": {"clusterlink_link_last_heard_seconds a": "0x3 5 20 0x175"},
 }
 

@@ -169,3 +169,37 @@ groups:
       summary: A switchover of route {{ $labels.route }} keeps holding its clients.
       description: Producers wait, and soon reach their time limits. `clusterlink route describe {{ $labels.route }}` shows what the switchover waits for.
       runbook_url: docs/operations/runbooks/route-needs-attention.md
+  - alert: ClusterlinkGatewayCannotReachCluster
+    expr: count by (job, route) (min by (job, route, instance) (clusterlink_gateway_cluster_up{cluster="active"}) == 0)
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Gateways of route {{ $labels.route }} that cannot connect to the active cluster: {{ $value }}.'
+      description: Their clients cannot work. The log of each gateway names the reason.
+      runbook_url: docs/operations/runbooks/gateway-turns-clients-away.md
+  - alert: ClusterlinkGatewayAtLimit
+    expr: |
+      sum by (job, route, reason) (
+        rate(clusterlink_gateway_errors_total{reason=~"connection_limit|memory_limit"}[2m])
+      ) > 0
+    for: 3m
+    labels:
+      severity: critical
+    annotations:
+      summary: Gateways of route {{ $labels.route }} keep closing connections at their {{ $labels.reason }}.
+      description: Clients must connect again, and some may not get through. Add gateways or workers, or raise the limit.
+      runbook_url: docs/operations/runbooks/gateway-turns-clients-away.md
+  - alert: ClusterlinkGatewayOverloaded
+    expr: |
+      max by (job, route, instance) (
+        rate(process_cpu_seconds_total[2m])
+        * on (job, instance, worker) group_left (route) clusterlink_gateway_info
+      ) > 0.9
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: A process of gateway {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its CPU core.
+      description: It cannot use more, so its clients wait. Add gateways or workers.
+      runbook_url: docs/operations/runbooks/gateway-turns-clients-away.md

@@ -102,9 +102,9 @@ Values that do not fit together. The schema checks each value alone. All problem
 {{- if and (eq $root.Values.localCluster.authentication.type "tls") (not $gateway.hasLocalListener) }}
 {{- $found = append $found (printf "%s.localCluster.bootstrapServers is empty, but the engine's listener takes client certificates, which do not pass a gateway. Set it to a listener with SASL, or without a login." $at) }}
 {{- end }}
-{{- range list "route" "listen" "name" }}
+{{- range list "route" "listen" "name" "http" }}
 {{- if hasKey $gateway.settings . }}
-{{- $found = append $found (printf "%s.settings.%s is set, but the chart needs its own value. Remove it. An entry has `route` and `service.port`, and each gateway has the name of its pod." $at .) }}
+{{- $found = append $found (printf "%s.settings.%s is set, but the chart needs its own value. Remove it. An entry has `route`, `service.port` and `http`, and each gateway has the name of its pod." $at .) }}
 {{- end }}
 {{- end }}
 {{- with $gateway.service }}

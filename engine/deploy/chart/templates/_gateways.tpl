@@ -1,6 +1,7 @@
 {{- /*
 Values of one entry of `gateways` with their defaults, as JSON. Arguments: the root, and the key of the entry.
 `name` is that of its resources. `hasLocalListener` is false if it uses the engine's listener of the local cluster.
+`hasHttp` is whether it serves metrics and health checks.
 */}}
 {{- define "clusterlink.gateway" -}}
 {{- $root := index . 0 }}
@@ -15,17 +16,22 @@ Values of one entry of `gateways` with their defaults, as JSON. Arguments: the r
 {{- $protocol := (include "clusterlink.settings" $root | fromJson).local_cluster.security_protocol }}
 {{- $_ := set $local "tls" (dict "enabled" (hasSuffix "SSL" $protocol) "caSecret" $root.Values.localCluster.tls.caSecret) }}
 {{- end }}
-{{- if not (or $gateway.image.tag $gateway.image.digest) }}
+{{- $hasOwnImage := not (empty (or $gateway.image.tag $gateway.image.digest)) }}
+{{- $_ := set $gateway "hasHttp" (eq $gateway.http "auto" | ternary (not $hasOwnImage) (eq $gateway.http "enabled")) }}
+{{- if not $hasOwnImage }}
 {{- $_ := set $gateway "image" $root.Values.image }}
 {{- end }}
 {{- toJson $gateway }}
 {{- end }}
 
-{{- /* Settings of a gateway: those that follow from its values, and over them `settings`. Arguments: its values, and `listen`. */}}
+{{- /* Settings of a gateway: those that follow from its values, and over them `settings`. Arguments: its values, `listen` and `http.listen`. */}}
 {{- define "clusterlink.gatewaySettings" -}}
 {{- $gateway := index . 0 }}
 {{- $place := "/etc/clusterlink" }}
 {{- $all := dict "route" $gateway.route "listen" (index . 1) }}
+{{- if $gateway.hasHttp }}
+{{- $_ := set $all "http" (dict "listen" (index . 2)) }}
+{{- end }}
 {{- if $gateway.tls.secret }}
 {{- $_ := set $all "tls" (dict "certificate_file" (printf "%s/tls/tls.crt" $place) "key_file" (printf "%s/tls/tls.key" $place)) }}
 {{- end }}

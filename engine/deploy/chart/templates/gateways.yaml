@@ -1,12 +1,13 @@
 {{- /* Pods always listen from this port on. The Service has the advertised ports, which may be below 1024. */}}
 {{- $port := 9192 }}
+{{- $httpPort := 7172 }}
 {{- range $key, $_ := .Values.gateways }}
 {{- $gateway := include "clusterlink.gateway" (list $ $key) | fromJson }}
 {{- $name := $gateway.name }}
 {{- $engine := $gateway.engine }}
 {{- $selector := printf "%s\napp.kubernetes.io/component: %s" (include "clusterlink.gatewaysSelector" $) (printf "gateway-%s" $key) }}
 {{- $labels := printf "%s\n%s" $selector (include "clusterlink.releaseLabels" $) }}
-{{- $settings := include "clusterlink.gatewaySettings" (list $gateway (printf "%s:%d" $.Values.listenAddress $port)) }}
+{{- $settings := include "clusterlink.gatewaySettings" (list $gateway (printf "%s:%d" $.Values.listenAddress $port) (printf "%s:%d" $.Values.listenAddress $httpPort)) }}
 {{- $engineCa := $engine.publicCa | ternary "" (default (include "clusterlink.apiSecret" $) $engine.caSecret) }}
 {{- $secrets := dict "token" $engine.tokenSecret "engine-ca" $engineCa "engine-user" $engine.certificateSecret "tls" $gateway.tls.secret "remote-ca" $gateway.remoteCluster.tls.caSecret "local-ca" $gateway.localCluster.tls.caSecret }}
 {{- /* The Secret of the API also has its private key, which a gateway must not get. */}}
@@ -60,8 +61,8 @@ spec:
       serviceAccountName: {{ default $name $gateway.serviceAccountName }}
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # After the hook, a gateway needs at most 10 seconds to close its connections and to leave the route.
-      terminationGracePeriodSeconds: 30
+      # The hook, the requests in flight, 10 seconds to leave the route, and a reserve.
+      terminationGracePeriodSeconds: {{ add 5 (div (add (dig "drain_ms" 10000 $gateway.settings) 999) 1000) 10 5 }}
       {{- include "clusterlink.podAccess" $ | nindent 6 }}
       containers:
         - name: gateway
@@ -88,7 +89,25 @@ spec:
           ports:
             - name: bootstrap
               containerPort: {{ $port }}
-          # A gateway listens from its first orders on, with or without the engine. Before them it may wait for a day.
+          {{- if $gateway.hasHttp }}
+            - name: http
+              containerPort: {{ $httpPort }}
+          livenessProbe:
+            httpGet:
+              path: /healthz
+              port: http
+            initialDelaySeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # A gateway is ready from its first desired state on, with or without the engine.
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: http
+            periodSeconds: 5
+            timeoutSeconds: 6
+          {{- else }}
+          # A gateway listens from its first desired state on. Before that it may wait for a day.
           startupProbe:
             tcpSocket:
               port: bootstrap
@@ -103,6 +122,7 @@ spec:
             tcpSocket:
               port: bootstrap
             timeoutSeconds: 5
+          {{- end }}
           lifecycle:
             # The Service stops sending clients here before their connections are closed. The image has no shell.
             preStop:
@@ -205,6 +225,14 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if $gateway.hasHttp }}
+    - ports:
+        - port: http
+      {{- with $.Values.networkPolicy.from }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
 {{- end }}
 {{- if $gateway.podDisruptionBudget.enabled }}
 ---

@@ -32,6 +32,46 @@ spec:
       app.kubernetes.io/component: peers
   endpoints:
     {{- toYaml (list $endpoint) | nindent 4 }}
+{{- if $.Values.gateways }}
+{{- $gateways := printf "%s-gateways" $name }}
+{{- $selector := include "clusterlink.gatewaysSelector" $ }}
+{{- $own := printf "%s\napp.kubernetes.io/component: metrics" $selector }}
+---
+# Prometheus finds the gateways of all routes here. The Services of the clients may be public, so they lack this port.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $gateways }}
+  labels:
+    {{- $own | nindent 4 }}
+    {{- include "clusterlink.releaseLabels" $ | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    {{- $selector | nindent 4 }}
+  ports:
+    - name: http
+      port: 7172
+      targetPort: http
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ $gateways }}
+  labels:
+    {{- $labels | nindent 4 }}
+    {{- with .labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchLabels:
+      {{- $own | nindent 6 }}
+  endpoints:
+    {{- $job := dict "targetLabel" "job" "replacement" (printf "%s/%s" $.Release.Namespace $gateways) }}
+    {{- toYaml (list (dict "port" "http" "interval" .interval "relabelings" (list $job $instance))) | nindent 4 }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- with .Values.monitoring.prometheusRule }}
