@@ -65,7 +65,7 @@ class GatewayProcess:
     def status(self, path):
         return status_of(self.http_address, path)
 
-    def metric(self, name, **labels):
+    def metric(self, name, /, **labels):
         """Return the values of the series of `clusterlink_gateway_NAME` that have these labels."""
         with urlopen(f"http://{self.http_address}/metrics", timeout=MAX_WAIT) as response:
             families = text_string_to_metric_families(response.read().decode())
@@ -75,6 +75,10 @@ class GatewayProcess:
             for sample in family.samples
             if sample.name == f"clusterlink_gateway_{name}" and sample.labels.items() >= labels.items()
         ]
+
+    def reached(self, name, least, **labels):
+        """Wait until the series of a metric add up to a value."""
+        wait_until(lambda: sum(self.metric(name, **labels)) >= least, 60, f"{name} to reach {least}")
 
     def workers(self):
         """Return the process ids of the workers."""

@@ -257,7 +257,6 @@ ALERTS = [
         "ClusterlinkGatewayOverloaded",
         "warning",
         "10m",
-        # A request that waits for a busy process has not been read yet, so the added latency does not show it.
         """
         max by (job, route, instance) (
           rate(process_cpu_seconds_total[2m])

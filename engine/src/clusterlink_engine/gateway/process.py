@@ -99,7 +99,7 @@ class _Process:
             self._incarnation = of_worker(worker.incarnation, self._incarnation)
         self._numbers = count(1)
         self._sync = rpc.Stub(channel, v1.DESCRIPTOR, "RouteService").SyncGateway
-        self._gateway = Gateway(settings)
+        self._gateway = Gateway(settings, reuse_port=worker is not None)
         self._claimed: set[int] = set()
         self._stopping = asyncio.Event()
         self._is_listening = self._hears_engine = False
