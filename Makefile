@@ -28,7 +28,7 @@ $(error MODULES is "$(MODULES)"; set it to compiled or python)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup compile check fix test-tools test-fast test test-promises test-all demo bench docs proto lock release clean
+.PHONY: help setup compile check fix test-tools test-fast test test-gateway test-promises test-all demo bench docs proto lock release clean
 
 help: ## Shows this list.
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 22
@@ -74,6 +74,14 @@ test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compi
 
 test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
 	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
+
+# Its environment has only the dependencies. To install the engine again would rebuild the C extension of .venv.
+GATEWAY_VENV = build/venv-$(shell $(PYTHON) -c 'import platform; print(platform.python_version())')
+test-gateway: ## Runs the gateway's tests with another Python, for example PYTHON=python3.14.
+	$(PYTHON) -m venv $(GATEWAY_VENV)
+	$(GATEWAY_VENV)/bin/python -m pip install --quiet --require-hashes --no-deps --only-binary :all: -r requirements/dev.txt
+	PYTHONPATH="$(CURDIR)/proto/src:$(CURDIR)/engine/src:$(CURDIR)/provider/src" $(GATEWAY_VENV)/bin/pytest -q -m "not slow" \
+		$(OPTIONS) tests/unit/gateway tests/switchover $(ARGS)
 
 # Collect first, because xdist does not report a missing test id.
 test-promises: setup $(ENGINE) ## Runs one test for each promise of the README (tests/promises.py).

@@ -30,3 +30,24 @@ jobs:
         with:
           name: test-logs
           path: test-logs
+
+  # The gateway with real brokers and clients, on the oldest and the newest Python.
+  gateway:
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.14"]
+    runs-on: ubuntu-24.04
+    container:
+      image: python:${{ matrix.python }}-bookworm
+      options: --init
+    timeout-minutes: 30
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/set-up
+      - run: make test-tools PYTHON=python${{ matrix.python }}
+      - run: make test-gateway PYTHON=python${{ matrix.python }} REQUIRE_PROGRAMS=1

@@ -174,6 +174,13 @@ def test_the_nightly_workflow_runs_all_parts_without_skips():
     assert command in [step.get("run") for step in job["steps"]]
 
 
+def test_the_gateway_is_tested_on_the_oldest_and_the_newest_python():
+    row = re.search(r"(?m)^\| Python \|.*", (ROOT / "docs/reference/supported-versions.md").read_text())[0]
+    oldest, *_, newest = sorted(re.findall(r"3\.\d\d", row))
+    assert _jobs("check.yml")["gateway"]["strategy"]["matrix"]["python"] == [oldest, newest]
+    assert f" python={newest}\n" in (ROOT / ".ci/run").read_text()
+
+
 def test_a_release_is_published_only_after_all_tests():
     jobs = _jobs("release.yml")
     assert "./.github/workflows/nightly.yml" in [jobs[name].get("uses") for name in jobs["publish"]["needs"]]
