@@ -20,6 +20,7 @@ from tests.support.waiting import wait_until
 from tests.switchover import roles
 from tests.switchover.applications import PARTITIONS, Librdkafka
 from tests.switchover.drill import LINK, ROUTE
+from tests.switchover.findings import finds
 
 pytestmark = [pytest.mark.slow, pytest.mark.kafka]
 
@@ -43,25 +44,8 @@ def drill(clusters, new_drill):
     return created
 
 
-def _finds(drill, *, refuses=None, asks=None):
-    """Wait until the checks have findings of exactly these codes, and each code has the given texts in its messages."""
-    wanted = {(code, True): texts for code, texts in (refuses or {}).items()}
-    wanted |= {(code, False): texts for code, texts in (asks or {}).items()}
-
-    def has_them():
-        found = {}
-        for one in json.loads(drill.command("local", "--dry-run", code=int(bool(refuses))).stdout)["findings"]:
-            key = one["code"], one["refuses"]
-            found[key] = f"{found.get(key, '')} {one['message']}"
-        assert found.keys() == wanted.keys(), found
-        assert all(text in found[key] for key, texts in wanted.items() for text in texts), found
-        return True
-
-    wait_until(has_them, 60, f"the findings {wanted}", 0.5)
-
-
 def _passes(drill):
-    _finds(drill)
+    finds(drill)
 
 
 def _producer(bootstrap, topic, **settings):
@@ -101,12 +85,12 @@ def test_users_acls_and_quotas_that_the_target_lacks_are_named(drill, clusters):
     rights.grant(remote.bootstrap_servers, "billing", _client_rights(drill.name))
     _set_quota(remote, "billing", 1e6)
     acls, quotas = {"ACLS_MISSING": ["User:billing", drill.name]}, {"QUOTAS_MISSING": ["billing", "producer_byte_rate"]}
-    _finds(drill, refuses={"USER_MISSING": ['"billing"']}, asks={"USER_MISSING": ['"unrelated"'], **acls, **quotas})
+    finds(drill, refuses={"USER_MISSING": ['"billing"']}, asks={"USER_MISSING": ['"unrelated"'], **acls, **quotas})
     for user in ("billing", "unrelated"):
         local.set_password(user, _PASSWORD)
-    _finds(drill, asks=acls | quotas)
+    finds(drill, asks=acls | quotas)
     rights.grant(local.bootstrap_servers, "billing", _client_rights(drill.name))
-    _finds(drill, asks=quotas)
+    finds(drill, asks=quotas)
     _set_quota(local, "billing", 1e6)
     _passes(drill)
 
@@ -142,7 +126,7 @@ def test_producers_at_risk_are_named(drill):
     ]
     slow = _producer(drill.bootstrap, topic, **{"transactional.id": f"{drill.name}-slow"})
     asks = {"ACKS_ZERO": ['"hasty"'], "NO_IDEMPOTENCE": ['"plain"'], "LONG_TRANSACTION": [f'"{drill.name}-slow"']}
-    _finds(drill, asks=asks)  # By now the mirror has waited for the transaction for longer than a topic may lag.
+    finds(drill, asks=asks)  # By now the mirror has waited for the transaction for longer than a topic may lag.
     assert "--yes" in drill.engine.run("switchover", ROUTE, "--to", "local", code=2).stderr
     assert drill.route()["generation"] == 1
     careless.clear()
@@ -156,17 +140,17 @@ def test_topics_and_groups_that_cannot_move_are_named(drill, clusters):
     topics.create(remote, forgotten)
     producer = _producer(drill.bootstrap, forgotten, **{"client.id": "writer", "enable.idempotence": True})
     drill.engine.pause(topic)
-    _finds(drill, refuses={"TOPIC_OUTSIDE_ROUTE": ['"writer"', forgotten], "TOPIC_NOT_ACTIVE": [topic, "PAUSED"]})
+    finds(drill, refuses={"TOPIC_OUTSIDE_ROUTE": ['"writer"', forgotten], "TOPIC_NOT_ACTIVE": [topic, "PAUSED"]})
     drill.engine.resume(topic)
     drill.mirror(forgotten)
     _passes(drill)
     with groups.member(drill.bootstrap, group, topic):
         with groups.member(local, group, topic, **{"client.id": "early"}):
-            _finds(drill, refuses={"GROUP_ON_TARGET": [group, '"early"']})
+            finds(drill, refuses={"GROUP_ON_TARGET": [group, '"early"']})
         _passes(drill)
     direct = _producer(remote, topic, **{"transactional.id": f"{drill.name}-direct"})
     direct.commit_transaction(60)
-    _finds(drill, refuses={"CLIENT_PAST_GATEWAY": [f'"{drill.name}-direct"', topic]})
+    finds(drill, refuses={"CLIENT_PAST_GATEWAY": [f'"{drill.name}-direct"', topic]})
     del producer
 
 
@@ -221,7 +205,7 @@ def test_missing_permissions_are_named_and_the_documented_ones_suffice(new_drill
         for what in ("READ on these groups", "WRITE on these transactional ids")
         for side in ("remote", "local")
     ]
-    _finds(drill, refuses={"PERMISSION_MISSING": denied}, asks={"ACCESS_NOT_COMPARED": ["quotas", "DESCRIBE_CONFIGS"]})
+    finds(drill, refuses={"PERMISSION_MISSING": denied}, asks={"ACCESS_NOT_COMPARED": ["quotas", "DESCRIBE_CONFIGS"]})
     _grant(clusters, prefix, state_topic, lambda right: right.feature is Feature.SWITCHOVER)
     # The transactional ids that have written the past of the topics move too, while the partitions remember them.
     former_writers = (ResourceType.TRANSACTIONAL_ID, f"{aging.OLD}-", ResourcePatternType.PREFIXED, AclOperation.WRITE)

@@ -3,8 +3,9 @@
 Rules add a name only after a broker has responded, so a client that cannot log in adds nothing.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from time import monotonic
+from typing import NamedTuple
 
 from clusterlink_engine.model.gateway_reports import VERSIONS_PER_KEY
 from clusterlink_proto import v1
@@ -64,11 +65,6 @@ class Client:
         return self.client_id, self.host, self.mechanism, self.user
 
     @property
-    def has_unknown_user(self) -> bool:
-        """Whether it has a login whose user the gateway cannot read."""
-        return bool(self.mechanism) and not self.user
-
-    @property
     def names(self) -> int:
         """Number of topics, groups and transactional ids."""
         return len(self.written_topics) + len(self.read_topics) + len(self.members) + len(self.transactional_ids)
@@ -96,92 +92,124 @@ class Client:
         self.members[group] = member_id or self.members.get(group, "")
 
 
-class _Entry:
-    """Entry of a client in the latest report. `stamps` tells whether its connections have used something new."""
+class _Seen:
+    """What a connection had used at the latest report."""
 
-    def __init__(self, stamps: list[object], message: v1.RouteClient) -> None:
-        self.stamps = stamps
-        self.message = message
-        self.size: int = message.ByteSize()
+    def __init__(self, client: Client) -> None:
+        self.identity = client.identity
+        self._client_id, self._software, self._members = client.client_id, client.software, client.members.copy()
+        self._count = _count(client)
+
+    def is_current(self, client: Client) -> bool:
+        """Return whether the connection has used nothing new. It allocates nothing, because it runs for each one."""
+        return (
+            self._count == _count(client)
+            and self._members == client.members
+            and self._client_id == client.client_id
+            and self._software == client.software
+        )
+
+
+def _count(client: Client) -> int:
+    """Return the size of all that only grows in a connection."""
+    names = len(client.written_topics) + len(client.read_topics) + len(client.transactional_ids)
+    return names + len(client.request_versions) + int(client.uses_acks_zero) + int(client.lacks_idempotence)
+
+
+class _Entry(NamedTuple):
+    size: int
+    message: v1.RouteClient
 
 
 class ClientMemory:
-    """What a gateway keeps from one report to the next, by the identity of each client.
+    """What a gateway keeps from one report to the next, so that a report describes only the clients that have changed.
 
     Attributes:
-        entries: Clients of the latest report that a broker has accepted.
-        closed: Time and requests of connections that have ended. A client can open one for a single request.
+        closed: Time of each request of the connections that have ended, by identity. A client can open a connection for
+            a single request.
     """
 
     def __init__(self, clock: Callable[[], float] = monotonic) -> None:
-        self.entries: dict[_Identity, _Entry] = {}
         self.closed: dict[_Identity, dict[int, float]] = {}
-        self._strangers: dict[_Identity, None] = {}  # Keys of `closed` that are not among the entries, oldest first.
+        self._seen: dict[Client, _Seen] = {}
+        self._alike: dict[_Identity, set[Client]] = {}
+        self._entries: dict[_Identity, _Entry] = {}  # Of the clients that a broker has accepted.
+        self._changed: set[_Identity] = set()
+        self._strangers: dict[_Identity, None] = {}  # Keys of `closed` without an entry, the oldest first.
         self._clock = clock
         self._tidied_at = clock()
 
     def keep_requests(self, client: Client) -> None:
         """Remember the requests of a connection that was logged in, and has ended."""
-        if not client.names and client.has_unknown_user:
+        if not _counts(client):
             return
         identity = client.identity
         earlier = self.closed.get(identity, {})
         times = {number: earlier[number] for number in _not_replaced(earlier, client.request_versions)}
         self.closed[identity] = times | dict.fromkeys(client.request_versions, self._clock())
-        if identity not in self.entries:
-            self._add_stranger(identity)
-
-    def replace_entries(self, entries: dict[_Identity, _Entry]) -> None:
-        """Keep the entries of a new report, and forget clients that have stopped and requests that are old."""
-        for identity in self.entries.keys() - entries.keys():
-            self.closed.pop(identity, None)
-        for identity in self._strangers.keys() & entries.keys():
-            del self._strangers[identity]
-        self.entries = entries
-        if (now := self._clock()) > self._tidied_at + _TIDY_SECONDS:
-            self._tidied_at = now
-            for times in self.closed.values():
-                for number in [number for number, at in times.items() if at < now - _CLOSED_SECONDS]:
-                    del times[number]
-
-    def _add_stranger(self, identity: _Identity) -> None:
+        if identity in self._entries:
+            self._changed.add(identity)
+            return
         self._strangers[identity] = None
         if len(self._strangers) > _MAX_STRANGERS:
             oldest = next(iter(self._strangers))
             del self._strangers[oldest], self.closed[oldest]
 
+    def entries(self, clients: Collection[Client], gateway: str) -> list[_Entry]:
+        """Return the entries for the present connections."""
+        self._forget_old_requests()
+        for client in self._seen.keys() - clients:
+            self._remove(client)
+        for client in clients:
+            seen = self._seen.get(client)
+            if seen is None or not seen.is_current(client):
+                if seen is not None:
+                    self._remove(client)
+                seen = self._seen[client] = _Seen(client)
+                self._alike.setdefault(seen.identity, set()).add(client)
+                self._changed.add(seen.identity)
+        while self._changed:
+            self._describe(self._changed.pop(), gateway)
+        return list(self._entries.values())
+
+    def _remove(self, client: Client) -> None:
+        identity = self._seen.pop(client).identity
+        self._changed.add(identity)
+        self._alike[identity].remove(client)
+        if not self._alike[identity]:
+            del self._alike[identity]
+
+    def _describe(self, identity: _Identity, gateway: str) -> None:
+        same = [client for client in self._alike.get(identity, ()) if _counts(client)]
+        if any(client.names for client in same):
+            message = _merged(same, gateway, self.closed.get(identity, ()))
+            self._entries[identity] = _Entry(message.ByteSize(), message)
+            self._strangers.pop(identity, None)
+        elif self._entries.pop(identity, None) is not None:  # It has stopped.
+            self.closed.pop(identity, None)
+
+    def _forget_old_requests(self) -> None:
+        if (now := self._clock()) > self._tidied_at + _TIDY_SECONDS:
+            self._tidied_at = now
+            for identity, times in self.closed.items():
+                if times and min(times.values()) < now - _CLOSED_SECONDS:
+                    self.closed[identity] = {number: at for number, at in times.items() if at >= now - _CLOSED_SECONDS}
+                    self._changed.add(identity)
+
 
 def described(
-    clients: Iterable[Client], gateway: str, memory: ClientMemory | None = None
+    clients: Collection[Client], gateway: str, memory: ClientMemory | None = None
 ) -> tuple[list[v1.RouteClient], bool]:
     """Return the clients that use something, merged by identity, and whether some are left out.
 
     `clients` must be logged in. A connection without names counts for a client of the same identity that has some.
     """
-    memory = memory or ClientMemory()
-    alike: dict[_Identity, list[Client]] = {}
-    stamps: dict[_Identity, list[object]] = {}
-    accepted: set[_Identity] = set()
-    for client in clients:
-        identity, names = client.identity, client.names
-        if names:
-            accepted.add(identity)
-        elif client.has_unknown_user:  # It may be another user, who has no permission at all.
-            continue
-        if identity not in alike:
-            alike[identity], stamps[identity] = [], [set(memory.closed.get(identity, ()))]
-        alike[identity].append(client)
-        # The sets of a connection only grow.
-        flags = client.uses_acks_zero, client.lacks_idempotence
-        stamps[identity] += client, names, len(client.request_versions), client.members.copy(), client.software, flags
-    entries: dict[_Identity, _Entry] = {}
-    for identity in accepted:
-        entry = memory.entries.get(identity)
-        if entry is None or entry.stamps != stamps[identity]:
-            entry = _Entry(stamps[identity], _merged(alike[identity], gateway, memory.closed.get(identity, ())))
-        entries[identity] = entry
-    memory.replace_entries(entries)
-    return _fitting([entries[identity] for identity in alike if identity in accepted])
+    return _fitting((memory or ClientMemory()).entries(clients, gateway))
+
+
+def _counts(client: Client) -> bool:
+    """Return whether a connection counts for its identity. An unknown user may be another one, without any permission."""
+    return bool(client.names or client.user or not client.mechanism)
 
 
 def _merged(same: list[Client], gateway: str, earlier: Iterable[int]) -> v1.RouteClient:
