@@ -3,9 +3,11 @@
 import pytest
 
 from clusterlink_engine.devkit import kafka
+from tests.support import cutover
 from tests.support.clusters import NEWBORN
 from tests.switchover import roles
 from tests.switchover.applications import Java, Librdkafka
+from tests.switchover.drill import ROUTE
 
 _ROLES = (roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.EAGER, roles.COOPERATIVE, roles.KIP_848)
 
@@ -21,6 +23,8 @@ def test_applications_move_there_and_back(drill):
     """The failback leads to lower leader epochs, as a migration does."""
     drill.clusters["local"].change_leaders(drill.inputs[0], 2 * drill.clusters["remote"].past.leader_epochs)
     _there_and_back(drill, Librdkafka(_ROLES, drill.directory))
+    listed = cutover.as_json(drill.engine, "route", "clients", ROUTE)["clients"]
+    assert 112 in {number for client in listed for number in client["request_versions"]}, "Fetch 12 is not reported"
 
 
 @pytest.mark.slow

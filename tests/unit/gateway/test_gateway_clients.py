@@ -43,7 +43,7 @@ def test_logins_that_cannot_be_told_apart_do_not_count_for_each_other():
 def test_the_requests_of_a_closed_connection_count_until(end):
     now = [0.0]
     memory, reader = ClientMemory(lambda: now[0]), _client(104, topics="t")
-    memory.keep_requests(_client(1900))
+    memory.keep_requests(_client(1900, 6801))
     assert _versions([], memory) == {}
     now[0] = 500.0
     assert _versions([reader], memory) == {"billing": [104, 1900]}

@@ -22,6 +22,8 @@ _CLOSED_SECONDS, _TIDY_SECONDS = 600.0, 10.0
 # Maximum number of clients with closed connections that no broker has accepted yet.
 _MAX_STRANGERS = 1_000
 
+_CONSUMER_GROUP_HEARTBEAT = 68
+
 _Identity = tuple[str, str, str, str]
 
 # Beginnings of `Client.software`.
@@ -146,7 +148,9 @@ class ClientMemory:
         identity = client.identity
         earlier = self.closed.get(identity, {})
         times = {number: earlier[number] for number in _not_replaced(earlier, client.request_versions)}
-        self.closed[identity] = times | dict.fromkeys(client.request_versions, self._clock())
+        # A member repeats its heartbeat, so an earlier one would only hide that it has changed its protocol.
+        rare = [number for number in client.request_versions if number // VERSIONS_PER_KEY != _CONSUMER_GROUP_HEARTBEAT]
+        self.closed[identity] = times | dict.fromkeys(rare, self._clock())
         if identity in self._entries:
             self._changed.add(identity)
             return
