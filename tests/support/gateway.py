@@ -6,6 +6,7 @@ from typing import Any, Self
 from uuid import UUID
 
 from kafka.protocol.consumer.group import LeaveGroupRequest, OffsetFetchRequest
+from kafka.protocol.consumer.offsets import ListOffsetsRequest
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 
 from clusterlink_engine.gateway.clients import Client
@@ -124,6 +125,8 @@ class Talk:
             self.is_held = self.step is None
             if self.step is not None:
                 key, version = struct.unpack_from(">hh", self.step.frame, 4)
-                kind = {one.API_KEY: one for one in (OffsetFetchRequest, LeaveGroupRequest, self._kind)}[key]
+                kind = {
+                    one.API_KEY: one for one in (OffsetFetchRequest, LeaveGroupRequest, ListOffsetsRequest, self._kind)
+                }[key]
                 self.sent = kind.decode(bytes(self.step.frame), version=version, header=True, framed=True)
         return self

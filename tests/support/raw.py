@@ -29,10 +29,15 @@ class Connection:
         self._socket = socket.create_connection((host, port), timeout=30)
         self._ids = itertools.count(1)
 
-    def call(self, request: Any, response: Any, version: int) -> Any:
+    def send(self, request: Any, version: int) -> int:
+        """Send a request without reading a response, and return its correlation id."""
         number = next(self._ids)
         request.with_header(number, "compare")
         self._socket.sendall(request.encode(version=version, header=True, framed=True))
+        return number
+
+    def call(self, request: Any, response: Any, version: int) -> Any:
+        number = self.send(request, version)
         frame = self._receive(*struct.unpack(">i", self._receive(4)))
         reply = response.decode(frame, version=version, header=True)
         assert struct.unpack_from(">i", frame) == (number,), "a response to another request"

@@ -105,12 +105,15 @@ def test_batches_in_doubt_and_a_refused_first_batch_are_written_once_and_in_orde
         GatewayProcess(ROUTE, "gateway", f"127.0.0.1:{listening.start}", drill.engine, drill.directory)
     )
     drill.gateways[0].start()
-    topic, sent, errors, plan = drill.inputs[0], [], [], _Plan()
+    topic, sent, results, plan = drill.inputs[0], [], [], _Plan()
+
+    def delivered(error, message):
+        results.append((error, message.offset(), message.value().decode()))
 
     def send(count):
         for _ in range(count):
             sent.append(f"<record {len(sent)}>")
-            producer.produce(topic, sent[-1], partition=0, on_delivery=lambda error, _: errors.append(error))
+            producer.produce(topic, sent[-1], partition=0, on_delivery=delivered)
 
     with ExitStack() as stack:
         proxies = [
@@ -134,4 +137,4 @@ def test_batches_in_doubt_and_a_refused_first_batch_are_written_once_and_in_orde
             assert producer.flush(60) == 0
             assert plan.faults == 1
             assert [record.value for record in drill.log(new, topic)] == sent, "no batch overtakes the first"
-    assert errors == [None] * len(sent)
+    assert results == [(None, record.offset, record.value) for record in drill.log("remote", topic)]

@@ -1,17 +1,22 @@
 """The tables of a switchover stay true for each producer, also over many switchovers."""
 
+import json
 import secrets
 from collections.abc import Mapping, Sequence
 
 import pytest
 
-from clusterlink_engine.model.producer_ids import virtual_id, written_id
+from clusterlink_engine.errors import Side
+from clusterlink_engine.model.doubts import Lookup, WrittenBatch, last_batches, settles
+from clusterlink_engine.model.producer_ids import is_written_by, virtual_id, written_id
 from clusterlink_engine.model.route_tables import (
+    LookedUp,
     PartitionProducer,
     TransactionState,
     continued,
     expired,
     is_too_large,
+    looked_up,
     next_tables,
     size_problem,
 )
@@ -21,7 +26,9 @@ from clusterlink_engine.model.routes import (
     PreparedId,
     ProducerSequence,
     ProducerTables,
+    Route,
 )
+from clusterlink_engine.state import records
 
 _MINUTE, _HOUR, _DAY = 60_000, 3_600_000, 86_400_000
 _CLIENT = virtual_id(7, 1)
@@ -165,3 +172,56 @@ def test_full_tables_drop_only_producers_that_have_been_silent_for_an_hour() -> 
     assert _next(full, now=_HOUR) == full
     assert is_too_large(_next(full, [_plain(41)], now=_HOUR - 1))
     assert _next(full, [_plain(41)], now=_HOUR) == _table(_HOUR)
+
+
+# Lookups.
+
+_LOOKUP = Lookup(77, _MINUTE, (WrittenBatch(40, 2, 900, 5),))
+
+
+def _with_lookup(*producers: PartitionProducer) -> ProducerTables:
+    return looked_up(_table(), [LookedUp(("orders", 0, _CLIENT), _LOOKUP, producers)], generation=2)
+
+
+def test_a_producer_is_recognized_in_each_generation_but_not_past_the_gateway() -> None:
+    written = (written_id(_CLIENT, 1), written_id(_CLIENT, 4), written_id(virtual_id(7, 2), 2), _CLIENT, 7, -1)
+    assert [is_written_by(each, _CLIENT) for each in written] == [True, True, False, False, False, False]
+
+
+def test_the_last_batches_are_at_most_five_and_end_at_a_gap() -> None:
+    found = {
+        batch.last_sequence: batch for batch in (WrittenBatch(first % 2**31, 2, 0, 0) for first in range(-5, 9, 2))
+    }
+    assert [batch.sequence for batch in last_batches(found, 6)] == [2**31 - 3, 2**31 - 1, 1, 3, 5]
+    assert settles(last_batches(found, 6), 2**31 - 5)
+    del found[2]
+    assert [settles(last_batches(found, 6), sequence) for sequence in (2, 3, 6)] == [False, True, True]
+    assert not settles(last_batches(found, 5), 5)
+
+
+def test_a_lookup_also_shows_whether_the_producer_has_continued() -> None:
+    assert _with_lookup().sequences == (_table().sequences[0]._replace(lookup=_LOOKUP),)
+    assert _with_lookup(_plain(42)).sequences[0].has_continued
+    assert _with_lookup(_plain(0, epoch=1)) == _NONE
+
+
+def test_a_lookup_ends_after_some_minutes_and_is_not_carried_over() -> None:
+    assert expired(_with_lookup(), 10 * _MINUTE) == _with_lookup()
+    assert expired(_with_lookup(), 11 * _MINUTE) == _next(_with_lookup()) == _table()
+
+
+def test_only_the_newest_lookups_are_kept() -> None:
+    tables = ProducerTables(sequences=tuple(ProducerSequence("orders", index, _CLIENT, 0, 41) for index in range(1001)))
+    found = [LookedUp(entry.key, Lookup(1, -entry.partition), ()) for entry in tables.sequences]
+    assert [entry.partition for entry in looked_up(tables, found, generation=2).sequences if not entry.lookup] == [1000]
+
+
+@pytest.mark.parametrize(("tables", "version", "fields"), [(_table(), 10, 7), (_with_lookup(), 12, 8)])
+def test_earlier_engines_can_read_a_route_unless_it_has_a_lookup(
+    tables: ProducerTables, version: int, fields: int
+) -> None:
+    route = Route(name="r", link="l", advertise="h:1", active=Side.LOCAL, cluster_id="c", tables=tables)
+    data = records.encode("route/r", route)
+    stored = json.loads(data)
+    assert (stored["version"], len(stored["value"]["tables"]["sequences"][0])) == (version, fields)
+    assert records.decode("route/r", data) == route

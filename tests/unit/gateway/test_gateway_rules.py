@@ -10,7 +10,6 @@ from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersions
 from kafka.protocol.metadata.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 from kafka.protocol.producer import transaction as txn
-from kafka.protocol.producer.produce import ProduceResponse
 
 from clusterlink_engine.gateway.clients import Client, described
 from clusterlink_engine.gateway.exchange import Held, RefusalError, Request
@@ -48,11 +47,6 @@ def _metadata(cluster_id="second"):
 
 def _written(talk):
     return [producer_of(part.records) for topic in talk.sent.topic_data for part in topic.partition_data]
-
-
-def _errors(talk):
-    topics = talk.got(ProduceResponse).responses
-    return {part.index: part.error_code for topic in topics for part in topic.partition_responses}
 
 
 def _add_partitions(name="x", producer_id=OLD, epoch=3):
@@ -216,7 +210,7 @@ _KINDS = {
     "new transaction": (_add_partitions("new"), 3),
     "open transaction": (_add_partitions("open"), 3),
     "end": (txn.EndTxnRequest(transactional_id="open"), 3),
-    "produce": (produce(batch(OLD)), 9),
+    "produce": (produce(batch(OLD, 3, 10)), 9),
     "first batch": (produce(batch(OLD, 3, 10)), 9),
     "producer id": (txn.InitProducerIdRequest(), 4),
     "offsets in a transaction": (_commit_in_transaction(), 3),
@@ -337,41 +331,6 @@ def test_a_damaged_batch_stays_damaged():
         _written(talk)
 
 
-@pytest.mark.parametrize("version", [7, 9])
-def test_a_batch_that_the_old_cluster_has_is_acknowledged_and_not_written(version):
-    route = route_with(sequences=LAST)
-    assert _errors(Talk(route, produce(batch(OLD, 3, 9)), version)) == {0: Code.NONE}
-    talk = Talk(route, produce(batch(OLD, 3, 9), batch(OLD, 3, 9)), version)
-    assert [part.index for part in talk.sent.topic_data[0].partition_data] == [1]
-    assert _errors(talk.respond(produced({1: 0}))) == {0: Code.NONE, 1: 0}
-
-
-@pytest.mark.parametrize(("count", "error"), [(5, Code.NONE), (6, Code.OUT_OF_ORDER_SEQUENCE_NUMBER)])
-def test_a_repeated_batch_with_new_records_is_not_acknowledged(count, error):
-    assert _errors(Talk(route_with(sequences=LAST), produce(batch(OLD, 3, 5, count)), 9)) == {0: error}
-
-
-@pytest.mark.parametrize("name", [None, "x"], ids=["idempotent", "transactional"])
-def test_no_batch_overtakes_the_first(name):
-    route = route_with(sequences=LAST)
-    first, second = (produce(batch(OLD, 3, sequence), name=name) for sequence in (10, 11))
-    Talk(route, first, 9).respond(produced({0: Code.NOT_LEADER_OR_FOLLOWER}))
-    assert _errors(Talk(route, second, 9)) == {0: Code.NOT_LEADER_OR_FOLLOWER}
-    Talk(route, first, 9).respond(produced({0: 0}))
-    route.follow(orders(sequences=LAST))
-    assert Talk(route, second, 9).sent is not None
-
-
-def test_the_first_batch_may_have_gone_through_another_gateway():
-    continued = v1.ProducerSequence(topic="t", producer_id=OLD, epoch=3, last_sequence=9, has_continued=True)
-    assert Talk(route_with(sequences=[continued]), produce(batch(OLD, 3, 11)), 9).sent is not None
-
-
-def test_sequences_wrap_around():
-    last = v1.ProducerSequence(topic="t", producer_id=OLD, last_sequence=2**31 - 1)
-    assert Talk(route_with(sequences=[last]), produce(batch(OLD, 0, 0)), 9).sent is not None
-
-
 def test_a_moved_transactional_producer_continues_with_the_new_pair_from_sequence_0():
     route = route_with(sequences=LAST, transactional_ids=MOVED)
     added = Talk(route, _add_partitions(), 3).sent
@@ -410,7 +369,7 @@ def test_only_what_a_broker_has_accepted_is_reported():
     Talk(route, txn.InitProducerIdRequest(transactional_id="foreign"), 4, client).respond(refused)
     talk = Talk(route, produce(batch(-1), acks=0), 9, client)
     assert described([client], "a") == ([], False)
-    talk.respond(produced({}))
+    talk.respond(produced({0: 0}))
     expected = v1.RouteClient(client_id="app", host="10.0.0.1", gateway="a", written_topics=["t"])
     expected.uses_acks_zero = expected.lacks_idempotence = True
     expected.request_versions[:] = [9, 2204]

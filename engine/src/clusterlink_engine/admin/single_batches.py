@@ -91,7 +91,7 @@ async def _fetch_at(connection: Connection, at: LogOffset, size: int) -> tuple[i
     return response.error or (entry.error if entry is not None else _UNKNOWN_SERVER_ERROR), entry
 
 
-async def _records_at(connection: Connection, at: LogOffset, size: int) -> fetch.FetchedPartition:
+async def records_at(connection: Connection, at: LogOffset, size: int) -> fetch.FetchedPartition:
     """Fetch one partition, and raise BrokerRefusedError for an error code."""
     code, entry = await _fetch_at(connection, at, size)
     if code or entry is None:
@@ -116,7 +116,7 @@ async def find_key(cluster: Cluster, node: int, at: LogOffset, end: int, key: by
     connection = await cluster.open(node)
     try:
         while at.offset < end:
-            found = await _records_at(connection, at, _SCAN_BYTES)
+            found = await records_at(connection, at, _SCAN_BYTES)
             batches = batch.split(found.records)
             for fetched in batches:
                 if fetched.header.base_offset < end and fetched.header.records and record.has_bytes(fetched, key):

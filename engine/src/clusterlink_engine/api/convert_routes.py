@@ -9,6 +9,7 @@ from clusterlink_engine.checks.facts.status import RouteNow
 from clusterlink_engine.checks.problems import of_route
 from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model import switchovers
+from clusterlink_engine.model.doubts import Doubt
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.routes import (
     DEFAULT_MAX_PAUSE_MS,
@@ -16,6 +17,7 @@ from clusterlink_engine.model.routes import (
     SELF_RELEASING,
     GroupHandover,
     MovedTransactionalId,
+    ProducerSequence,
     Route,
     RouteSpec,
     other_side,
@@ -120,6 +122,10 @@ def report(message: v1.GatewayReport) -> GatewayReport:
         pause_ms=message.pause_ms,
         target_problem=printable(message.target_problem),
         active_problem=printable(message.active_problem),
+        doubts=tuple(
+            Doubt(batch.id, (batch.topic, batch.partition, batch.producer_id), batch.epoch, batch.sequence)
+            for batch in message.doubts
+        ),
     )
 
 
@@ -168,19 +174,22 @@ def desired_state(stored: Route, now_ms: int) -> v1.GatewayOrders:
             v1.RouteTopic(name=name, shown_id=ids.virtual_id, active_id=ids.active_id)
             for name, ids in sorted(stored.topic_ids.items())
         ],
-        sequences=[
-            v1.ProducerSequence(
-                topic=sequence.topic,
-                partition=sequence.partition,
-                producer_id=sequence.producer_id,
-                epoch=sequence.epoch,
-                last_sequence=sequence.last_sequence,
-                has_continued=sequence.has_continued,
-            )
-            for sequence in stored.tables.sequences
-        ],
+        sequences=map(_sequence, stored.tables.sequences),
         transactional_ids=map(_moved_id, stored.tables.transactional_ids),
         handovers=map(_handover, stored.handovers),
+    )
+
+
+def _sequence(entry: ProducerSequence) -> v1.ProducerSequence:
+    return v1.ProducerSequence(
+        topic=entry.topic,
+        partition=entry.partition,
+        producer_id=entry.producer_id,
+        epoch=entry.epoch,
+        last_sequence=entry.last_sequence,
+        has_continued=entry.has_continued,
+        doubt_id=entry.lookup.doubt_id if entry.lookup else 0,
+        batches=[v1.WrittenBatch(**batch._asdict()) for batch in entry.lookup.batches] if entry.lookup else (),
     )
 
 

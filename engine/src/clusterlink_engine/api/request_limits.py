@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 
 from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.model.doubts import MAX_DOUBTS
 from clusterlink_engine.model.route_rules import MAX_TOPICS
 from clusterlink_proto import v1
 from clusterlink_proto.link.field import Field
@@ -52,6 +53,7 @@ _LISTS: Mapping[str, int] = {
     "Route.topics": MAX_TOPICS,
     "GatewayReport.clients": 2_000,
     "RouteClient.request_versions": 1000,
+    "GatewayReport.doubts": MAX_DOUBTS,
     **dict.fromkeys(_CLIENT_LISTS, 10_000),
 }
 

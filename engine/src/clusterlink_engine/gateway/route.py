@@ -9,11 +9,10 @@ from uuid import UUID
 from clusterlink_engine.address import parse_address
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH
 from clusterlink_engine.gateway.holds import Holds
+from clusterlink_engine.gateway.sequences import Sequences
 from clusterlink_proto import v1
 
 Address = tuple[str, int]
-SequenceKey = tuple[str, int, int, int]
-"""Topic, partition, and the producer id and epoch that the client knows."""
 
 # Members of KIP-848 groups learn of assignments only by heartbeats. So these stay frequent after a switchover.
 _SHORT_HEARTBEATS_SECONDS = 8.0
@@ -42,8 +41,7 @@ class RouteView:
         brokers: Real addresses by cluster id and broker id, as the brokers have told them.
         virtual_ids: Topic ids that clients see, by the ids on the active cluster, if they differ.
         active_ids: The reverse.
-        last_sequences: Last sequence numbers from before the switchover.
-        continued: Those of them whose next batch the active cluster has.
+        sequences: Last sequence numbers from before the switchover.
         open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
         arrived_members: See `v1.GatewayReport`.
         slow_heartbeats_until: Time by which all members of KIP-848 groups with a long interval have sent a heartbeat.
@@ -63,8 +61,7 @@ class RouteView:
         self.apis: dict[int, tuple[int, int]] = {}
         self.virtual_ids: dict[bytes, bytes] = {}
         self.active_ids: dict[bytes, bytes] = {}
-        self.last_sequences: dict[SequenceKey, int] = {}
-        self.continued: set[SequenceKey] = set()
+        self.sequences = Sequences()
         self.moved_ids: dict[str, v1.MovedTransactionalId] = {}
         self.open_transactions: set[str] = set()
         self.handovers: dict[str, Handover] = {}
@@ -84,7 +81,7 @@ class RouteView:
         """Apply a new desired state. If it switches the route, all connections must be closed before any rule continues."""
         if self.is_switched_by(desired):
             self.active_problem = self.target_problem = None
-            self.continued, self.open_transactions = set(), set()
+            self.sequences, self.open_transactions = Sequences(), set()
             self.arrived_members, self._left = self._left, set()
         if self.desired.phase == v1.ROUTE_PHASE_SETTLING or desired.generation != self.generation > 0:
             self._short_heartbeats_until = self.clock() + _SHORT_HEARTBEATS_SECONDS
@@ -98,12 +95,7 @@ class RouteView:
             if topic.active_id and topic.shown_id and topic.active_id != topic.shown_id
         }
         self.active_ids = {virtual: active for active, virtual in self.virtual_ids.items()}
-        sequences = {
-            (sequence.topic, sequence.partition, sequence.producer_id, sequence.epoch): sequence
-            for sequence in desired.sequences
-        }
-        self.last_sequences = {key: sequence.last_sequence for key, sequence in sequences.items()}
-        self.continued = {key for key, sequence in sequences.items() if sequence.has_continued or key in self.continued}
+        self.sequences.follow(desired.sequences)
         self.moved_ids = {moved.name: moved for moved in desired.transactional_ids}
         self.handovers = {
             handover.group: Handover(

@@ -127,6 +127,7 @@ class Gateway:
             pause_ms=round(self.route.holds.pause_seconds * 1000),
             active_problem=self.route.active_problem or "",
             target_problem=self.route.target_problem or "",
+            doubts=self.route.sequences.report(monotonic()),
         )
 
     async def drain(self, seconds: float) -> None:
@@ -151,6 +152,8 @@ class Gateway:
     def progressed(self) -> None:
         """Register that something may have happened that the engine waits for."""
         route = self.route
+        if route.sequences.has_news:
+            self.news.set()
         if route.desired.phase != v1.ROUTE_PHASE_READY and self._reported != (
             route.confirms,
             len(route.arrived_members),

@@ -1,6 +1,8 @@
 """What gateways tell the engine about themselves and their clients. None of it is stored."""
 
 from dataclasses import dataclass
+
+from clusterlink_engine.model.doubts import Doubt
 from typing import Final
 
 VERSIONS_PER_KEY: Final = 100
@@ -53,3 +55,4 @@ class GatewayReport:
     pause_ms: int = 0
     target_problem: str = ""
     active_problem: str = ""
+    doubts: tuple[Doubt, ...] = ()

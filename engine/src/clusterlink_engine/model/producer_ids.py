@@ -35,6 +35,11 @@ def writer_of(written: int, generation: int) -> int | None:
     return written % (1 << _WRITTEN_AT) if written >> _WRITTEN_AT == _tag(generation, _WRITTEN_TAGS) else None
 
 
+def is_written_by(written: int, shown: int) -> bool:
+    """Return whether a producer without transactions has written with this id, in any generation."""
+    return is_through_gateway(written) and (written - shown) % (1 << _WRITTEN_AT) == 0
+
+
 def is_through_gateway(written: int) -> bool:
     """Return whether a producer without transactions has written this id through a gateway, in any generation."""
     return written >> _WRITTEN_AT > 0

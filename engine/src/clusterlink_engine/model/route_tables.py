@@ -4,9 +4,10 @@ All values in the tables are those that the clients know. Times are milliseconds
 """
 
 import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from clusterlink_engine.model.doubts import SEQUENCES, Lookup, SequenceKey
 from clusterlink_engine.model.producer_ids import virtual_id, writer_of, written_id
 from clusterlink_engine.model.routes import (
     MAX_TABLE_ENTRIES,
@@ -19,7 +20,8 @@ from clusterlink_engine.model.routes import (
 # The record of a route has two sets of tables during a switchover, and brokers limit its compressed size to 1 MiB.
 MAX_TABLE_BYTES = 350_000
 
-_SEQUENCES = 2**31
+# Entries that keep their lookup. They add less than 150 KB to the tables that are in use.
+_MAX_LOOKUPS = 1000
 
 # A client can repeat a batch of the old cluster until its delivery timeout has passed.
 _CONTINUED_MS = 10 * 60_000
@@ -45,6 +47,14 @@ class PartitionProducer(NamedTuple):
     epoch: int
     last_sequence: int
     last_timestamp: int = -1
+
+
+class LookedUp(NamedTuple):
+    """Lookup for an entry, and the producers that its partition had on the active cluster when it began."""
+
+    key: SequenceKey
+    lookup: Lookup
+    producers: Sequence[PartitionProducer]
 
 
 class TransactionState(NamedTuple):
@@ -92,7 +102,7 @@ def next_tables(
     }
     was_moved = {(entry.virtual_id, entry.virtual_epoch) for entry in before.values()}
     is_moved = {(entry.virtual_id, entry.virtual_epoch) for entry in moved.values()}
-    earlier = {(entry.topic, entry.partition, entry.producer_id): entry for entry in expired(last, now).sequences}
+    earlier = {entry.key: entry._replace(lookup=None) for entry in expired(last, now).sequences}
 
     # An entry is still true if the producer has written nothing since. If it has, and the cluster has forgotten that,
     # a gateway would wait for ever for the batch after the entry.
@@ -113,7 +123,7 @@ def next_tables(
             key, epoch = (producer.topic, producer.partition, writer), producer.epoch
         else:
             continue
-        entries[key] = ProducerSequence(*key, epoch, (producer.last_sequence + shift) % _SEQUENCES, now)
+        entries[key] = ProducerSequence(*key, epoch, (producer.last_sequence + shift) % SEQUENCES, now)
     tables = ProducerTables(sequences=tuple(sorted(entries.values())), transactional_ids=tuple(moved.values()))
     return _without_older(tables, now, _SILENT_IF_FULL_MS) if is_too_large(tables) else tables
 
@@ -154,10 +164,26 @@ def continued(
     return tables.model_copy(update={"sequences": tuple(map(marked, tables.sequences))})
 
 
-def expired(tables: ProducerTables, now: int) -> ProducerTables:
-    """Return the tables without the entries that are no longer needed.
+def looked_up(tables: ProducerTables, found: Sequence[LookedUp], *, generation: int) -> ProducerTables:
+    """Return the tables with new lookups, and without the oldest ones if there are too many."""
+    producers = [producer for result in found for producer in result.producers]
+    tables = continued(tables, producers, generation=generation, now=max(result.lookup.at for result in found))
+    entries = {entry.key: entry for entry in tables.sequences}
+    for key, lookup, others in found:
+        if (entry := entries.get(key)) is not None:
+            entries[key] = entry._replace(lookup=lookup)
+            written = written_id(entry.producer_id, generation)
+            if any(other.producer_id == written and other.epoch > entry.epoch for other in others):
+                del entries[key]  # The broker refuses all batches of the entry's epoch by itself.
+    for _, key in sorted((entry.lookup.at, key) for key, entry in entries.items() if entry.lookup)[:-_MAX_LOOKUPS]:
+        entries[key] = entries[key]._replace(lookup=None)
+    return tables.model_copy(update={"sequences": tuple(entries.values())})
 
-    Those of transactional producers stay, because gateways lower the sequence numbers by them.
+
+def expired(tables: ProducerTables, now: int) -> ProducerTables:
+    """Return the tables without the entries and lookups that are no longer needed.
+
+    The entries of transactional producers stay, because gateways lower the sequence numbers by them.
     """
     return _without_older(tables, now, _SILENT_MS)
 
@@ -165,7 +191,7 @@ def expired(tables: ProducerTables, now: int) -> ProducerTables:
 def _without_older(tables: ProducerTables, now: int, silent_ms: int) -> ProducerTables:
     transactional = {(moved.virtual_id, moved.virtual_epoch) for moved in tables.transactional_ids}
     kept = tuple(
-        entry
+        entry._replace(lookup=None) if entry.lookup and now - entry.lookup.at >= _CONTINUED_MS else entry
         for entry in tables.sequences
         if _pair(entry) in transactional or now - entry.since < (_CONTINUED_MS if entry.has_continued else silent_ms)
     )

@@ -7,9 +7,10 @@ from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Annotated, NamedTuple, TypedDict, Unpack
 
-from pydantic import Field
+from pydantic import Field, field_serializer
 
 from clusterlink_engine.errors import Side
+from clusterlink_engine.model.doubts import Lookup, SequenceKey
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.stored import Named, Stored
@@ -78,6 +79,7 @@ class ProducerSequence(NamedTuple):
     Attributes:
         since: Time in milliseconds since 1970 at which the entry was read, or at which the producer has continued.
         has_continued: Whether the active cluster has the batch after it.
+        lookup: Last batches of the producer, if a gateway has recently asked for them.
     """
 
     topic: str
@@ -87,6 +89,12 @@ class ProducerSequence(NamedTuple):
     last_sequence: int
     since: int = 0
     has_continued: bool = False
+    lookup: Lookup | None = None
+
+    @property
+    def key(self) -> SequenceKey:
+        """What identifies the entry in its table."""
+        return self.topic, self.partition, self.producer_id
 
 
 class MovedTransactionalId(NamedTuple):
@@ -105,6 +113,11 @@ class ProducerTables(Stored):
 
     sequences: tuple[ProducerSequence, ...] = ()
     transactional_ids: tuple[MovedTransactionalId, ...] = ()
+
+    @field_serializer("sequences")
+    def _without_unused(self, sequences: tuple[ProducerSequence, ...]) -> list[tuple[object, ...]]:
+        """Leave out the lookup of an entry unless it has one, because earlier engines reject the field."""
+        return [entry if entry.lookup else entry[:-1] for entry in sequences]
 
 
 class PreparedId(NamedTuple):

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Mapping
 
 from clusterlink_engine.aio import wait_for
+from clusterlink_engine.model.doubts import Doubt
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.stored import Stored
@@ -98,6 +99,11 @@ class Gateways:
     def clients(self, route: Route) -> list[RouteClient]:
         """Return the clients of all gateways."""
         return [client for report in self.reports(route).values() for client in report.clients]
+
+    def doubts(self, route: Route) -> list[Doubt]:
+        """Return the batches for which gateways wait. The last report of a dead one does not count."""
+        absent = self.absent(route)
+        return [doubt for name, report in self.reports(route).items() if name not in absent for doubt in report.doubts]
 
     def is_learning(self, route: Route) -> bool:
         """Return whether clients may be on their way to another gateway, because one has just started or left."""

@@ -21,6 +21,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Route, RoutePhase
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.routes import arrival, departure
+from clusterlink_engine.routes.batch_lookups import look_up_batches
 from clusterlink_engine.routes.stage import LOOK_SECONDS, RouteParts, Stage
 from clusterlink_engine.routes.table_upkeep import TABLES_SECONDS, keep_tables
 
@@ -85,6 +86,7 @@ _STEPS = (
     _phase(RoutePhase.SETTLING, arrival.hand_over),
     _phase(RoutePhase.SETTLING, arrival.settle),
     _step(lambda stage: stage.phase in TABLES_SECONDS, keep_tables, activity='reading the producers of the route "{}"'),
+    _step(lambda stage: stage.phase in TABLES_SECONDS, look_up_batches, 0.01, 'finding batches of the route "{}"'),
 )
 
 

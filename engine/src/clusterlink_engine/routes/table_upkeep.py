@@ -4,7 +4,7 @@ import asyncio
 from functools import partial
 
 from clusterlink_engine.aio import now_ms
-from clusterlink_engine.model.routes import Route, RoutePhase
+from clusterlink_engine.model.routes import PreparedId, ProducerTables, Route, RoutePhase
 from clusterlink_engine.routes import producers
 from clusterlink_engine.routes.stage import Stage
 
@@ -21,4 +21,11 @@ async def keep_tables(stage: Stage) -> None:
     tables = await producers.refreshed_tables(active, route, now_ms())
     served = await producers.served_ids(active, route, stage.reported_ids)
     if (tables, served) != (route.tables, route.served_ids):
-        await stage.store(partial(Route.changed, tables=tables, served_ids=served))
+        await stage.store(partial(_refreshed, before=route.tables, tables=tables, served=served))
+
+
+def _refreshed(route: Route, before: ProducerTables, tables: ProducerTables, served: dict[str, PreparedId]) -> Route:
+    """Return the next revision. A lookup that was stored in the meantime must not be lost."""
+    lookups = {entry.key: entry for entry in set(route.tables.sequences) - set(before.sequences) if entry.lookup}
+    sequences = tuple(lookups.get(entry.key, entry) for entry in tables.sequences)
+    return route.changed(tables=tables.model_copy(update={"sequences": sequences}), served_ids=served)

@@ -32,7 +32,7 @@ from clusterlink_engine.model.mirrors import (
     Stopping,
 )
 from clusterlink_engine.model.properties import PROPERTIES
-from clusterlink_engine.model.routes import Route
+from clusterlink_engine.model.routes import ProducerSequence, Route
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, place_of, replace_secrets
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorWarning
@@ -41,7 +41,7 @@ from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, 
 from clusterlink_engine.state.keyring import Keyring, key_id_of
 from clusterlink_proto.link.table import FIELDS
 
-VERSION = 11
+VERSION = 12
 
 # A record is written in the oldest version that has all it uses, down to this one, so that a rollback stays possible.
 PLAIN_VERSION = 9
@@ -223,6 +223,8 @@ def _versions_in(content: Mapping[str, Any]) -> Iterator[int]:
         yield 10
     if "exact_below" in (content.get("failure") or ()):
         yield 11
+    if any(len(entry) == len(ProducerSequence._fields) for entry in content.get("tables", {}).get("sequences", ())):
+        yield 12
     if content.get("before"):
         yield from _versions_in(content["before"])
 

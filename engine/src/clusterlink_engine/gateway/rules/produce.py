@@ -1,23 +1,27 @@
-"""Produce: the producer ids of the active cluster, and the batches around a switchover.
+"""Produce: the producer ids of the active cluster, and what a client has written.
 
-The old cluster may have a batch whose acknowledgement was lost. The new one would take it again, so the gateway responds
-with success, as a broker does. The new cluster also takes any sequence as the first one of a producer. So no batch may overtake
-the first, or a client would take the refusal of the first for a success.
+Most requests are changed in place, and their responses are relayed. The gateway reads a response only if it has to know
+the result: for the first use of something on a connection, and for a batch that the active cluster cannot judge.
 """
 
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping
+from typing import Any, Final
 
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
-from clusterlink_engine.gateway.exchange import Exchange, Forward, Held, Reply, Request, Send
-from clusterlink_engine.gateway.route import RouteView, SequenceKey
+from clusterlink_engine.gateway.exchange import Exchange, Forward, Frame, Held, RefusalError, Reply, Request, Send
+from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.rules.moved_batches import own_responses
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
 from clusterlink_engine.gateway.rules.transactions import active_producer
+from clusterlink_engine.gateway.sequences import MovedBatch
+from clusterlink_engine.model.doubts import SEQUENCES
 from clusterlink_engine.model.producer_ids import written_id
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.reader import Reader
+from clusterlink_engine.wire.protocol.types import TopicPartition
 from clusterlink_engine.wire.records.batch import crc32c
 from clusterlink_engine.wire.records.layout import (
     ATTRIBUTES_AT,
@@ -29,58 +33,61 @@ from clusterlink_engine.wire.records.layout import (
     PRODUCER_AT,
 )
 
-_FLEXIBLE_SINCE = 9
-_ACKS = struct.Struct(">h4x")
-_INT32 = struct.Struct(">i")
-_PRODUCER = struct.Struct(">qhi")
-_SEQUENCES = 1 << 31
+_LOG_START_SINCE: Final = 5
+_REASONS_SINCE: Final = 8
+_FLEXIBLE_SINCE: Final = 9
+_RESPONSE_HEADER_BYTES: Final = 8
+_ACKS: Final = struct.Struct(">h4x")
+_INT16: Final = struct.Struct(">h")
+_INT32: Final = struct.Struct(">i")
+_RESULT: Final = struct.Struct(">ih16x")  # Partition and error code, before the offset and the append time.
+_PRODUCER: Final = struct.Struct(">qhi")
+_PRODUCER_END: Final = PRODUCER_AT + _PRODUCER.size
+_ALL_BITS: Final = 0xFFFFFFFF
+_ZEROS: Final = memoryview(bytes(1 << 16))
 
-# Sequence numbers wrap around. A client has far fewer records in flight than this.
-_MAX_IN_DOUBT = 1 << 24
-
-_Partition = tuple[str, int]
+# A broker sends these errors after it has appended the batch.
+_ACCEPTED: Final = (Code.NONE, Code.REQUEST_TIMED_OUT, Code.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
 
 
 def produce(request: Request, route: RouteView, client: Client) -> Exchange:
-    """Change the batches in place. Only a request with a batch of a moved producer needs more."""
+    """Change the batches in place, and send those that the active cluster may get."""
     yield from route.holds.wait(Held.WRITES)
     is_flexible = request.version >= _FLEXIBLE_SINCE
     reader = request.begin_body(is_flexible=is_flexible)
     name = reader.text() if is_flexible else reader.old_text()
+    acks_at = reader.position
     (acks,) = reader.fixed(_ACKS)
-    topics, lacks_idempotence = set(), False
-    refused: dict[_Partition, int] = {}
-    firsts: dict[_Partition, SequenceKey] = {}
+    is_new = not acks and not client.uses_acks_zero
+    without_idempotence: set[TopicPartition] = set()
+    moved: dict[TopicPartition, tuple[MovedBatch, memoryview]] = {}
     for topic, index, batch in _batches(reader, is_flexible=is_flexible):
-        topics.add(topic)
-        producer_id, epoch, sequence = _PRODUCER.unpack_from(batch, PRODUCER_AT)
-        if producer_id < 0:
-            lacks_idempotence = True
-            continue
-        key = topic, index, producer_id, epoch
-        last = route.last_sequences.get(key)
-        if last is not None:
-            has_continued = key in route.continued
-            if (error := _refusal(batch, last, has_continued=has_continued, is_transactional=bool(name))) is not None:
-                refused[topic, index] = error
-                continue
-            if not has_continued:
-                firsts[topic, index] = key
-        if name:
-            # The active pair has a new epoch, in which a broker expects the sequences to begin at 0.
-            lowered = sequence if last is None else (sequence - last - 1) % _SEQUENCES
-            _set_producer(batch, *active_producer(route, name, producer_id, epoch), lowered)
-        else:
-            _set_producer(batch, written_id(producer_id, route.generation), epoch, sequence)
-    response = None
-    if acks and (refused or firsts):
-        response = yield from _with_care(request, route, refused, firsts)
-    else:
+        is_new = is_new or topic not in client.written_topics
+        if _PRODUCER.unpack_from(batch, PRODUCER_AT)[0] < 0:
+            if not client.lacks_idempotence:
+                without_idempotence.add((topic, index))
+        elif (found := _translate(route, name, topic, index, batch)) is not None and -1 <= acks <= 1:
+            moved[topic, index] = found, batch
+    if not (is_new or without_idempotence or moved):
         yield Forward(request.frame, Held.WRITES, Reply.RELAY if acks else Reply.NONE)
-    client.written_topics |= topics
-    client.uses_acks_zero |= not acks
-    client.lacks_idempotence |= lacks_idempotence
-    return response
+        return None
+
+    if not acks:
+        _INT16.pack_into(request.frame, acks_at, 1)  # Only a response shows that the broker has accepted the write.
+    own = yield from own_responses(request.version, name, route, moved)
+    frame = yield from _send_others(request, route, own)
+    has_failed = False
+    for topic, index, error in _results(frame, request.version):
+        has_failed = has_failed or error != Code.NONE
+        if not error and (topic, index) in moved and (topic, index) not in own:
+            route.sequences.continued.add(moved[topic, index][0].key)
+        if error in _ACCEPTED:
+            client.written_topics.add(topic)
+            client.uses_acks_zero = client.uses_acks_zero or not acks
+            client.lacks_idempotence = client.lacks_idempotence or (topic, index) in without_idempotence
+    if has_failed and not acks:
+        raise RefusalError("a write with acks=0 was refused, so a broker would close the connection too")
+    return frame if acks else None
 
 
 def _batches(reader: Reader, *, is_flexible: bool) -> Iterator[tuple[str, int, memoryview]]:
@@ -99,43 +106,86 @@ def _batches(reader: Reader, *, is_flexible: bool) -> Iterator[tuple[str, int, m
             reader.tags()
 
 
-def _refusal(batch: memoryview, last: int, *, has_continued: bool, is_transactional: bool) -> int | None:
-    """Return the error code for a batch of a producer that the old cluster knew, or None if the batch is sent."""
-    sequence, (last_delta,) = _PRODUCER.unpack_from(batch, PRODUCER_AT)[2], _INT32.unpack_from(batch, LAST_DELTA_AT)
-    # The entry of a transactional producer can last until its sequences wrap around. It has no batch in doubt then.
-    if (behind := (last - sequence) % _SEQUENCES) < _MAX_IN_DOUBT and not (is_transactional and has_continued):
-        # sarama can repeat a batch with more records. A success would lose them, so it gets the error of a broker.
-        return Code.NONE if last_delta <= behind else Code.OUT_OF_ORDER_SEQUENCE_NUMBER
-    return None if has_continued or sequence == (last + 1) % _SEQUENCES else Code.NOT_LEADER_OR_FOLLOWER
+def _translate(route: RouteView, name: str, topic: str, index: int, batch: memoryview) -> MovedBatch | None:
+    """Give a batch its producer on the active cluster. Return what it was if that cluster cannot judge it."""
+    producer_id, epoch, sequence = _PRODUCER.unpack_from(batch, PRODUCER_AT)
+    key = topic, index, producer_id
+    entry = route.sequences.entries.get(key)
+    if name:
+        # The active pair has a new epoch, in which a broker expects the sequences to begin at 0.
+        shift = entry.last_sequence + 1 if entry is not None and entry.epoch == epoch else 0
+        active_id, active_epoch = active_producer(route, name, producer_id, epoch)
+        _set_producer(batch, active_id, active_epoch, (sequence - shift) % SEQUENCES if shift else sequence)
+    else:
+        _set_producer(batch, written_id(producer_id, route.generation), epoch, sequence)
+    if entry is None or route.sequences.is_routine(key, epoch, sequence, is_transactional=bool(name)):
+        return None
+    if CRC.unpack_from(batch, CRC_AT)[0] != crc32c(batch[ATTRIBUTES_AT:]):
+        return None  # The broker refuses it.
+    return MovedBatch(key, epoch, sequence, _INT32.unpack_from(batch, LAST_DELTA_AT)[0] + 1, bool(name))
 
 
 def _set_producer(batch: memoryview, producer_id: int, epoch: int, sequence: int) -> None:
-    """Change the producer of a batch. A wrong checksum stays wrong, so that the broker refuses a damaged batch."""
-    checked = batch[ATTRIBUTES_AT:]
-    damage = CRC.unpack_from(batch, CRC_AT)[0] ^ crc32c(checked)
-    _PRODUCER.pack_into(batch, PRODUCER_AT, producer_id, epoch, sequence)
-    CRC.pack_into(batch, CRC_AT, crc32c(checked) ^ damage)
+    """Change the producer of a batch. A wrong checksum stays wrong, so that the broker refuses a damaged batch.
+
+    A CRC is linear. So its change depends only on the changed bytes, and on the number of bytes after them.
+    """
+    field = batch[PRODUCER_AT:_PRODUCER_END]
+    before = crc32c(field)
+    _PRODUCER.pack_into(field, 0, producer_id, epoch, sequence)
+    change = before ^ crc32c(field) ^ _ALL_BITS
+    for left in range(len(batch) - _PRODUCER_END, 0, -len(_ZEROS)):
+        change = crc32c(_ZEROS[:left], change)
+    CRC.pack_into(batch, CRC_AT, CRC.unpack_from(batch, CRC_AT)[0] ^ change ^ _ALL_BITS)
 
 
-def _with_care(
-    request: Request, route: RouteView, refused: Mapping[_Partition, int], firsts: Mapping[_Partition, SequenceKey]
-) -> Exchange:
-    """Send the batches that are not refused, note which first ones are written, and return the whole response."""
+def _send_others(
+    request: Request, route: RouteView, own: Mapping[TopicPartition, Any]
+) -> Generator[Send | None, Frame, Frame]:
+    """Send the batches for which the gateway has no response of its own, and return the whole response."""
+    yield from route.holds.wait(Held.WRITES)  # A switchover may have begun while the request was waiting.
+    if not own:
+        return (yield Send(request.frame, Held.WRITES))
     message = request.decode(ProduceRequest)
+    order = [(topic.name, part.index) for topic in message.topic_data for part in topic.partition_data]
     for topic in message.topic_data:
-        topic.partition_data = [part for part in topic.partition_data if (topic.name, part.index) not in refused]
+        topic.partition_data = [part for part in topic.partition_data if (topic.name, part.index) not in own]
     message.topic_data = [topic for topic in message.topic_data if topic.partition_data]
     response = ProduceResponse(version=request.version, responses=[])
     if message.topic_data:
         response = request.decode_response(ProduceResponse, (yield Send(request.with_body(message), Held.WRITES)))
-    for topic in response.responses:
-        for part in topic.partition_responses:
-            if not part.error_code and (topic.name, part.index) in firsts:
-                route.continued.add(firsts[topic.name, part.index])
+    parts = {(topic.name, part.index): part for topic in response.responses for part in topic.partition_responses}
+    parts.update(own)
+    topics: dict[str, list[Any]] = {}
+    for partition in order:
+        if partition in parts:
+            topics.setdefault(partition[0], []).append(parts.pop(partition))
     kind = ProduceResponse.TopicProduceResponse
-    topics = {topic.name: topic for topic in response.responses}
-    for (name, index), error in refused.items():
-        part = kind.PartitionProduceResponse(index=index, error_code=error, base_offset=-1)
-        topics.setdefault(name, kind(name=name, partition_responses=[])).partition_responses.append(part)
-    response.responses = list(topics.values())
+    response.responses = [kind(name=name, partition_responses=some) for name, some in topics.items()]
     return request.response(response)
+
+
+def _results(frame: Frame, version: int) -> Iterator[tuple[str, int, int]]:
+    """Yield topic, partition and error code from a response."""
+    is_flexible, reader = version >= _FLEXIBLE_SINCE, Reader(memoryview(frame), len(frame))
+    array, text = (reader.array, reader.text) if is_flexible else (reader.old_array, reader.old_text)
+    reader.skip(_RESPONSE_HEADER_BYTES)
+    if is_flexible:
+        reader.tags()
+    for _ in range(array(MAX_PARTITIONS)):
+        topic = text()[:MAX_NAME_LENGTH]
+        for _ in range(array(MAX_PARTITIONS)):
+            index, error = reader.fixed(_RESULT)
+            yield topic, index, error
+            reader.skip(8 if version >= _LOG_START_SINCE else 0)
+            if version >= _REASONS_SINCE:
+                for _ in range(array(len(frame))):  # Errors of single records.
+                    reader.skip(_INT32.size)
+                    text()
+                    if is_flexible:
+                        reader.tags()
+                text()
+            if is_flexible:
+                reader.tags()
+        if is_flexible:
+            reader.tags()

@@ -4439,6 +4439,7 @@ class GatewayReport(google.protobuf.message.Message):
     PAUSE_MS_FIELD_NUMBER: builtins.int
     TARGET_PROBLEM_FIELD_NUMBER: builtins.int
     ACTIVE_PROBLEM_FIELD_NUMBER: builtins.int
+    DOUBTS_FIELD_NUMBER: builtins.int
     route: builtins.str
     name: builtins.str
     """It stays the same after a restart, so that the new process replaces the old one."""
@@ -4470,6 +4471,10 @@ class GatewayReport(google.protobuf.message.Message):
     def arrived_guests(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Migrating members of the orders' generation that have joined the active cluster, have given up their partitions, or have left."""
 
+    @property
+    def doubts(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___BatchInDoubt]:
+        """Batches for which the process waits until the engine has looked at the logs."""
+
     def __init__(
         self,
         *,
@@ -4489,10 +4494,45 @@ class GatewayReport(google.protobuf.message.Message):
         pause_ms: builtins.int = ...,
         target_problem: builtins.str = ...,
         active_problem: builtins.str = ...,
+        doubts: collections.abc.Iterable[global___BatchInDoubt] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "active_problem", b"active_problem", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "target_problem", b"target_problem", "wait_ms", b"wait_ms"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "active_problem", b"active_problem", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "doubts", b"doubts", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "target_problem", b"target_problem", "wait_ms", b"wait_ms"]) -> None: ...
 
 global___GatewayReport = GatewayReport
+
+@typing.final
+class BatchInDoubt(google.protobuf.message.Message):
+    """Batch of a producer that has a ProducerSequence. It may be in the log already, or may lack the one before it."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ID_FIELD_NUMBER: builtins.int
+    TOPIC_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    PRODUCER_ID_FIELD_NUMBER: builtins.int
+    EPOCH_FIELD_NUMBER: builtins.int
+    SEQUENCE_FIELD_NUMBER: builtins.int
+    id: builtins.int
+    """Random number above 0."""
+    topic: builtins.str
+    partition: builtins.int
+    producer_id: builtins.int
+    epoch: builtins.int
+    sequence: builtins.int
+    """Sequence number of its first record."""
+    def __init__(
+        self,
+        *,
+        id: builtins.int = ...,
+        topic: builtins.str = ...,
+        partition: builtins.int = ...,
+        producer_id: builtins.int = ...,
+        epoch: builtins.int = ...,
+        sequence: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["epoch", b"epoch", "id", b"id", "partition", b"partition", "producer_id", b"producer_id", "sequence", b"sequence", "topic", b"topic"]) -> None: ...
+
+global___BatchInDoubt = BatchInDoubt
 
 @typing.final
 class GatewayOrders(google.protobuf.message.Message):
@@ -4654,6 +4694,8 @@ class ProducerSequence(google.protobuf.message.Message):
     EPOCH_FIELD_NUMBER: builtins.int
     LAST_SEQUENCE_FIELD_NUMBER: builtins.int
     HAS_CONTINUED_FIELD_NUMBER: builtins.int
+    DOUBT_ID_FIELD_NUMBER: builtins.int
+    BATCHES_FIELD_NUMBER: builtins.int
     topic: builtins.str
     partition: builtins.int
     producer_id: builtins.int
@@ -4661,6 +4703,12 @@ class ProducerSequence(google.protobuf.message.Message):
     last_sequence: builtins.int
     has_continued: builtins.bool
     """Whether the active cluster has the batch after it."""
+    doubt_id: builtins.int
+    """Id of the last BatchInDoubt for which the engine has looked at the logs, or 0."""
+    @property
+    def batches(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___WrittenBatch]:
+        """Last batches of the producer that the engine has found: at most five without a gap, the oldest first."""
+
     def __init__(
         self,
         *,
@@ -4670,10 +4718,41 @@ class ProducerSequence(google.protobuf.message.Message):
         epoch: builtins.int = ...,
         last_sequence: builtins.int = ...,
         has_continued: builtins.bool = ...,
+        doubt_id: builtins.int = ...,
+        batches: collections.abc.Iterable[global___WrittenBatch] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["epoch", b"epoch", "has_continued", b"has_continued", "last_sequence", b"last_sequence", "partition", b"partition", "producer_id", b"producer_id", "topic", b"topic"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["batches", b"batches", "doubt_id", b"doubt_id", "epoch", b"epoch", "has_continued", b"has_continued", "last_sequence", b"last_sequence", "partition", b"partition", "producer_id", b"producer_id", "topic", b"topic"]) -> None: ...
 
 global___ProducerSequence = ProducerSequence
+
+@typing.final
+class WrittenBatch(google.protobuf.message.Message):
+    """Batch in the log of a partition."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    SEQUENCE_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    OFFSET_FIELD_NUMBER: builtins.int
+    TIMESTAMP_FIELD_NUMBER: builtins.int
+    sequence: builtins.int
+    """Sequence number of its first record."""
+    records: builtins.int
+    offset: builtins.int
+    """Offset of its first record."""
+    timestamp: builtins.int
+    """Newest timestamp of its records, in milliseconds since 1970."""
+    def __init__(
+        self,
+        *,
+        sequence: builtins.int = ...,
+        records: builtins.int = ...,
+        offset: builtins.int = ...,
+        timestamp: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["offset", b"offset", "records", b"records", "sequence", b"sequence", "timestamp", b"timestamp"]) -> None: ...
+
+global___WrittenBatch = WrittenBatch
 
 @typing.final
 class MovedTransactionalId(google.protobuf.message.Message):

@@ -1,0 +1,119 @@
+"""What a broker would do with a batch of a producer that has written to the partition before a switchover. No I/O.
+
+The active cluster does not know such a producer, and takes any sequence number as its first one. So it would write a
+repeated batch again. It would also let a batch overtake the first, and a client would take the refusal of the first for
+a success.
+"""
+
+from collections.abc import Iterable
+from enum import Enum, auto
+from typing import NamedTuple
+
+from clusterlink_engine.model.doubts import MAX_DOUBTS, SEQUENCES, SequenceKey, WrittenBatch, is_behind, settles
+from clusterlink_proto import v1
+
+
+class MovedBatch(NamedTuple):
+    """Batch that the active cluster cannot judge by itself, in the values of the client."""
+
+    key: SequenceKey
+    epoch: int
+    sequence: int
+    records: int
+    is_transactional: bool
+
+
+class Verdict(Enum):
+    """What happens to a batch that is not known to be in the log."""
+
+    SEND = auto()
+    OUT_OF_ORDER = auto()
+    OLD_EPOCH = auto()
+    IN_DOUBT = auto()
+    """The engine has to look at the logs."""
+
+
+class Sequences:
+    """Table of the last sequence numbers from before a switchover.
+
+    Attributes:
+        entries: The table.
+        continued: Entries whose producer has written to the active cluster.
+        has_news: Whether there are doubts that no report has had yet.
+    """
+
+    def __init__(self) -> None:
+        self.entries: dict[SequenceKey, v1.ProducerSequence] = {}
+        self.continued: set[SequenceKey] = set()
+        self.has_news = False
+        self._doubts: dict[int, tuple[MovedBatch, float]] = {}
+
+    def follow(self, entries: Iterable[v1.ProducerSequence]) -> None:
+        """Apply the table of a new desired state in the same generation."""
+        self.entries = {(entry.topic, entry.partition, entry.producer_id): entry for entry in entries}
+        self.continued = {key for key, entry in self.entries.items() if entry.has_continued or key in self.continued}
+
+    def is_routine(self, key: SequenceKey, epoch: int, sequence: int, *, is_transactional: bool) -> bool:
+        """Return whether the active cluster can judge a batch by itself."""
+        entry = self.entries.get(key)
+        if entry is None:
+            return True
+        if key not in self.continued:
+            return is_transactional and epoch != entry.epoch  # The coordinator knows which epoch is valid.
+        return is_transactional or epoch != entry.epoch or not is_behind(sequence, entry.last_sequence)
+
+    def judge(self, batch: MovedBatch, doubt_id: int) -> Verdict | WrittenBatch:
+        """Return the verdict, or the batch in the log that this one repeats. `doubt_id` is that of `ask`."""
+        if self.is_routine(batch.key, batch.epoch, batch.sequence, is_transactional=batch.is_transactional):
+            return Verdict.SEND
+        entry = self.entries[batch.key]
+        if batch.epoch < entry.epoch:
+            return Verdict.OLD_EPOCH
+        is_current = entry.doubt_id == doubt_id
+        if batch.epoch == entry.epoch and is_behind(batch.sequence, entry.last_sequence):
+            return self._judge_repeated(batch, entry, is_current=is_current)
+        if batch.sequence == ((entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0):
+            return Verdict.SEND
+        # The first batch may have gone through another gateway, or its response was lost.
+        return Verdict.OUT_OF_ORDER if is_current else Verdict.IN_DOUBT
+
+    def _judge_repeated(
+        self, batch: MovedBatch, entry: v1.ProducerSequence, *, is_current: bool
+    ) -> Verdict | WrittenBatch:
+        has_continued = batch.key in self.continued
+        refusal = Verdict.SEND if has_continued else Verdict.OUT_OF_ORDER
+        # All transactions have ended before the switchover, so a success would claim records for the wrong transaction.
+        # sarama can repeat a batch with more records, which a success would lose.
+        if batch.is_transactional or not is_behind(batch.sequence + batch.records - 1, entry.last_sequence):
+            return refusal
+        known = [WrittenBatch(each.sequence, each.records, each.offset, each.timestamp) for each in entry.batches]
+        for written in known:
+            if (written.sequence, written.records) == (batch.sequence, batch.records):
+                # Each later batch makes a broker forget one.
+                return written if is_current or not has_continued else Verdict.IN_DOUBT
+        return refusal if settles(known, batch.sequence) else Verdict.IN_DOUBT
+
+    def ask(self, doubt_id: int, batch: MovedBatch, until: float) -> None:
+        """Name a batch in the reports until a time, if there is room."""
+        if doubt_id not in self._doubts and len(self._doubts) < MAX_DOUBTS:
+            self._doubts[doubt_id], self.has_news = (batch, until), True
+
+    def withdraw(self, doubt_id: int) -> None:
+        """Stop naming a batch in the reports."""
+        self._doubts.pop(doubt_id, None)
+
+    def report(self, now: float) -> list[v1.BatchInDoubt]:
+        """Return the doubts for a report. Those of closed connections are not withdrawn, and end here."""
+        self._doubts = {doubt_id: doubt for doubt_id, doubt in self._doubts.items() if now < doubt[1]}
+        self.has_news = False
+        return [
+            v1.BatchInDoubt(
+                id=doubt_id,
+                topic=batch.key[0],
+                partition=batch.key[1],
+                producer_id=batch.key[2],
+                epoch=batch.epoch,
+                sequence=batch.sequence,
+            )
+            for doubt_id, (batch, _) in self._doubts.items()
+        ]
