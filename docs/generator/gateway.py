@@ -6,6 +6,7 @@ from kafka.protocol.api_key import ApiKey
 
 from clusterlink_engine.gateway import clients, connection, exchange, pipeline, pool
 from clusterlink_engine.gateway.patching import MAX_ELEMENTS
+from clusterlink_engine.gateway.rules.addresses import MAX_COORDINATORS
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
 from clusterlink_engine.gateway.rules.requests import APIS, NOT_OFFERED
 from clusterlink_engine.gateway.settings import GatewaySettings
@@ -59,6 +60,7 @@ def page() -> tuple[str, list[str]]:
             ("requests in flight on one connection", f"{pipeline.MAX_IN_FLIGHT}", "The next one waits."),
             ("topics in a request, and partitions of each", f"{MAX_PARTITIONS:,}", closed),
             ("all topics and partitions in a request for metadata or offsets", f"{MAX_ELEMENTS:,}", closed),
+            ("groups or transactional ids in a FindCoordinator request", f"{MAX_COORDINATORS:,}", closed),
             ("memory of a decoded request", f"{exchange._MAX_REQUEST_MEMORY // _KIB**2} MiB", closed),
             ("topics, groups and transactional ids of one connection", f"{clients._MAX_NAMES:,}", closed),
             ("the same of all connections", f"{pool.MAX_NAMES:,}", "The connections with the most are closed."),

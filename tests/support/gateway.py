@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any, Self
 from uuid import UUID
 
-from kafka.protocol.consumer.group import LeaveGroupRequest, OffsetFetchRequest
+from kafka.protocol.consumer.group import HeartbeatRequest, LeaveGroupRequest
 from kafka.protocol.consumer.offsets import ListOffsetsRequest
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 
@@ -126,7 +126,7 @@ class Talk:
             if self.step is not None:
                 key, version = struct.unpack_from(">hh", self.step.frame, 4)
                 kind = {
-                    one.API_KEY: one for one in (OffsetFetchRequest, LeaveGroupRequest, ListOffsetsRequest, self._kind)
+                    one.API_KEY: one for one in (HeartbeatRequest, LeaveGroupRequest, ListOffsetsRequest, self._kind)
                 }[key]
                 self.sent = kind.decode(bytes(self.step.frame), version=version, header=True, framed=True)
         return self

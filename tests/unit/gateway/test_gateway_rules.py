@@ -75,9 +75,9 @@ def _commit_in_transaction(**fields):
     return txn.TxnOffsetCommitRequest(topics=[topic(name="t", partitions=partitions)], **fields)
 
 
-def _offsets(error=0):
-    """Return the response to the gateway's question whether its broker is the coordinator."""
-    return group.OffsetFetchResponse(error_code=error, topics=[])
+def _asked(error=Code.UNKNOWN_MEMBER_ID):
+    """Return the response to the gateway's question whether the client can be a member at this broker."""
+    return group.HeartbeatResponse(error_code=error)
 
 
 def _handover(**fields):
@@ -193,7 +193,6 @@ def test_a_fetch_loses_its_epochs_and_nothing_else(version):
 
     talk = Talk(route_with("COPYING_GROUPS"), asked(0), version)
     assert talk.sent.encode(version=version) == asked(-1).encode(version=version)
-    assert talk.respond(fetch.FetchResponse()).client.read_topics == {"t", "u"}
 
 
 def test_other_requests_lose_their_epochs():
@@ -264,11 +263,11 @@ def test_a_transaction_is_open_from_its_first_accepted_request_to_its_end():
     route = route_with()
     adding = txn.AddOffsetsToTxnRequest(transactional_id="x", group_id="g")
     Talk(route, adding, 3).respond(txn.AddOffsetsToTxnResponse(error_code=Code.CONCURRENT_TRANSACTIONS))
-    assert not route.open_transactions
+    assert "x" not in route.open_transactions
     Talk(route, adding, 3).respond(txn.AddOffsetsToTxnResponse())
-    assert route.open_transactions == {"x"}
+    assert "x" in route.open_transactions
     Talk(route, txn.EndTxnRequest(transactional_id="x"), 3).respond(txn.EndTxnResponse())
-    assert not route.open_transactions
+    assert "x" not in route.open_transactions
 
 
 @pytest.mark.parametrize("phase", RoutePhase)
@@ -382,9 +381,9 @@ def test_only_what_a_broker_has_accepted_is_reported():
 def test_a_classic_migrating_member_commits_as_the_placeholder_and_joins_with_a_new_id():
     route = route_with("SETTLING", handovers=_handover(seat_member_id="placeholder", seat_generation=1))
     beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="moving"), 4)
-    assert beat.respond(_offsets()).got(group.HeartbeatResponse).error_code == Code.REBALANCE_IN_PROGRESS
+    assert beat.respond(_asked()).got(group.HeartbeatResponse).error_code == Code.REBALANCE_IN_PROGRESS
     sync = Talk(route, group.SyncGroupRequest(group_id="g", member_id="moving"), 5)
-    assert sync.got(group.SyncGroupResponse).error_code == Code.REBALANCE_IN_PROGRESS
+    assert sync.respond(_asked()).got(group.SyncGroupResponse).error_code == Code.REBALANCE_IN_PROGRESS
     committed = Talk(route, _commit(), 8).sent
     assert (committed.member_id, committed.generation_id_or_member_epoch) == ("placeholder", 1)
     assert Talk(route, _commit("other"), 8).sent.member_id == "other"
@@ -436,42 +435,49 @@ def test_a_new_member_leaves_if_its_migrating_member_has_not_learned_the_id(has_
     [
         (Code.NOT_COORDINATOR, Code.NOT_COORDINATOR),
         (Code.COORDINATOR_NOT_AVAILABLE, Code.COORDINATOR_NOT_AVAILABLE),
-        (Code.COORDINATOR_LOAD_IN_PROGRESS, Code.NONE),
+        (Code.COORDINATOR_LOAD_IN_PROGRESS, Code.NONE),  # A broker responds to a classic heartbeat in this way too.
     ],
 )
 def test_a_migrating_member_keeps_its_partitions_while_no_coordinator_can_store_its_offsets(error, classic):
     route = route_with("SETTLING", handovers=_handover())
-    beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="moving"), 4).respond(_offsets(error))
+    beat = Talk(route, group.HeartbeatRequest(group_id="g", member_id="moving"), 4).respond(_asked(classic))
     assert beat.got(group.HeartbeatResponse).error_code == classic
     route = route_with("SETTLING", handovers=_handover(uses_consumer_protocol=True))
-    got = Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4), 1).respond(_offsets(error)).got(Beaten)
+    got = Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4), 1).respond(_asked(classic)).got(Beaten)
     assert (got.error_code, got.assignment) == (error, None)
 
 
 def test_a_static_migrating_member_arrives_only_at_its_coordinator():
     route = route_with("SETTLING", handovers=_handover())
     joining = group.JoinGroupRequest(group_id="g", member_id="moving", group_instance_id="i")
-    wrong = Talk(route, joining, 7).respond(_offsets(Code.NOT_COORDINATOR))
+    wrong = Talk(route, joining, 7).respond(_asked(Code.NOT_COORDINATOR))
     assert (wrong.got(group.JoinGroupResponse).error_code, route.arrived_members) == (Code.NOT_COORDINATOR, set())
-    join = Talk(route, joining, 7).respond(_offsets())
+    join = Talk(route, joining, 7).respond(_asked())
     assert (join.sent.member_id, route.arrived_members) == ("", {"moving"})
 
 
 def test_a_static_migrating_member_that_was_restarted_arrives_with_its_instance_id():
     route = route_with("SETTLING", handovers=_handover(instances={"i": "moving"}))
     joining = group.JoinGroupRequest(group_id="g", member_id="", group_instance_id="i")
-    join = Talk(route, joining, 7).respond(_offsets())
+    join = Talk(route, joining, 7).respond(_asked())
     assert (join.sent.member_id, route.arrived_members) == ("", {"moving"})
     route = route_with("SETTLING", handovers=_handover(instances={"i": "moving"}, uses_consumer_protocol=True))
-    assert Talk(route, Beat(group_id="g", member_id="new", member_epoch=0, instance_id="i"), 1).is_held
+    assert (
+        Talk(route, Beat(group_id="g", member_id="new", member_epoch=0, instance_id="i"), 1).respond(_asked()).is_held
+    )
     assert route.arrived_members == {"moving"}
 
 
 def test_members_that_leave_just_before_the_switch_are_not_waited_for():
     route = route_with("COPYING_GROUPS")
-    Talk(route, group.LeaveGroupRequest(group_id="g", member_id="classic"), 1)
-    Talk(route, Beat(group_id="h", member_id="newer", member_epoch=-1), 1)
-    route.follow(orders("SETTLING", generation=3))
+    Talk(route, group.LeaveGroupRequest(group_id="g", member_id="classic"), 1).respond(_asked())
+    Talk(route, Beat(group_id="h", member_id="newer", member_epoch=-1), 1).respond(_asked())
+    Talk(route, group.LeaveGroupRequest(group_id="own", member_id="staying"), 1).respond(_asked())
+    handovers = [
+        v1.GroupHandover(group="g", guests=["classic", "staying"]),
+        v1.GroupHandover(group="h", guests=["newer"]),
+    ]
+    route.follow(orders("SETTLING", generation=3, handovers=handovers))
     assert route.arrived_members == {"classic", "newer"}
 
 
@@ -481,7 +487,7 @@ def test_a_migrating_member_that_leaves_is_not_waited_for(version):
     leave = Talk(
         route, kind(group_id="g", member_id="moving", members=[kind.MemberIdentity(member_id="moving")]), version
     )
-    assert (leave.got(group.LeaveGroupResponse).error_code, route.arrived_members) == (0, {"moving"})
+    assert (leave.respond(_asked()).got(group.LeaveGroupResponse).error_code, route.arrived_members) == (0, {"moving"})
 
 
 @pytest.mark.parametrize(("is_complete", "member"), [(False, ""), (True, "moving")])
@@ -492,12 +498,12 @@ def test_a_migrating_member_commits_in_a_transaction_only_during_the_handover(is
 
 def test_a_migrating_member_of_the_consumer_protocol_gives_up_its_partitions_before_any_member_joins():
     route = route_with("SETTLING", handovers=_handover(uses_consumer_protocol=True))
-    got = Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4), 1).respond(_offsets()).got(Beaten)
+    got = Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4), 1).respond(_asked()).got(Beaten)
     assert (got.member_epoch, got.assignment.topic_partitions, route.arrived_members) == (4, [], set())
     committed = Talk(route, _commit(), 9).sent
     assert (committed.member_id, committed.generation_id_or_member_epoch) == ("", -1)
-    newcomer = Talk(route, Beat(group_id="g", member_id="new", topic_partitions=[]), 1)
-    Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4, topic_partitions=[]), 1)
+    newcomer = Talk(route, Beat(group_id="g", member_id="new", topic_partitions=[]), 1).respond(_asked())
+    Talk(route, Beat(group_id="g", member_id="moving", member_epoch=4, topic_partitions=[]), 1).respond(_asked())
     assert route.arrived_members == {"moving"}
     assert newcomer.wake().is_held
     route.follow(orders("SETTLING", handovers=_handover(uses_consumer_protocol=True, is_complete=True)))
@@ -536,7 +542,7 @@ def test_a_migrating_member_has_time_for_its_last_commit(software, first):
     beats = [
         Beat(group_id="g", member_id="moving", member_epoch=4, topic_partitions=owned) for owned in (None, [], None)
     ]
-    talks = [Talk(route, beats[0], 1, client).respond(_offsets()), *(Talk(route, one, 1, client) for one in beats[1:])]
+    talks = [Talk(route, beat, 1, client).respond(_asked()) for beat in beats]
     assert [talk.got(Beaten).heartbeat_interval_ms for talk in talks] == [first, 300, 300]
 
 

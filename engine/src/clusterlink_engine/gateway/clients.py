@@ -41,7 +41,7 @@ class Client:
         user: User that it has named in its login. Empty if the gateway cannot read it.
         request_versions: See `v1.RouteClient`. Only those that the gateway offers, so their number is limited.
         members: Latest member id by group. It is empty for a client that only commits.
-        migrating_offsets: Offset and metadata that it has last committed as a migrating member, by group, topic and partition.
+        has_refused_topics: Whether a broker has refused a topic of one of its Fetch requests.
         has_gone: Whether it has closed the connection.
         has_partitions: Whether it may have partitions as a member of a KIP-848 group.
         may_be_stuck: Whether the connection is closed unless a transaction ends soon. See `transactions.add_offsets`.
@@ -56,7 +56,8 @@ class Client:
         self.written_topics: set[str] = set()
         self.read_topics: set[str] = set()
         self.members: dict[str, str] = {}
-        self.migrating_offsets: dict[tuple[str, str, int], tuple[int, str | None]] = {}
+        self.has_refused_topics = False
+        self._long_names = 0
         self.transactional_ids: set[str] = set()
         self.uses_acks_zero = self.lacks_idempotence = self.has_added_offsets = self.may_be_stuck = False
         self.has_gone, self.has_partitions = False, True
@@ -68,8 +69,9 @@ class Client:
 
     @property
     def names(self) -> int:
-        """Number of topics, groups and transactional ids."""
-        return len(self.written_topics) + len(self.read_topics) + len(self.members) + len(self.transactional_ids)
+        """Number of topics, groups and transactional ids. A long name counts as several, to limit the memory."""
+        topics = len(self.written_topics) + len(self.read_topics)
+        return topics + len(self.members) + len(self.transactional_ids) + self._long_names
 
     @property
     def has_too_many_names(self) -> bool:
@@ -91,7 +93,21 @@ class Client:
 
     def uses_group(self, group: str, member_id: str) -> None:
         """Register a group, and the member id if there is one."""
-        self.members[group] = member_id or self.members.get(group, "")
+        known = self.members.get(group)
+        self.members[group] = member_id = member_id or known or ""
+        before = 0 if known is None else (len(group) + len(known)) // MAX_NAME_LENGTH
+        self._long_names += (len(group) + len(member_id)) // MAX_NAME_LENGTH - before
+
+    def leaves_group(self, group: str) -> None:
+        """Forget a group."""
+        if (known := self.members.pop(group, None)) is not None:
+            self._long_names -= (len(group) + len(known)) // MAX_NAME_LENGTH
+
+    def uses_transactional_id(self, name: str) -> None:
+        """Register a transactional id."""
+        if name not in self.transactional_ids:
+            self.transactional_ids.add(name)
+            self._long_names += len(name) // MAX_NAME_LENGTH
 
 
 class _Seen:

@@ -7,10 +7,12 @@ message becomes a short list of steps that only move a position. Tagged fields p
 import struct
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
+from itertools import takewhile
 from typing import Any, Final
 
 from clusterlink_engine.gateway.exchange import RefusalError, Request
 from clusterlink_engine.wire.framing import SIZE
+from clusterlink_engine.wire.protocol.reader import Reader
 from clusterlink_engine.wire.validation import FIXED_SIZES
 
 Patch = bytes | Callable[[bytes], bytes]
@@ -37,7 +39,7 @@ _END: Final = 4
 _COMPACT: Final = 0
 _VARINT: Final = -1
 
-_NUMBERS: Final = {1: struct.Struct(">b"), 2: struct.Struct(">h"), 4: struct.Struct(">i")}
+_NUMBERS: Final = {1: struct.Struct(">b"), 2: struct.Struct(">h"), 4: struct.Struct(">i"), 8: struct.Struct(">q")}
 _CORRELATION_BYTES: Final = 4
 
 
@@ -103,11 +105,15 @@ class _Plan:
         self.steps[begin - 1] = _ENTER, before, width, len(self.steps)
 
 
+def _fields(kind: Any, version: int) -> list[Any]:
+    return list(kind._struct.untagged_fields(version))  # noqa: SLF001 - there is no public access
+
+
 @cache
 def _steps(kind: Any, version: int, names: tuple[str, ...], first: str) -> list[_Step]:
     """Return the steps for a response, a request's body, or the fields from `first` on. Empty if none is patched."""
     plan = _Plan(kind, version, names)
-    fields = kind._struct.untagged_fields(version)  # noqa: SLF001 - there is no public access
+    fields = _fields(kind, version)
     if first:
         fields = fields[[field.name for field in fields].index(first) :]
     elif not kind.is_request():
@@ -243,3 +249,23 @@ def rewriter(
     """
     steps = _steps(kind, version, tuple(patches), first)
     return Patcher(steps, patches, size).rewrite if steps else None
+
+
+def head_of(request: Request, kind: Any) -> Any:
+    """Return a request as a message of kafka-python that has only the fields before its first array.
+
+    A string that is null becomes empty.
+    """
+    reader, values = Reader(memoryview(request.frame), 0), dict[str, int | str]()
+    reader.skip(request.body_at(kind))
+    text = reader.text if kind.flexible_version_q(request.version) else reader.old_text
+    for name, size in _head(kind, request.version):
+        values[name] = reader.fixed(_NUMBERS[size])[0] if size else text()
+    return kind(**values)
+
+
+@cache
+def _head(kind: Any, version: int) -> list[tuple[str, int]]:
+    """Return the name and size of each field before the first array. A string has the size 0."""
+    fields = takewhile(lambda field: not field.is_array(), _fields(kind, version))
+    return [(field.name, FIXED_SIZES.get(field.type_str, 0)) for field in fields]

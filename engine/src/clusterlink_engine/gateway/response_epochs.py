@@ -9,6 +9,7 @@ Epochs are overwritten with a constant, so no size changes. The checksum of a ba
 import struct
 from collections.abc import Generator
 
+from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH
 from clusterlink_engine.gateway.patching import NO_EPOCH
 from clusterlink_engine.wire.framing import SIZE
 from clusterlink_engine.wire.records.layout import HEADER_BYTES, PREFIX_BYTES
@@ -34,16 +35,19 @@ _Number = Generator[None, None, int]
 class FetchEpochs:
     """Rewriter of one response of versions 4 to 12. Its batches get `batch_epoch`.
 
-    Between two chunks it keeps at most 16 bytes, the part of a batch before its format.
+    The set `accepted` gets the topics of which a partition has no error.
+
+    Between two chunks it keeps only the part of a batch before its format, or the name of a topic.
 
     The parser is a generator that yields when it needs bytes that have not arrived. It skips bytes by moving its position,
     also beyond the current chunk.
     """
 
-    def __init__(self, version: int, batch_epoch: int = -1) -> None:
+    def __init__(self, version: int, batch_epoch: int = -1, accepted: set[str] | None = None) -> None:
         self._version = version
         self._is_flexible = version >= FLEXIBLE_FETCH_SINCE
         self._batch_epoch = _INT32.pack(batch_epoch)
+        self._accepted = accepted
         self._data = bytearray()  # Bytes that have not been returned yet.
         self._at = 0  # Position of the parser, from the start of `_data`.
         self._end = SIZE.size  # End of the response, likewise. At first only its size is certain to come.
@@ -78,8 +82,18 @@ class FetchEpochs:
 
     def _topics(self) -> _Parsing:
         for _ in range((yield from self._length())):
-            yield from self._skip(_INT16)  # Name of the topic.
+            accepted, name = self._accepted, ""
+            size = yield from self._length(_INT16)
+            if accepted is not None and size <= MAX_NAME_LENGTH:  # A broker has no topic with a longer name.
+                yield from self._wait(size)
+                name = self._data[self._at : self._at + size].decode(errors="replace")
+            self._at += size
             for _ in range((yield from self._length())):
+                if accepted is not None and name:
+                    yield from self._wait(6)  # Index and error code.
+                    if not _INT16.unpack_from(self._data, self._at + 4)[0]:
+                        accepted.add(name)
+                        name = ""
                 yield from self._partition()
             yield from self._tags()
 

@@ -1,13 +1,11 @@
 """What a gateway knows of its route: the desired state, indexed for the rules, and what it has seen itself. No I/O."""
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
-from itertools import islice
 from uuid import UUID
 
 from clusterlink_engine.address import parse_address
-from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH
 from clusterlink_engine.gateway.holds import Holds
 from clusterlink_engine.gateway.sequences import Sequences
 from clusterlink_proto import v1
@@ -17,8 +15,54 @@ Address = tuple[str, int]
 # Members of KIP-848 groups learn of assignments only by heartbeats. So these stay frequent after a switchover.
 _SHORT_HEARTBEATS_SECONDS = 8.0
 
-# Members that leave within a moment are few, and their ids are part of each report.
-_MAX_LEFT = 200
+MAX_RECENT_NAMES = 50_000
+
+# Maximum memory of the offsets of migrating members, and that of one offset without its metadata.
+_MAX_OFFSETS_BYTES, _OFFSET_BYTES = 32 * 1024 * 1024, 400
+
+OffsetKey = tuple[str, str, int]
+"""Member id, topic and partition."""
+
+
+class RecentNames:
+    """Set that forgets its oldest names. It keeps only their hashes, because a name can have 32 KiB."""
+
+    def __init__(self) -> None:
+        self._hashes: OrderedDict[int, None] = OrderedDict()
+
+    def __contains__(self, name: Hashable) -> bool:
+        return hash(name) in self._hashes
+
+    def add(self, name: Hashable) -> None:
+        """Add a name."""
+        self._hashes[hash(name)] = None
+        if len(self._hashes) > MAX_RECENT_NAMES:
+            self._hashes.popitem(last=False)
+
+    def discard(self, name: Hashable) -> None:
+        """Remove a name if it is present."""
+        self._hashes.pop(hash(name), None)
+
+
+class MigratingOffsets:
+    """Offsets and metadata that migrating members have last committed. Further ones are left out when it is full."""
+
+    def __init__(self) -> None:
+        self._offsets: dict[OffsetKey, tuple[int, str | None]] = {}
+        self._bytes = 0
+
+    def get(self, key: OffsetKey) -> tuple[int, str | None] | None:
+        """Return the last offset with its metadata."""
+        return self._offsets.get(key)
+
+    def note(self, key: OffsetKey, offset: int, metadata: str | None) -> None:
+        """Register an offset that the coordinator has stored."""
+        if (last := self._offsets.pop(key, None)) is not None:
+            self._bytes -= _OFFSET_BYTES + len(key[0]) + len(last[1] or "")
+        size = _OFFSET_BYTES + len(key[0]) + len(metadata or "")
+        if self._bytes + size <= _MAX_OFFSETS_BYTES:
+            self._offsets[key] = offset, metadata
+            self._bytes += size
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +87,7 @@ class RouteView:
         active_ids: The reverse.
         sequences: Last sequence numbers from before the switchover.
         open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
+            A transaction that times out stays, so only the latest are kept.
         arrived_members: See `v1.GatewayReport`.
         slow_heartbeats_until: Time by which all members of KIP-848 groups with a long interval have sent a heartbeat.
         active_problem: See `v1.GatewayReport`.
@@ -63,7 +108,8 @@ class RouteView:
         self.active_ids: dict[bytes, bytes] = {}
         self.sequences = Sequences()
         self.moved_ids: dict[str, v1.MovedTransactionalId] = {}
-        self.open_transactions: set[str] = set()
+        self.open_transactions = RecentNames()
+        self.migrating_offsets = MigratingOffsets()
         self.handovers: dict[str, Handover] = {}
         self.arrived_members: set[str] = set()
         self.slow_heartbeats_until = 0.0
@@ -71,7 +117,7 @@ class RouteView:
         self.target_problem: str | None = None
         self.tried_attempt = 0
         self._short_heartbeats_until = 0.0
-        self._left: set[str] = set()
+        self._left = RecentNames()
 
     def is_switched_by(self, desired: v1.GatewayOrders) -> bool:
         """Return whether a desired state leads to another cluster, after a switchover or because the route was re-created."""
@@ -80,9 +126,19 @@ class RouteView:
     def follow(self, desired: v1.GatewayOrders) -> None:
         """Apply a new desired state. If it switches the route, all connections must be closed before any rule continues."""
         if self.is_switched_by(desired):
+            for cluster_id in self.brokers.keys() - {desired.active_cluster_id, desired.target_cluster_id}:
+                del self.brokers[cluster_id]
             self.active_problem = self.target_problem = None
-            self.sequences, self.open_transactions = Sequences(), set()
-            self.arrived_members, self._left = self._left, set()
+            self.sequences, self.open_transactions = Sequences(), RecentNames()
+            self.arrived_members = {
+                member
+                for handover in desired.handovers
+                for member in handover.guests
+                if (handover.group, member) in self._left
+            }
+            self._left = RecentNames()
+        if all(handover.is_complete for handover in desired.handovers) or self.is_switched_by(desired):
+            self.migrating_offsets = MigratingOffsets()
         if self.desired.phase == v1.ROUTE_PHASE_SETTLING or desired.generation != self.generation > 0:
             self._short_heartbeats_until = self.clock() + _SHORT_HEARTBEATS_SECONDS
         self.desired, self.generation = desired, desired.generation
@@ -145,7 +201,26 @@ class RouteView:
         handover = self.handovers.get(group)
         return "" if handover is None or handover.is_complete else handover.instances.get(instance_id or "", "")
 
-    def leaves(self, member_ids: Iterable[str]) -> None:
-        """Note members that leave just before the switch. The engine may have listed them as migrating members already."""
-        if self.desired.phase == v1.ROUTE_PHASE_COPYING_GROUPS and len(self._left) < _MAX_LEFT:
-            self._left.update(member_id[:MAX_NAME_LENGTH] for member_id in islice(member_ids, _MAX_LEFT))
+    def is_handing_over(self, group: str) -> bool:
+        """Return whether a group still waits for its migrating members."""
+        handover = self.handovers.get(group)
+        return handover is not None and not handover.is_complete
+
+    @property
+    def notes_leaving(self) -> bool:
+        """Whether the engine may have listed a member that leaves now as a migrating member already."""
+        return self.desired.phase == v1.ROUTE_PHASE_COPYING_GROUPS
+
+    def leaves(self, group: str, member_id: str) -> None:
+        """Note a member that leaves, so that its group does not wait for it after the switch."""
+        if self.handover_of(group, member_id) is not None:
+            self.arrived_members.add(member_id)
+        if self.notes_leaving:
+            self._left.add((group, member_id))
+
+    def learn_brokers(self, addresses: Mapping[int, Address]) -> None:
+        """Note the brokers that the active cluster lists. Others are kept only if they have a port."""
+        known = self.active_brokers
+        for broker_id in known.keys() - addresses.keys() - set(self.desired.broker_ports):
+            del known[broker_id]
+        known.update(addresses)

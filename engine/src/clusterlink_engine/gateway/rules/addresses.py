@@ -28,6 +28,9 @@ _CLUSTER_ID_SINCE = 2
 _SEVERAL_COORDINATORS_SINCE = 4
 _BROKER_ENDPOINTS = 1  # The other type of endpoints is that of controllers (KIP-919).
 
+MAX_COORDINATORS = 20_000
+"""Maximum number of keys in a FindCoordinator request, because all clients wait while its response is decoded."""
+
 # Limits of the fields of a Metadata response before its topics.
 _MAX_BROKERS, _MAX_HEAD_BYTES = 10_000, 1024 * 1024
 
@@ -55,7 +58,7 @@ def _learn(route: RouteView, cluster_id: str | None, brokers: Iterable[Any]) -> 
             f'its broker belongs to {other}, not to "{expected}"; correct the bootstrap servers in the settings of '
             "the gateway"
         )
-    route.active_brokers.update({broker.node_id: (broker.host, broker.port) for broker in brokers})
+    route.learn_brokers({broker.node_id: (broker.host, broker.port) for broker in brokers})
 
 
 def _shown(route: RouteView, broker_id: int, entry: Any) -> bool:
@@ -170,6 +173,11 @@ def describe_cluster(request: Request, route: RouteView, _: Client) -> Exchange:
 
 def find_coordinator(request: Request, route: RouteView, _: Client) -> Exchange:
     """Translate FindCoordinator."""
+    if request.version >= _SEVERAL_COORDINATORS_SINCE:
+        reader = request.begin_body(is_flexible=True)
+        reader.skip(1)  # Type of the keys.
+        if reader.varint() - 1 > MAX_COORDINATORS:
+            raise RefusalError(f"it has asked for more than {MAX_COORDINATORS:,} coordinators at once")
     response = request.decode_response(FindCoordinatorResponse, (yield Send(request.frame)))
     for found in response.coordinators if request.version >= _SEVERAL_COORDINATORS_SINCE else [response]:
         if not _shown(route, found.node_id, found) and not found.error_code:

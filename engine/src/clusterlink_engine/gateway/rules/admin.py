@@ -22,6 +22,9 @@ _TOPIC_ID_BYTES, _DELETION_BY_ID_SINCE = 16, 6
 # Types of the resources that only their own broker describes: its settings and its loggers.
 _OF_BROKER = (4, 8)
 
+# A request for the settings of one broker is smaller. All clients would wait while a large one is decoded.
+_MAX_BYTES = 16 * 1024
+
 
 def _patches(route: RouteView) -> Patches:
     """Return the patches for all fields of responses that differ between the clusters."""
@@ -83,7 +86,7 @@ def describe_configs(request: Request, route: RouteView, client: Client) -> Exch
     """
     former = str(client.broker_id)
     is_former = client.broker_id is not None and client.broker_id not in route.active_brokers and route.generation > 1
-    message = request.decode(DescribeConfigsRequest) if is_former else None
+    message = request.decode(DescribeConfigsRequest) if is_former and len(request.frame) < _MAX_BYTES else None
     if message is None or len(message.resources) != 1 or not _names_broker(message.resources[0], former):
         yield Send(request.frame, reply=Reply.RELAY)
         return None

@@ -16,9 +16,10 @@ from kafka.protocol.consumer.group import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Held, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
+from clusterlink_engine.gateway.patching import head_of
 from clusterlink_engine.gateway.route import RouteView
-from clusterlink_engine.gateway.rules.commits import coordinator_error
+from clusterlink_engine.gateway.rules.acceptance import coordinator_error, may_join
 from clusterlink_engine.wire.error_codes import Code
 
 _MEMBER_ID_REQUIRED_SINCE = 4  # KIP-394.
@@ -27,7 +28,7 @@ _SEVERAL_LEAVE_SINCE = 3
 
 def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
     """Tell a migrating member to join again. The coordinator would not know it, so it would drop its partitions."""
-    message = request.decode(HeartbeatRequest)
+    message = head_of(request, HeartbeatRequest)
     if route.handover_of(message.group_id, message.member_id) is not None:
         error = (yield from coordinator_error(message.group_id)) or Code.REBALANCE_IN_PROGRESS
         # A coordinator that loads its groups accepts every heartbeat, and Java knows no other response to that.
@@ -41,34 +42,41 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
 
 def sync(request: Request, route: RouteView, _: Client) -> Exchange:
     """Tell a migrating member to join again, if the switchover has interrupted a rebalance."""
-    message = request.decode(SyncGroupRequest)
+    message = head_of(request, SyncGroupRequest)
     if route.handover_of(message.group_id, message.member_id) is not None:
-        return request.response(SyncGroupResponse(error_code=Code.REBALANCE_IN_PROGRESS, assignment=b""))
+        error = yield from coordinator_error(message.group_id)
+        if error != Code.GROUP_AUTHORIZATION_FAILED:
+            error = Code.REBALANCE_IN_PROGRESS
+        return request.response(SyncGroupResponse(error_code=error, assignment=b""))
     yield Send(request.frame, reply=Reply.RELAY)
     return None
 
 
 def join(request: Request, route: RouteView, client: Client) -> Exchange:
     """Let a migrating member join as a new member."""
-    message = request.decode(JoinGroupRequest)
+    message = head_of(request, JoinGroupRequest)
     yield from route.holds.wait(Held.GROUP_CHANGES)
     known_id = message.member_id
     migrating_id = known_id or route.restarted_member(message.group_id, message.group_instance_id)
+    joining: Frame = request.frame
     if route.handover_of(message.group_id, migrating_id) is not None:
+        gets_id_first = request.version >= _MEMBER_ID_REQUIRED_SINCE and not message.group_instance_id
+        # Other joins get no response before the placeholder leaves. So they must not count as arrived if they cannot succeed.
+        if not gets_id_first and (error := (yield from coordinator_error(message.group_id))):
+            return request.response(JoinGroupResponse(error_code=error, protocol_name="", member_id=known_id))
+        message = request.decode(JoinGroupRequest)
         message.member_id = ""
-        if request.version >= _MEMBER_ID_REQUIRED_SINCE and not message.group_instance_id:
+        if gets_id_first:
             # The gateway gets the id, because librdkafka drops its partitions when it sees MEMBER_ID_REQUIRED.
             frame = yield Send(request.with_body(message))
             response = request.decode_response(JoinGroupResponse, frame)
             if response.error_code != Code.MEMBER_ID_REQUIRED:
                 return frame
             message.member_id = response.member_id
-        elif error := (yield from coordinator_error(message.group_id)):
-            # This join gets no response before the placeholder leaves. So it must not count as arrived if it cannot succeed.
-            return request.response(JoinGroupResponse(error_code=error, protocol_name="", member_id=known_id))
+        joining = request.with_body(message)
         route.arrived_members.add(migrating_id)
     # A join waits for the other members, which may be held. So it does not count as in flight.
-    frame = yield Send(request.with_body(message))
+    frame = yield Send(joining)
     response = request.decode_response(JoinGroupResponse, frame)
     if client.has_gone and message.member_id not in ("", migrating_id):
         # The client has not learned this id, and joins with another. The group would wait a session timeout for this one.
@@ -82,19 +90,20 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
 
 def leave(request: Request, route: RouteView, client: Client) -> Exchange:
     """Let a migrating member leave, so that the others do not wait for it."""
-    message = request.decode(LeaveGroupRequest)
-    members = message.members if request.version >= _SEVERAL_LEAVE_SINCE else [message]
-    migrating = [
-        member.member_id for member in members if route.handover_of(message.group_id, member.member_id) is not None
-    ]
-    route.arrived_members.update(migrating)
-    route.leaves(member.member_id for member in members)
-    client.members.pop(message.group_id, None)
-    if migrating and len(migrating) == len(members):
-        left = [
-            LeaveGroupResponse.MemberResponse(member_id=member.member_id, group_instance_id=member.group_instance_id)
-            for member in message.members or ()
-        ]
-        return request.response(LeaveGroupResponse(members=left))
+    group = head_of(request, LeaveGroupRequest).group_id
+    counts = (route.notes_leaving or group in route.handovers) and (yield from may_join(client, group))
+    client.leaves_group(group)
+    if counts:
+        message = request.decode(LeaveGroupRequest)
+        members = message.members if request.version >= _SEVERAL_LEAVE_SINCE else [message]
+        for member in members:
+            route.leaves(group, member.member_id)
+        if members and all(route.handover_of(group, member.member_id) is not None for member in members):
+            kind = LeaveGroupResponse.MemberResponse
+            left = [
+                kind(member_id=member.member_id, group_instance_id=member.group_instance_id)
+                for member in message.members or ()
+            ]
+            return request.response(LeaveGroupResponse(members=left))
     yield Send(request.frame, reply=Reply.RELAY)
     return None

@@ -3,7 +3,6 @@
 So it stores its true position before it gives up a partition, and the next owner reads nothing twice.
 """
 
-from collections.abc import Generator
 from typing import Any
 
 from kafka.protocol.consumer.group import (
@@ -15,53 +14,50 @@ from kafka.protocol.consumer.group import (
 
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
-from clusterlink_engine.gateway.patching import NO_EPOCH, patch_request, rewriter
-from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.patching import NO_EPOCH, head_of, patch_request, rewriter
+from clusterlink_engine.gateway.route import Handover, MigratingOffsets, RouteView
+from clusterlink_engine.gateway.rules.acceptance import send_partitions
 from clusterlink_engine.wire.error_codes import Code
 
 NO_EPOCHS = {"committed_leader_epoch": NO_EPOCH}
 
-_GROUP_ERRORS_SINCE, _MEMBERS_IN_FETCH_SINCE = 2, 9
-_NO_COORDINATOR = (Code.NOT_COORDINATOR, Code.COORDINATOR_NOT_AVAILABLE, Code.COORDINATOR_LOAD_IN_PROGRESS)
-
-
-def has_accepted(response: Any) -> bool:
-    """Return whether a coordinator has stored any offset of a commit."""
-    return any(not partition.error_code for topic in response.topics for partition in topic.partitions)
-
-
-def coordinator_error(group: str) -> Generator[Send, Frame, int]:
-    """Return why the broker of a connection cannot store offsets of a group now, or 0 if it can.
-
-    A migrating member is told to give up its partitions only if it can. Otherwise its last commit would be lost.
-    """
-    request = Request.of(OffsetFetchRequest(version=_GROUP_ERRORS_SINCE, group_id=group, topics=[]))
-    error: int = request.decode_response(OffsetFetchResponse, (yield Send(request.frame))).error_code
-    return error if error in _NO_COORDINATOR else Code.NONE
+_MEMBERS_IN_FETCH_SINCE = 9
 
 
 def commit(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate OffsetCommit."""
+    head = head_of(request, OffsetCommitRequest)
     patch_request(request, OffsetCommitRequest, NO_EPOCHS)
-    message = request.decode(OffsetCommitRequest)
     yield from route.holds.wait(Held.GROUP_CHANGES)
-    handover = route.handover_of(message.group_id, message.member_id)
-    is_classic_migration = handover is not None and not handover.uses_consumer_protocol
-    is_handed_over = handover is not None and not handover.is_complete
-    if handover is not None and is_handed_over:
-        _keep_higher_offsets(client, message)
+    if (handover := route.handover_of(head.group_id, head.member_id)) is not None:
+        return (yield from _migrating_commit(request, route, client, handover))
+    frame, is_accepted = yield from send_partitions(
+        request.frame, Held.GROUP_CHANGES, OffsetCommitResponse, request.version
+    )
+    if is_accepted:
+        client.uses_group(head.group_id, "")
+    return frame
+
+
+def _migrating_commit(request: Request, route: RouteView, client: Client, handover: Handover) -> Exchange:
+    message = request.decode(OffsetCommitRequest)
+    member_id = message.member_id
+    if not handover.is_complete:
+        _keep_higher_offsets(route.migrating_offsets, member_id, message)
         # A group without members takes commits without a member. A classic group has the placeholder.
         message.member_id, message.group_instance_id = handover.placeholder_member_id, None
         message.generation_id_or_member_epoch = (
             handover.placeholder_generation if handover.placeholder_member_id else -1
         )
-    frame = yield Send(request.with_body(message), Held.GROUP_CHANGES)
+    frame, is_accepted = yield from send_partitions(
+        request.with_body(message), Held.GROUP_CHANGES, OffsetCommitResponse, request.version
+    )
     response = request.decode_response(OffsetCommitResponse, frame)
-    if has_accepted(response):
+    if is_accepted:
         client.uses_group(message.group_id, "")
-        if is_handed_over:
-            _note_offsets(client, message, response)
-    if not is_classic_migration:
+        if not handover.is_complete:
+            _note_offsets(route.migrating_offsets, member_id, message, response)
+    if handover.uses_consumer_protocol:
         return frame
     for topic in response.topics:
         for partition in topic.partitions:
@@ -71,20 +67,20 @@ def commit(request: Request, route: RouteView, client: Client) -> Exchange:
     return request.response(response)
 
 
-def _keep_higher_offsets(client: Client, message: Any) -> None:
-    """Keep a migrating member from lowering an offset that it has committed on this connection.
+def _keep_higher_offsets(offsets: MigratingOffsets, member_id: str, message: Any) -> None:
+    """Keep a migrating member from lowering an offset that it has committed through this gateway.
 
     librdkafka repeats a commit whose connection was closed, but only after a backoff. By then it may have given up its
     partitions, with a newer commit.
     """
     for topic in message.topics:
         for partition in topic.partitions:
-            last = client.migrating_offsets.get((message.group_id, topic.name, partition.partition_index))
+            last = offsets.get((member_id, topic.name, partition.partition_index))
             if last is not None and last[0] > partition.committed_offset:
                 partition.committed_offset, partition.committed_metadata = last
 
 
-def _note_offsets(client: Client, message: Any, response: Any) -> None:
+def _note_offsets(offsets: MigratingOffsets, member_id: str, message: Any, response: Any) -> None:
     stored = {
         (topic.name, partition.partition_index)
         for topic in response.topics
@@ -94,8 +90,8 @@ def _note_offsets(client: Client, message: Any, response: Any) -> None:
     for topic in message.topics:
         for partition in topic.partitions:
             if (topic.name, partition.partition_index) in stored:
-                key = message.group_id, topic.name, partition.partition_index
-                client.migrating_offsets[key] = partition.committed_offset, partition.committed_metadata
+                key = member_id, topic.name, partition.partition_index
+                offsets.note(key, partition.committed_offset, partition.committed_metadata)
 
 
 def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
@@ -103,8 +99,8 @@ def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
 
     An offset has an epoch if it was not committed through a gateway. franz-go would rank it above all later positions.
     """
-    frame = bytes(request.frame)
-    if request.version >= _MEMBERS_IN_FETCH_SINCE and route.handovers:
+    frame: Frame = request.frame
+    if request.version >= _MEMBERS_IN_FETCH_SINCE and route.handovers and _is_of_migrating_member(request, route):
         message = request.decode(OffsetFetchRequest)
         for group in message.groups:
             if route.handover_of(group.group_id, group.member_id) is not None:
@@ -112,3 +108,9 @@ def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
         frame = request.with_body(message)
     yield Send(frame, reply=Reply.RELAY, rewrite=rewriter(OffsetFetchResponse, request.version, NO_EPOCHS))
     return None
+
+
+def _is_of_migrating_member(request: Request, route: RouteView) -> bool:
+    """Return whether the first group of an OffsetFetch names a migrating member. A member asks only for its own group."""
+    reader = request.begin_body(is_flexible=True)
+    return reader.varint() > 1 and route.handover_of(reader.text(), reader.text()) is not None

@@ -9,9 +9,9 @@ from typing import Any
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import WAIT, Exchange, Held, Request, Send
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
-from clusterlink_engine.gateway.patching import patch_request, rewriter
+from clusterlink_engine.gateway.patching import head_of, patch_request, rewriter
 from clusterlink_engine.gateway.route import RouteView
-from clusterlink_engine.gateway.rules.commits import coordinator_error
+from clusterlink_engine.gateway.rules.acceptance import coordinator_error, may_join
 from clusterlink_engine.wire.error_codes import Code
 
 _SHORT_INTERVAL_MS = 300
@@ -22,26 +22,38 @@ _JOINING = 0  # The epoch of a member that joins. One that leaves has a negative
 
 def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate ConsumerGroupHeartbeat, or respond to a migrating member."""
-    message = request.decode(ConsumerGroupHeartbeatRequest)
-    if message.member_epoch < _JOINING:
-        route.leaves([message.member_id])
+    head = head_of(request, ConsumerGroupHeartbeatRequest)
+    group = head.group_id
+    if head.member_epoch < _JOINING and route.notes_leaving and (yield from may_join(client, group)):
+        route.leaves(group, head.member_id)
     yield from route.holds.wait(Held.GROUP_CHANGES)
-    if message.member_epoch == _JOINING and (
-        migrating_id := route.restarted_member(message.group_id, message.instance_id)
-    ):
-        route.arrived_members.add(migrating_id)
-    handover = route.handover_of(message.group_id, message.member_id)
-    if handover is not None and not handover.is_complete:
-        if message.member_epoch <= _JOINING or message.topic_partitions == []:  # None means that nothing has changed.
-            route.arrived_members.add(message.member_id)
-        if message.member_epoch != _JOINING:
-            client.has_partitions = message.member_id not in route.arrived_members
-            if client.has_partitions and (error := (yield from coordinator_error(message.group_id))):
-                return request.response(ConsumerGroupHeartbeatResponse(error_code=error))
-            return request.response(_without_partitions(message, client))
-    while (joined := route.handovers.get(message.group_id)) is not None and not joined.is_complete:
+    if route.is_handing_over(group):
+        error = yield from coordinator_error(group)
+        if error == Code.GROUP_AUTHORIZATION_FAILED:
+            return request.response(ConsumerGroupHeartbeatResponse(error_code=error))
+        if route.is_handing_over(group) and (response := _hand_over(request, route, client, error)) is not None:
+            return request.response(response)
+    while route.is_handing_over(group):
         yield WAIT
-    return (yield from _forward(request, route, client, message))
+    return (yield from _forward(request, route, client, head))
+
+
+def _hand_over(request: Request, route: RouteView, client: Client, error: int) -> Any:
+    """Note an arrival, and return the response for a migrating member. None if the member has to wait for the others."""
+    message = request.decode(ConsumerGroupHeartbeatRequest)
+    is_joining = message.member_epoch == _JOINING
+    if is_joining and (migrating_id := route.restarted_member(message.group_id, message.instance_id)):
+        route.arrived_members.add(migrating_id)
+    if route.handover_of(message.group_id, message.member_id) is None:
+        return None
+    if message.member_epoch <= _JOINING or message.topic_partitions == []:  # None means that nothing has changed.
+        route.arrived_members.add(message.member_id)
+    if is_joining:
+        return None
+    client.has_partitions = message.member_id not in route.arrived_members
+    if client.has_partitions and error:
+        return ConsumerGroupHeartbeatResponse(error_code=error)
+    return _without_partitions(message, client)
 
 
 def _forward(request: Request, route: RouteView, client: Client, message: Any) -> Exchange:

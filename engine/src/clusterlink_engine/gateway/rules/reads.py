@@ -9,7 +9,7 @@ from functools import cache
 
 from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
 
-from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
+from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Reply, Request, Send
 from clusterlink_engine.gateway.patching import NO_EPOCH, patch_request, rewriter
 from clusterlink_engine.gateway.response_epochs import FLEXIBLE_FETCH_SINCE, FetchEpochs
@@ -30,7 +30,7 @@ def _layout(version: int) -> tuple[int, int, tuple[int, ...]]:
 
 
 def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
-    """Change Fetch in place. Its response is streamed."""
+    """Change Fetch in place. Its response is streamed, and shows which topics the client may read."""
     is_flexible = request.version >= FLEXIBLE_FETCH_SINCE
     reader = request.begin_body(is_flexible=is_flexible)
     array, text = (reader.array, reader.text) if is_flexible else (reader.old_array, reader.old_text)
@@ -38,7 +38,7 @@ def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
     reader.skip(head)
     topics = []
     for _topic in range(array(MAX_PARTITIONS)):
-        topics.append(text()[:MAX_NAME_LENGTH])
+        topics.append(text())
         for _partition in range(array(MAX_PARTITIONS)):
             begin = reader.position
             reader.skip(size)
@@ -51,8 +51,12 @@ def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
     # franz-go up to 1.20.5 starts a partition without a committed offset at epoch 0, and ignores marks below that. Later
     # versions get 0 too, because the epoch must not fall between a connection without a name and one with a name.
     batch_epoch = 0 if client.may_be_franz_go else -1
-    yield Send(request.frame, reply=Reply.RELAY, rewrite=FetchEpochs(request.version, batch_epoch).rewrite)
-    client.read_topics.update(topics)
+    # In a session, a topic that was refused can be accepted later without being in the request.
+    is_new = client.has_refused_topics or not client.read_topics.issuperset(topics)
+    epochs_of_response = FetchEpochs(request.version, batch_epoch, client.read_topics if is_new else None)
+    yield Send(request.frame, reply=Reply.RELAY, rewrite=epochs_of_response.rewrite)
+    if is_new and not client.read_topics.issuperset(topics):
+        client.has_refused_topics = True
     return None
 
 
