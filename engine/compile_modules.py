@@ -26,7 +26,8 @@ _PACKAGE = "clusterlink_engine"
 # Modules by folder of the package. A class can only be compiled together with its subclasses.
 _MODULES = {
     "core": "*",
-    "gateway": "clients connection connection_states exchange holds pipeline pool response_epochs stream traffic",
+    "gateway": "clients connection connection_states exchange holds patching pipeline pool response_epochs sequences "
+    "stream traffic",
     "gateway/rules": "produce reads requests",
     "replication": "broker_writer cursor cursor_parts enqueue fetch_sizes gap_writers lag lease memory_budget merging "
     "probe_schedule roles sink source throttle write_queue write_refusal",

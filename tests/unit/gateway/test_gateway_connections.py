@@ -131,7 +131,10 @@ async def test_writes_without_acknowledgement_arrive_although_their_client_has_g
 async def test_a_client_that_uses_too_many_names_is_closed():
     topic = fetch.FetchRequest.FetchTopic
     reading = fetch.FetchRequest(topics=[topic(topic=str(number)) for number in range(10_001)])
+    read = fetch.FetchResponse.FetchableTopicResponse
+    accepted = [read(topic=each.topic, partitions=[read.PartitionData()]) for each in reading.topics]
     async with gateway_scene() as scene:
+        scene.fetched = frame_of(fetch.FetchResponse(responses=accepted), 12)
         reader, _ = await scene.client(frame_of(reading, 12))
         assert await read_frame(reader) is not None
         assert await read_frame(reader) is None

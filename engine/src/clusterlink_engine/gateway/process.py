@@ -105,11 +105,12 @@ class _Process:
         self._is_listening = self._hears_engine = False
 
     async def run(self) -> None:
-        for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, self._stopping.set)
         if self._supervised is None:
             # Before the first report, because it would replace a running gateway of the same name.
             await self._gateway.check_port()
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, self._stopping.set)
+        if self._supervised is None:
             async with endpoints(self._settings.http, self._metrics, self._is_ready):
                 await self._serve()
         else:

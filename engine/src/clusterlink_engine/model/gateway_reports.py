@@ -1,9 +1,9 @@
 """What gateways tell the engine about themselves and their clients. None of it is stored."""
 
 from dataclasses import dataclass
+from typing import Final
 
 from clusterlink_engine.model.doubts import Doubt
-from typing import Final
 
 VERSIONS_PER_KEY: Final = 100
 """Factor of the API key in a number of `RouteClient.request_versions`."""

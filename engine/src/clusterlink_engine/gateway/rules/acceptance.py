@@ -47,7 +47,7 @@ def may_join(client: Client, group: str) -> Generator[Send, Frame, bool]:
 
 
 def send_partitions(
-    frame: Frame, kind: Held, response: Any, version: int
+    frame: Frame, kind: Held, response: Any, version: int, step: type[Send] = Send
 ) -> Generator[Send, Frame, tuple[Frame, bool]]:
     """Send a request with partitions. Return the response, and whether the broker has accepted any of them."""
     errors: set[bytes] = set()
@@ -57,5 +57,5 @@ def send_partitions(
         return error
 
     rewrite = rewriter(response, version, {"error_code": note, "partition_error_code": note})
-    received = yield Send(frame, kind, rewrite=rewrite)
+    received = yield step(frame, kind, rewrite=rewrite)
     return received, _NO_ERROR in errors

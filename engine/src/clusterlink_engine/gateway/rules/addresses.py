@@ -14,7 +14,7 @@ from kafka.protocol.metadata.find_coordinator import FindCoordinatorResponse
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Frame, RefusalError, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Forward, Frame, RefusalError, Reply, Request, Send
 from clusterlink_engine.gateway.patching import NO_EPOCH, Patches, patch_request, rewriter
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.wire.error_codes import Code
@@ -72,7 +72,7 @@ def metadata(request: Request, route: RouteView, _: Client) -> Exchange:
     """Translate Metadata. Its response is streamed."""
     if route.active_ids:
         patch_request(request, MetadataRequest, {"topic_id": route.active_topic_id})
-    yield Send(request.frame, reply=Reply.RELAY, rewrite=_Metadata(request, route).rewrite)
+    yield Forward(request.frame, reply=Reply.RELAY, rewrite=_Metadata(request, route).rewrite)
     return None
 
 
@@ -178,7 +178,7 @@ def find_coordinator(request: Request, route: RouteView, _: Client) -> Exchange:
         reader.skip(1)  # Type of the keys.
         if reader.varint() - 1 > MAX_COORDINATORS:
             raise RefusalError(f"it has asked for more than {MAX_COORDINATORS:,} coordinators at once")
-    response = request.decode_response(FindCoordinatorResponse, (yield Send(request.frame)))
+    response = request.decode_response(FindCoordinatorResponse, (yield Forward(request.frame)))
     for found in response.coordinators if request.version >= _SEVERAL_COORDINATORS_SINCE else [response]:
         if not _shown(route, found.node_id, found) and not found.error_code:
             found.error_code, found.node_id = Code.COORDINATOR_NOT_AVAILABLE, -1

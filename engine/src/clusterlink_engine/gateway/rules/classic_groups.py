@@ -16,7 +16,7 @@ from kafka.protocol.consumer.group import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Forward, Frame, Held, Reply, Request, Send
 from clusterlink_engine.gateway.patching import head_of
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.acceptance import coordinator_error, may_join
@@ -34,7 +34,7 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
         # A coordinator that loads its groups accepts every heartbeat, and Java knows no other response to that.
         is_loading = error == Code.COORDINATOR_LOAD_IN_PROGRESS
         return request.response(HeartbeatResponse(error_code=Code.NONE if is_loading else error))
-    frame = yield Send(request.frame)
+    frame = yield Forward(request.frame)
     if request.decode_response(HeartbeatResponse, frame).error_code in (Code.NONE, Code.REBALANCE_IN_PROGRESS):
         client.uses_group(message.group_id, message.member_id)
     return frame
@@ -106,4 +106,5 @@ def leave(request: Request, route: RouteView, client: Client) -> Exchange:
             ]
             return request.response(LeaveGroupResponse(members=left))
     yield Send(request.frame, reply=Reply.RELAY)
+    client.leaves_group(group)  # Again, because a commit or a heartbeat may have been in flight.
     return None

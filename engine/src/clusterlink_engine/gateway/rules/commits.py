@@ -13,7 +13,7 @@ from kafka.protocol.consumer.group import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Forward, Frame, Held, Reply, Request
 from clusterlink_engine.gateway.patching import NO_EPOCH, head_of, patch_request, rewriter
 from clusterlink_engine.gateway.route import Handover, MigratingOffsets, RouteView
 from clusterlink_engine.gateway.rules.acceptance import send_partitions
@@ -32,7 +32,7 @@ def commit(request: Request, route: RouteView, client: Client) -> Exchange:
     if (handover := route.handover_of(head.group_id, head.member_id)) is not None:
         return (yield from _migrating_commit(request, route, client, handover))
     frame, is_accepted = yield from send_partitions(
-        request.frame, Held.GROUP_CHANGES, OffsetCommitResponse, request.version
+        request.frame, Held.GROUP_CHANGES, OffsetCommitResponse, request.version, Forward
     )
     if is_accepted:
         client.uses_group(head.group_id, "")
@@ -106,7 +106,7 @@ def fetch_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
             if route.handover_of(group.group_id, group.member_id) is not None:
                 group.member_id, group.member_epoch = None, -1
         frame = request.with_body(message)
-    yield Send(frame, reply=Reply.RELAY, rewrite=rewriter(OffsetFetchResponse, request.version, NO_EPOCHS))
+    yield Forward(frame, reply=Reply.RELAY, rewrite=rewriter(OffsetFetchResponse, request.version, NO_EPOCHS))
     return None
 
 

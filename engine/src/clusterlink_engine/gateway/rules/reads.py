@@ -10,7 +10,7 @@ from functools import cache
 from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import Exchange, Forward, Reply, Request, Send
 from clusterlink_engine.gateway.patching import NO_EPOCH, patch_request, rewriter
 from clusterlink_engine.gateway.response_epochs import FLEXIBLE_FETCH_SINCE, FetchEpochs
 from clusterlink_engine.gateway.route import RouteView
@@ -64,5 +64,5 @@ def list_offsets(request: Request, _: RouteView, _client: Client) -> Exchange:
     """Translate ListOffsets."""
     patch_request(request, ListOffsetsRequest, {"current_leader_epoch": NO_EPOCH})
     rewrite = rewriter(ListOffsetsResponse, request.version, {"leader_epoch": NO_EPOCH})
-    yield Send(request.frame, reply=Reply.RELAY, rewrite=rewrite)
+    yield Forward(request.frame, reply=Reply.RELAY, rewrite=rewrite)
     return None
