@@ -26,7 +26,7 @@ from clusterlink_engine.leader.launch import Launch, SwitchoverOptions
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
 from clusterlink_engine.model import route_rules
-from clusterlink_engine.model.gateway_reports import GatewayReport
+from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.links import LinkMode
 from clusterlink_engine.model.mirrors import Stop
 from clusterlink_engine.model.routes import (
@@ -271,6 +271,27 @@ async def test_a_gateway_that_has_left_is_not_added_by_a_late_report(engine):
     assert await engine.sync(number=1, known_revision=1) is None
     assert engine.route.gateways == {}
     assert "released the writes" in engine.route.switchover.abort_reason
+
+
+@pytest.mark.parametrize("is_switching", [False, True])
+async def test_the_last_report_of_a_gateway_counts_until_the_switchover_ends(engine, is_switching):
+    def known():
+        gateways, route = engine.gateways, engine.route
+        return gateways.clients(route), gateways.arrived_members(route), gateways.overfull(route)
+
+    await engine.sync()
+    if is_switching:
+        await engine.begin()
+    client = RouteClient(written_topics=("outside",), transactional_ids=("new",))
+    last = {"clients": (client,), "arrived_members": frozenset({"member"}), "has_more_clients": True}
+    for _ in range(2):
+        await engine.sync(is_leaving=True, known_revision=engine.route.revision, **last)
+    assert known() == (([client], {"member"}, ["g"]) if is_switching else ([], set(), []))
+    assert engine.gateways.unconfirmed(engine.route) == []
+    if is_switching:
+        await engine.state.write(engine.route.entering(RoutePhase.READY))
+    await engine.begin()
+    assert known() == ([], set(), [])
 
 
 async def test_only_a_silent_gateway_can_be_declared_dead(engine):

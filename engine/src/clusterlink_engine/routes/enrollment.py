@@ -38,6 +38,8 @@ class Enrollment:
         _check(report)
         route = self._state.route(report.route, "route")
         if report.is_leaving:
+            if _serves(route, report):
+                self._gateways.take_last(route, report)
             self._left.append(report.incarnation)
             await self._state.change(self._state.routes, route.name, lambda stored: _without(stored, report))
         if report.incarnation in self._left:

@@ -2,11 +2,13 @@
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import Callable, Mapping
 
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.model.doubts import Doubt
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
+from clusterlink_engine.model.route_rules import MAX_GATEWAYS
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state.view import View
@@ -36,6 +38,8 @@ class Gateways:
         self._latest: dict[tuple[str, str], tuple[GatewayReport, float]] = {}
         # Processes of each route, and the time at which they last changed.
         self._processes: dict[str, tuple[dict[str, str], float]] = {}
+        # Last reports of the processes that have left during the running switchover, by route.
+        self._departed: dict[str, deque[GatewayReport]] = {}
         self._news = asyncio.Event()
         self._change = asyncio.Event()
         state.listeners.append(self._on_change)
@@ -49,6 +53,14 @@ class Gateways:
             self._announce()
             for listener in self.listeners:
                 listener()
+
+    def take_last(self, route: Route, report: GatewayReport) -> None:
+        """Keep the report of a process that leaves until the end of a running switchover.
+
+        Its clients move too. The other gateways hold their requests, and so do not learn what they use.
+        """
+        if route.is_switching:
+            self._departed.setdefault(route.name, deque(maxlen=MAX_GATEWAYS)).append(report)
 
     async def news(self, seconds: float) -> None:
         """Wait until a report arrives or a route changes, but not longer than `seconds`."""
@@ -81,7 +93,7 @@ class Gateways:
 
     def overfull(self, route: Route) -> list[str]:
         """Return the gateways that cannot list all their clients."""
-        return [name for name, report in self.reports(route).items() if report.has_more_clients]
+        return [report.name for report in self._with_departed(route) if report.has_more_clients]
 
     def ages(self, route: Route) -> dict[str, float]:
         """Return the seconds since the latest report of each gateway that this leader has heard."""
@@ -98,7 +110,7 @@ class Gateways:
 
     def clients(self, route: Route) -> list[RouteClient]:
         """Return the clients of all gateways."""
-        return [client for report in self.reports(route).values() for client in report.clients]
+        return [client for report in self._with_departed(route) for client in report.clients]
 
     def doubts(self, route: Route) -> list[Doubt]:
         """Return the batches for which gateways wait. The last report of a dead one does not count."""
@@ -115,7 +127,11 @@ class Gateways:
 
     def arrived_members(self, route: Route) -> set[str]:
         """Return the member ids of the migrating members that have arrived, from the reports about the current phase."""
-        return {member for report in self._in_phase(route) for member in report.arrived_members}
+        reports = [report for report in self._with_departed(route) if report.known_revision >= route.phase_revision]
+        return {member for report in reports for member in report.arrived_members}
+
+    def _with_departed(self, route: Route) -> list[GatewayReport]:
+        return [*self.reports(route).values(), *self._departed.get(route.name, ())]
 
     def _in_phase(self, route: Route) -> list[GatewayReport]:
         return [report for report in self.reports(route).values() if report.known_revision >= route.phase_revision]
@@ -132,6 +148,8 @@ class Gateways:
             stored = {(route.name, name) for route in self._state.routes.values() for name in route.gateways}
             self._latest = {key: latest for key, latest in self._latest.items() if key in stored}
             self._processes = {name: self._since(route) for name, route in self._state.routes.items()}
+            switching = {name for name, route in self._state.routes.items() if route.is_switching}
+            self._departed = {name: reports for name, reports in self._departed.items() if name in switching}
             self._change.set()
             self._change = asyncio.Event()
             self._announce()
