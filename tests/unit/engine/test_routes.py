@@ -349,7 +349,7 @@ def launch_of(engine, *findings):
             await engine.begin()
         return engine.route
 
-    checks = SimpleNamespace(findings=lambda *_: asyncio.sleep(0, list(findings)))
+    checks = SimpleNamespace(findings=lambda *_, **__: asyncio.sleep(0, list(findings)))
     return Launch(engine.state, engine.enrollment, engine.clusters, checks, SimpleNamespace(start=start))
 
 
