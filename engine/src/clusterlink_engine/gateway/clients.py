@@ -1,6 +1,6 @@
 """What the clients of a gateway use, for the checks before a switchover. No I/O.
 
-Rules add a name only after a broker has responded, so a client that cannot log in adds nothing.
+Rules add a name only after a broker has accepted its use, so a client without permissions adds nothing.
 """
 
 from collections.abc import Callable, Collection, Iterable

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from math import inf
 from typing import Final
 
+from clusterlink_engine.address import format_address
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.connection_states import TRANSITIONS, Event, State
 from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, RefusalError, Request
@@ -402,8 +403,7 @@ class Connection:
             self._upstream, self._address = await self._owner.connect(events, self.client.broker_id)
         except OSError as error:
             self._opening = None
-            reason = str(error) or "there was no response; check the use of TLS in the settings"
-            self._owner.blame(self, Fault.BROKER_UNREACHABLE, f"cannot connect to its broker: {reason}")
+            self._owner.blame(self, Fault.BROKER_UNREACHABLE, f"cannot connect to its broker: {error}")
             self.interrupt()
         else:
             self._opening = None
@@ -424,7 +424,8 @@ class Connection:
             if isinstance(error, _WrongBrokerError):
                 self._reset_if_unused(is_idle=True)
             else:
-                self._owner.blame(self, Fault.BAD_RESPONSE, _reason(error))
+                broker = format_address(*self._address) if self._address is not None else "unknown"
+                self._owner.blame(self, Fault.BAD_RESPONSE, f"{_reason(error)} (broker {broker})")
             self._on(Event.CLOSE)
         if self.client.may_be_stuck and not was_stuck:
             self._loop.call_later(_STUCK_SECONDS, self._close_if_stuck)

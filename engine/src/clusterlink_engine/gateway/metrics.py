@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import accumulate
 
-from kafka.protocol.api_key import ApiKey
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from clusterlink_engine import __version__
@@ -13,9 +12,10 @@ from clusterlink_engine.gateway.rules.requests import APIS
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.gateway.traffic import LATENCY_BOUNDS, Traffic
+from clusterlink_engine.wire.protocol.api_names import api_name
 
 _PREFIX = "clusterlink_gateway_"
-_API_NAMES = {key: ApiKey(key).name for key in APIS}
+_API_NAMES = {key: api_name(key) for key in APIS}
 
 
 def describe(gateway: Gateway, settings: GatewaySettings, *, hears_engine: bool) -> list[Metric]:

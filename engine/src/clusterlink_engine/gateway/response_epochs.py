@@ -4,6 +4,7 @@ librdkafka takes the epoch of its position from the last batch, and commits only
 compares epochs first, so it would stop committing at a cluster with lower epochs.
 
 Epochs are overwritten with a constant, so no size changes. The checksum of a batch does not cover its epoch.
+`patching` cannot do this, because no schema describes the batches within the records.
 """
 
 import struct

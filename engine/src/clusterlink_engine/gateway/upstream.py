@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Iterable
 from contextlib import ExitStack
 
-from clusterlink_engine.address import parse_address
+from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.gateway.probe import Endpoint
 from clusterlink_engine.gateway.route import Address, RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
@@ -64,7 +64,8 @@ class Upstreams:
                 async with asyncio.timeout(_CONNECT_SECONDS):
                     return await _open(events, host, port, active.tls), (host, port)
             except OSError as error:
-                failure = error
+                reason = str(error) or "there was no response; check the use of TLS in the settings"
+                failure = ConnectionError(f"{format_address(host, port)}: {reason}")
         if known is not None and broker_id is not None:
             brokers.pop(broker_id, None)  # The broker may have another address now.
         raise failure

@@ -1,6 +1,6 @@
 """Rules for the clients of a route.
 
-A finding is an error if a client cannot be moved exactly, and a warning if the user can accept the result.
+A finding is an error if a client could not go on after the switchover, and a warning if the user can accept the result.
 """
 
 from collections.abc import Collection, Iterable, Iterator

@@ -59,7 +59,7 @@ def _unchanged(request: Request, _: RouteView, _client: Client) -> Exchange:
 
 def _write(request: Request, route: RouteView, _: Client) -> Exchange:
     yield from route.holds.wait(Held.WRITES)
-    yield Forward(request.frame, Held.WRITES, Reply.RELAY)
+    yield Send(request.frame, Held.WRITES, Reply.RELAY)  # A broker can wait for its controller or its replicas.
     return None
 
 

@@ -1,6 +1,8 @@
-"""Names of the requests that the engine sends, for messages."""
+"""Names of the requests that the engine sends, and of all others, for messages."""
 
 from typing import Final
+
+from kafka.protocol.api_key import ApiKey
 
 API_NAMES: Final[dict[int, str]] = {
     0: "Produce",
@@ -52,7 +54,10 @@ API_NAMES: Final[dict[int, str]] = {
     91: "AlterShareGroupOffsets",
 }
 
+# Clients send these through a gateway.
+_OTHER_NAMES: Final[dict[int, str]] = {int(key): key.name for key in ApiKey}
+
 
 def api_name(key: int) -> str:
     """Return the name of a request."""
-    return API_NAMES.get(key, f"API {key}")
+    return API_NAMES.get(key) or _OTHER_NAMES.get(key, f"API {key}")
