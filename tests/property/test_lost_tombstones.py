@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from clusterlink_engine.core.copy_plan import Gap, Tombstones
@@ -78,6 +78,7 @@ def test_the_mirror_ends_with_the_keys_of_its_source(
 
 
 @given(st.sets(st.binary(max_size=4), max_size=200), st.integers(1, 50))
+@example({b"", b"\x01"}, 1)
 def test_passes_find_each_key_once(keys: set[bytes], most: int) -> None:
     """However few digests fit into one pass."""
     found: list[bytes] = []

@@ -46,7 +46,7 @@ class KeySet:
                 self._digests.discard(digest)
             elif int.from_bytes(digest, "little") % self._modulus == self._remainder:
                 self._digests.add(digest)
-                if len(self._digests) > self._most:
+                while len(self._digests) > self._most:  # All digests may be in one half.
                     self._halve()
 
     def discard(self, keys: Iterable[bytes]) -> None:
