@@ -237,12 +237,13 @@ def _grouped(batches: Iterable[memoryview], ends: Mapping[int, int]) -> Iterator
     group: list[memoryview] = []
     end = -1
     for batch in batches:
-        if group and (raw_batches.last_offset(batch) > end or raw_batches.attributes(batch)):
+        is_plain = not raw_batches.attributes(batch) & ~raw_batches.TRANSACTIONAL  # Only committed ones are left.
+        if group and (raw_batches.last_offset(batch) > end or not is_plain):
             yield group
             group = []
         if not group:
             base, last = raw_batches.base_offset(batch), raw_batches.last_offset(batch)
-            end = last if raw_batches.attributes(batch) else ends.get(base, last)
+            end = ends.get(base, last) if is_plain else last
         group.append(batch)
     if group:
         yield group
