@@ -52,7 +52,7 @@ def _frame(version, *topics):
 def _rewritten(version, frame, cuts=()):
     rewriter, result = FetchEpochs(version), bytearray()
     for begin, end in pairwise(sorted({0, *cuts, len(frame)})):
-        result += rewriter.rewrite(frame[begin:end])
+        result += rewriter.rewrite(bytes(frame[begin:end]))
         assert end - len(result) <= 16
     return bytes(result)
 
@@ -174,7 +174,7 @@ def test_a_damaged_response_is_refused_or_passes_whole(version, data):
 def _assert_relayed(request, version, sent, expected):
     for size in (1, len(sent)):
         rewrite = Talk(route_with(), request, version).step.rewrite
-        assert b"".join(rewrite(sent[at : at + size]) for at in range(0, len(sent), size)) == expected
+        assert b"".join(rewrite(bytes(sent[at : at + size])) for at in range(0, len(sent), size)) == expected
 
 
 @pytest.mark.parametrize("version", range(4, APIS[offsets.ListOffsetsRequest.API_KEY].highest + 1))
