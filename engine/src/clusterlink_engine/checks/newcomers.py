@@ -60,7 +60,8 @@ class Newcomers:
         problems = self._gateways.target_problems(route)
         setup = RouteSetup(route, {}, (), self._gateways.overfull(route), problems, clients)
         found = [*route_setup.gateways.judge(setup), *self._judge(route, checked)]
-        return ClientCheck(next((one.text for one in found if refuses(one)), None), _new_risks(found, checked.risks))
+        refusal = next((finding.text for finding in found if refuses(finding)), None)
+        return ClientCheck(refusal, _new_risks(found, checked.risks))
 
     def warnings(self, route: Route) -> list[str]:
         """Return the risks of the clients that have appeared only in the write stall. No cluster is asked."""
@@ -68,7 +69,7 @@ class Newcomers:
             return []
         found = self._judge(route, checked)
         # After the switch, other topics are those of the new cluster, so nothing stays behind.
-        return _new_risks([one for one in found if one.code != "TOPIC_OUTSIDE_ROUTE"], checked.risks)
+        return _new_risks([finding for finding in found if finding.code != "TOPIC_OUTSIDE_ROUTE"], checked.risks)
 
     def _of(self, route: Route) -> _Checked | None:
         checked = self._checked.get(route.name)
@@ -91,6 +92,6 @@ def _risks(findings: Iterable[Finding]) -> set[tuple[str, str]]:
 
 
 def _new_risks(findings: Iterable[Finding], known: set[tuple[str, str]]) -> list[str]:
-    new = for_switchover(one for one in findings if refuses(one) or not _risks([one]) <= known)
+    new = for_switchover(finding for finding in findings if refuses(finding) or not _risks([finding]) <= known)
     texts = [f"This risk has appeared after the checks: {finding.text}" for finding in new[:_MAX_WARNINGS]]
     return texts + ["Further risks have appeared after the checks."] * (len(new) > _MAX_WARNINGS)

@@ -56,7 +56,9 @@ async def problem_of(endpoint: Endpoint, clients: Collection[Client] = ()) -> st
     if not problems or not all(text for text, _ in problems):
         return None
     text, mechanism = problems[0]
-    concerned = {(one.client_id, one.host) for one in clients if one.mechanism == mechanism and one.names}
+    concerned = {
+        (client.client_id, client.host) for client in clients if client.mechanism == mechanism and client.names
+    }
     names = some_of([f"{quoted_name(client_id)} at {host}" for client_id, host in sorted(concerned)])
     return printable(f"{text} ({names})" if names else text)
 
