@@ -93,6 +93,13 @@ def test_a_list_that_overflows_names_the_largest_client_and_keeps_the_others(oth
     assert len(found) == listed + 1
 
 
+def test_connections_with_more_names_together_than_the_api_accepts_are_reported_without_them():
+    same = [_client(topics=[f"{part}{number}" for number in range(6000)]) for part in "ab"]
+    found, has_more = described([*same, _client(name="other", topics="t")], "g")
+    assert has_more
+    assert [(client.client_id, client.unlisted_names) for client in found] == [("app", 12_000), ("other", 0)]
+
+
 def test_the_versions_that_a_gateway_passes_can_be_reported_and_compared():
     assert max(api.highest for api in APIS.values()) < VERSIONS_PER_KEY
     assert APIS[0].lowest >= 3, "Kafka 4 lists the lower versions of Produce, but refuses them"

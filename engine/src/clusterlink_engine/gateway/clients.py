@@ -265,9 +265,10 @@ def _union(names: Iterable[Iterable[str]]) -> list[str]:
 
 def _fitting(entries: list[_Entry]) -> tuple[list[v1.RouteClient], bool]:
     """Return the entries that fit into a report, and whether some do not. The largest is then named without its lists."""
-    if len(entries) <= _MAX_REPORTED_CLIENTS and sum(entry.size for entry in entries) <= _MAX_REPORT_BYTES:
+    is_small = len(entries) <= _MAX_REPORTED_CLIENTS and sum(entry.size for entry in entries) <= _MAX_REPORT_BYTES
+    if is_small and not any(map(_has_long_list, entries)):
         return [entry.message for entry in entries], False
-    entries.sort(key=lambda entry: entry.size)
+    entries.sort(key=lambda entry: (_has_long_list(entry), entry.size))
     largest = entries.pop().message
     lists = largest.written_topics, largest.read_topics, largest.groups, largest.transactional_ids
     named = v1.RouteClient(
@@ -282,6 +283,15 @@ def _fitting(entries: list[_Entry]) -> tuple[list[v1.RouteClient], bool]:
     found, size = [named], named.ByteSize()
     for entry in entries[: _MAX_REPORTED_CLIENTS - 1]:
         size += entry.size
-        if size <= _MAX_REPORT_BYTES:
+        if size <= _MAX_REPORT_BYTES and not _has_long_list(entry):
             found.append(entry.message)
     return found, True
+
+
+def _has_long_list(entry: _Entry) -> bool:
+    """Return whether the connections of a client together have more names in a list than the API accepts."""
+    if entry.size <= _MAX_NAMES:
+        return False
+    client = entry.message
+    lists = client.written_topics, client.read_topics, client.groups, client.member_ids, client.transactional_ids
+    return max(map(len, lists)) > _MAX_NAMES
