@@ -13,11 +13,13 @@ from tests.switchover.judge import Record, fault
 
 _FAILED = "failed with "
 
-# What the message of a finding warns of. A finding covers these kinds of faults, of the clients that it names.
+# Kinds of faults that a finding covers, of the clients that it names. By its code and by words of its message.
 _ANNOUNCED = {
-    "ACKS_ZERO": ("lost", "doubled", "reordered", _FAILED),
-    "INEXACT_LIBRARY": ("lost", "doubled", "unexpected", "errors "),
-    "NO_IDEMPOTENCE": ("doubled", "reordered", _FAILED),
+    ("ACKS_ZERO", ""): ("lost", "doubled", "reordered", _FAILED),
+    ("INEXACT_LIBRARY", "loses records"): ("lost",),
+    ("INEXACT_LIBRARY", "markers"): ("unexpected",),
+    ("INEXACT_LIBRARY", "twice"): ("doubled", "copies doubled", "errors "),
+    ("NO_IDEMPOTENCE", ""): ("doubled", "reordered", _FAILED),
 }
 
 # Differences that the design of the gateway implies for every library, by the beginning of their kind.
@@ -126,9 +128,10 @@ def differences(direct, through_gateway):
 
 def announcement(kind, client_id, findings):
     """Return the code of the finding that has warned this client of this kind of fault, or None."""
-    for finding in findings:
-        if kind.startswith(_ANNOUNCED.get(finding["code"], ())) and names(finding["message"], client_id):
-            return finding["code"]
+    for (code, words), covered in _ANNOUNCED.items():
+        messages = [finding["message"] for finding in findings if finding["code"] == code]
+        if kind.startswith(covered) and any(words in text and names(text, client_id) for text in messages):
+            return code
     return None
 
 

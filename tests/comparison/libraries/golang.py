@@ -44,6 +44,7 @@ LIBRARIES = [
             f"github.com/IBM/sarama@v{_OLD_SARAMA}",
             replace=f"github.com/IBM/sarama=github.com/Shopify/sarama@v{_OLD_SARAMA}",
         ),
+        kafka="3.9.2",  # Kafka 4 refuses its commits.
     ),
     _library(
         "kafka-go",

@@ -20,5 +20,8 @@ LIBRARIES = [
         consumers=("default", "read_committed"),
         copies=True,
         needs=("node", "npm"),
+        limits={
+            "errors KafkaJSNoBrokerAvailableError": "All connections close at once, so the consumer may restart itself."
+        },
     )
 ]

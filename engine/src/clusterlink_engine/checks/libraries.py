@@ -63,6 +63,11 @@ _OLD_KAFKA_PYTHON = Library(
     requests=({"ApiVersions 0", "Fetch 4", "Metadata 1"},),
     other_ids=r"kafka-python-.*|aiokafka-.*|rdkafka",
 )
+_OLD_LIBRDKAFKA = Library("librdkafka before 2.1", software=r"(librdkafka|confluent-kafka-python) v?([01]\.|2\.0\.).*")
+_UNFENCED = Library("a library without KIP-447", software=".*")
+
+# Since this version, the request names the member of the group, so that a rebalance fences it.
+_TXN_OFFSET_COMMIT, _FENCED_SINCE = 28, 3
 
 _SHOWS_MARKERS = (
     "returns markers as records, with a key of four zero bytes and a value of six bytes. The other cluster has markers "
@@ -82,6 +87,18 @@ FLAWS = (
         lambda client: client.read_topics,
         _SHOWS_MARKERS,
         "Upgrade it, or let the application skip such records.",
+    ),
+    Flaw(
+        _OLD_LIBRDKAFKA,
+        lambda client: client.groups,
+        "loses records in any rebalance if the application reads them in batches, such as with consume() in Python",
+        "Upgrade it, or read with poll().",
+    ),
+    Flaw(
+        _UNFENCED,
+        lambda client: any(key == _TXN_OFFSET_COMMIT and version < _FENCED_SINCE for key, version in client.requests),
+        "commits offsets in transactions that no rebalance fences, and so can process records twice in any rebalance",
+        "Stop it for the switchover if the application does not tolerate that.",
     ),
 )
 

@@ -51,15 +51,16 @@ def test_producers_and_clients_that_choose_their_versions_are_not_asked_about():
     assert _compared(_client(3, written_topics=("t",)), _client(1203, 1803, groups=("app",), read_topics=("t",))) == []
 
 
-def test_the_clients_of_an_older_gateway_are_asked_about_if_the_target_lacks_versions():
-    _is_one(_compared(_client()), "VERSIONS_NOT_COMPARED", False, '"g"', '"billing"', "Upgrade the gateway")
-    assert _compared(_client(), target=_KAFKA_3) == []
+@pytest.mark.parametrize("target", [_KAFKA_3, _KAFKA_4])
+def test_the_clients_of_an_older_gateway_are_asked_about(target):
+    found = _compared(_client(), target=target)
+    _is_one(found, "VERSIONS_NOT_COMPARED", False, '"g"', '"billing"', "login", "Upgrade the gateway")
 
 
 def test_a_group_of_the_consumer_protocol_needs_it_on_the_target():
     without, member = _KAFKA_3._replace(has_consumer_protocol=False), _client(6800, 1803, groups=("app",))
     described = {"app": Group((Member("m", "billing"),), uses_consumer_protocol=True)}
-    for found in (_compared(member, target=without), _compared(_client(), target=without, groups=described)):
+    for found in (_compared(member, target=without), _compared(_client(1803), target=without, groups=described)):
         _is_one(found, "GROUP_PROTOCOL_MISSING", True, '"app"', '"billing"', "group.protocol=classic")
     assert _compared(member, target=without._replace(has_consumer_protocol=True)) == []
     assert _compared(member, target=without, groups={"app": Group((Member("m"),))}) == []
@@ -110,3 +111,25 @@ def test_a_flaw_concerns_only_clients_that_use_that_part_of_the_library():
     name = "app@host (github.com/segmentio/kafka-go)"
     assert _shown(GatewayClients(["t"], [_client(name=name, written_topics=("t",))])) == []
     _is_one(_shown(GatewayClients(["t"], [_client(name=name, groups=("app",))])), "INEXACT_LIBRARY", False, "twice")
+
+
+@pytest.mark.parametrize(
+    ("software", "is_named"),
+    [
+        ("confluent-kafka-python 1.9.2-rdkafka-1.9.2", True),
+        ("librdkafka 2.0.2", True),
+        ("librdkafka 2.1.1", False),
+        ("confluent-kafka-python 2.16.0-rdkafka-2.16.0", False),
+    ],
+)
+def test_a_group_of_librdkafka_is_named_if_it_can_lose_records_in_a_rebalance(software, is_named):
+    found = _shown(GatewayClients(["t"], [_client(1203, software=software, groups=("app",))]))
+    assert [("INEXACT_LIBRARY" in finding, "loses records" in finding[2]) for finding in found] == [
+        (True, True)
+    ] * is_named
+
+
+@pytest.mark.parametrize("software", ["", "sarama 1.62"])
+def test_offsets_in_transactions_need_the_fencing_of_kip_447(software):
+    _is_one(_shown(GatewayClients(["t"], [_client(2802, software=software)])), "INEXACT_LIBRARY", False, "twice")
+    assert _shown(GatewayClients(["t"], [_client(2803, software=software)])) == []

@@ -75,7 +75,7 @@ def weak_producers(facts: GatewayClients) -> Iterator[Finding]:
 
 @rule(GatewayClients, "INEXACT_LIBRARY")
 def libraries(facts: GatewayClients) -> Iterator[Finding]:
-    """Warn of clients whose library is known to repeat or invent records in a switchover."""
+    """Warn of clients whose library is known to lose, repeat or invent records in a switchover."""
     for client in facts.clients:
         who = _client(client.client_id, client.host)
         for flaw in flaws_of(client):

@@ -42,10 +42,13 @@ def request_versions(facts: Compatibility) -> Iterator[Finding]:
 
 @rule(Compatibility, "VERSIONS_NOT_COMPARED")
 def unseen_versions(facts: Compatibility) -> Iterator[Finding]:
-    """Warn of a client with fixed versions that has not yet sent a request of which the other cluster lacks old versions."""
+    """Warn of a client with fixed versions that has not yet sent a request of which the other cluster lacks old versions.
+
+    Warn also of the clients of a gateway that reports no versions.
+    """
     offered = facts.target.versions
     removed = {key for key, (lowest, _) in facts.active.versions.items() if key in offered and offered[key][0] > lowest}
-    for client in facts.clients if removed else ():
+    for client in facts.clients:
         who, sent = _clients([client]), set(client.requests)
         keys = {key for key, _ in sent}
         # No client that follows the offer of the gateway sends the first version of Heartbeat.
@@ -53,8 +56,8 @@ def unseen_versions(facts: Compatibility) -> Iterator[Finding]:
         needed = (_OF_READERS if client.read_topics else frozenset()) | (_OF_MEMBERS if client.groups else frozenset())
         if not sent and not client.unlisted_names:
             text = (
-                f"The gateway {quoted_name(client.gateway)} does not report the versions of requests, and the {facts.to} "
-                f"cluster lacks some that the client {who} may send. Upgrade the gateway."
+                f"The gateway {quoted_name(client.gateway)} reports neither the requests nor the login of the client {who}, "
+                f"so they cannot be compared with what the {facts.to} cluster accepts. Upgrade the gateway."
             )
         elif is_fixed and (unseen := sorted((needed & removed) - keys)):
             lowest = some_of([f"{api_name(key)} from version {offered[key][0]}" for key in unseen])
