@@ -6,7 +6,7 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer
 
 from clusterlink_engine.api.access import hash_of
-from clusterlink_engine.devkit import kafka
+from clusterlink_engine.devkit import kafka, ports
 from clusterlink_engine.devkit.settings import Listener
 from tests.support.certificates import Authority
 from tests.support.clusters import pair
@@ -31,6 +31,20 @@ def test_a_dead_gateway_is_removed_as_the_runbook_says(new_drill, source_cluster
     book.follow("A gateway is silent")
     assert not book.steps
     assert drill.route()["active"] == "LOCAL"
+
+
+def test_a_gateway_with_a_wrong_address_is_found_as_the_runbook_says(
+    new_drill, source_cluster, destination_cluster, tmp_path
+):
+    drill = new_drill(source_cluster, destination_cluster)
+    drill.link()
+    unused = ports.free_ports(1).start
+    (drill.directory / "gateway-0.toml").write_text(f'remote_cluster.bootstrap_servers = "127.0.0.1:{unused}"')
+    drill.serve()
+    book = Runbook("gateway-turns-clients-away", drill.engine, tmp_path, {})
+    book.follow("It cannot connect to the active cluster")
+    assert not book.steps
+    assert f"127.0.0.1:{unused}" in drill.gateways[0].log()
 
 
 def test_a_gateway_has_a_role_of_its_own_and_serves_without_the_engine(
