@@ -123,6 +123,23 @@ def test_a_second_start_fails_before_it_reports(scene, workers):
 
 
 @pytest.mark.slow
+@_with_workers
+def test_a_gateway_says_if_its_own_http_server_has_the_port_of_a_broker(scene, workers):
+    gateway = scene.gateway(workers, f"--http-listen=127.0.0.1:{scene.port + 1}")
+    gateway.launch()
+    assert gateway.exit_code() == 1
+    assert f"http.listen has this port; give it one below {scene.port}" in gateway.log()
+    assert not scene.enrolled
+
+
+@pytest.mark.slow
+def test_a_mistyped_flag_leads_to_workers(scene):
+    gateway = scene.gateway(1, "--worker", "2")
+    gateway.launch()
+    assert (gateway.exit_code(), "did you mean --workers?" in gateway.log()) == (2, True), gateway.log()
+
+
+@pytest.mark.slow
 def test_gateways_on_one_host_need_no_setting_for_http(scene):
     gateways = [scene.gateway(1), scene.gateway(1, name="other", offset=2)]
     for gateway in gateways:

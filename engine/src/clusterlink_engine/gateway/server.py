@@ -166,8 +166,11 @@ class Gateway:
             return await bind(host, port + offset, reuse_port=reuse_port)
         except (OSError, OverflowError) as error:
             use = "bootstrapping" if broker_id is None else f"broker {broker_id}"
+            http = self._settings.http.listen
+            is_own = bool(http) and parse_address(http)[1] == port + offset
+            reason = f"http.listen has this port; give it one below {port}" if is_own else str(error)
             raise InvalidArgumentError(
-                f"Cannot listen on {format_address(host, port + offset)} for {use}: {error}. The gateway needs the "
+                f"Cannot listen on {format_address(host, port + offset)} for {use}: {reason}. The gateway needs the "
                 "port of `listen`, and one port after it for each broker id."
             ) from error
 

@@ -46,7 +46,8 @@ def add(parser: Parser) -> None:
         "--http-listen", metavar="HOST:PORT", help="address of /metrics, /healthz and /readyz (http.listen)"
     )
     # Incarnation of the supervisor, number of the worker process, and the file descriptor of their connection.
-    serve.add_argument("--worker", nargs=3, help=argparse.SUPPRESS)
+    # The name is unlike --workers, so that a typing error does not lead here.
+    serve.add_argument("--supervised-as", dest="worker", nargs=3, help=argparse.SUPPRESS)
     serve.add_argument("--config", type=Path, metavar="FILE", help="settings in TOML")
     serve.add_argument(
         "--log-level",
@@ -120,8 +121,19 @@ def _worker_command(settings: "GatewaySettings", options: argparse.Namespace) ->
         "listen": settings.listen,
         "name": settings.own_name,
         "workers": settings.workers,
+        "http_listen": settings.http.listen,
     }
     given = [
         f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}") for name, value in flags.items() if value
     ]
-    return [sys.executable, "-P", "-m", "clusterlink_engine", "gateway", "serve", *given, "--worker", uuid4().hex]
+    return [
+        sys.executable,
+        "-P",
+        "-m",
+        "clusterlink_engine",
+        "gateway",
+        "serve",
+        *given,
+        "--supervised-as",
+        uuid4().hex,
+    ]
