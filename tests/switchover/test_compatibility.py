@@ -7,6 +7,7 @@ from contextlib import contextmanager
 import pytest
 from confluent_kafka import Producer
 from kafka.protocol.consumer.fetch import FetchRequest, FetchResponse
+from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kafka.protocol.sasl import (
     SaslAuthenticateRequest,
     SaslAuthenticateResponse,
@@ -16,8 +17,9 @@ from kafka.protocol.sasl import (
 
 from clusterlink_engine.address import parse_address
 from clusterlink_engine.devkit import kafka
+from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from clusterlink_engine.wire.error_codes import Code
-from tests.support import cutover, groups, raw, ways
+from tests.support import cutover, raw, topics, ways
 from tests.support.clusters import DESTINATION, SOURCE, AgedCluster
 from tests.support.waiting import wait_until
 from tests.switchover.drill import ROUTE
@@ -79,10 +81,33 @@ def _connection(drill, user):
         yield connection
 
 
-def _fetch(connection, topic):
+def _fetch(connection, topic, offset):
     kind = FetchRequest.FetchTopic
-    topics = [kind(topic=topic, partitions=[kind.FetchPartition(partition=0, partition_max_bytes=1)])]
-    return connection.call(FetchRequest(topics=topics), FetchResponse, 4).responses[0].partitions[0].error_code
+    read = [
+        kind(topic=topic, partitions=[kind.FetchPartition(partition=0, fetch_offset=offset, partition_max_bytes=1)])
+    ]
+    return connection.call(FetchRequest(topics=read), FetchResponse, 4).responses[0].partitions[0].error_code
+
+
+@contextmanager
+def _newer_member(drill, group):
+    """Be a member of a KIP-848 group. librdkafka cannot, because Kafka 3.9 limits the route to version 0."""
+    with _connection(drill, "app") as connection:
+
+        def heartbeat(**fields):
+            request = ConsumerGroupHeartbeatRequest(group_id=group, member_id="newer", **fields)
+            return connection.call(request, ConsumerGroupHeartbeatResponse, 0).error_code
+
+        joining = {"rebalance_timeout_ms": 60_000, "subscribed_topic_names": drill.inputs, "topic_partitions": []}
+        wait_until(lambda: not heartbeat(member_epoch=0, **joining), 60, "the member to join")
+        yield
+        assert not heartbeat(member_epoch=-1)
+
+
+def _offered_versions(drill):
+    with _connection(drill, "app") as connection:
+        offered = connection.call(ApiVersionsRequest(), ApiVersionsResponse, 0).api_keys
+    return {api.api_key: api.max_version for api in offered}
 
 
 def _clients(drill):
@@ -102,10 +127,11 @@ def _draining(drill):
 
 def test_a_version_that_the_target_lacks_counts_only_for_an_accepted_client(drill):
     topic, group = drill.inputs[0], f"{drill.name}-group"
+    end = topics.log_ends(drill.clusters["remote"].bootstrap_servers, topic)[0]
     with _connection(drill, "stranger") as stranger, _connection(drill, "app") as reader:
-        assert _fetch(stranger, topic) == Code.TOPIC_AUTHORIZATION_FAILED
+        assert _fetch(stranger, topic, end) == Code.TOPIC_AUTHORIZATION_FAILED
         assert commit(stranger, group, topic, 1) == Code.GROUP_AUTHORIZATION_FAILED
-        assert _fetch(reader, topic) == Code.NONE
+        assert _fetch(reader, topic, end) == Code.NONE
         finds(drill, asks=_PLAIN | {"VERSIONS_NOT_COMPARED": ['"compare"', "ListOffsets from version 1"]})
         with _draining(drill), _connection(drill, "app") as committer:
             wait_until(lambda: not commit(committer, group, topic, 1), 60, "the commit")
@@ -141,9 +167,12 @@ def test_a_late_risk_is_named_and_a_newer_group_protocol_prevents_the_failback(d
     assert ended["result"] == "COMPLETED"
     assert ['after the checks: The client "hasty"' in text for text in ended["warnings"]] == [True]
     del hasty
-    group, settings = f"{drill.name}-newer", _login("newer") | {"group.protocol": "consumer"}
-    with groups.member(drill.bootstrap, group, drill.inputs[0], **settings):
-        finds(drill, "remote", refuses={"GROUP_PROTOCOL_MISSING": [group, '"newer"', "group.protocol=classic"]})
+    offered = _offered_versions(drill)
+    assert offered[ConsumerGroupHeartbeatRequest.API_KEY] == 0
+    group = f"{drill.name}-newer"
+    with _newer_member(drill, group):
+        refusal = {"GROUP_PROTOCOL_MISSING": [group, '"compare"', "group.protocol=classic"]}
+        finds(drill, "remote", refuses=refusal, asks=_PLAIN)
     finds(drill, "remote")
 
 
