@@ -160,6 +160,8 @@ class KafkaCluster:
     def set_password(self, user: str, password: str) -> None:
         """Set the SCRAM password of a user. The password for PLAIN does not change."""
         client = AdminClient({"bootstrap.servers": self.bootstrap_servers, "log_level": 0})
+        # The first metadata end the bootstrap connection, and with it any request that is in flight there.
+        client.list_topics(timeout=_SCRAM_SECONDS)
         for mechanism in (ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512):
             info = ScramCredentialInfo(mechanism, 4096)
             change = [UserScramCredentialUpsertion(user, info, password.encode())]
