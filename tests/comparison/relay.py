@@ -6,7 +6,7 @@ from contextlib import suppress
 from enum import Enum, auto
 
 from clusterlink_engine.devkit import ports
-from tests.support.proxy import FETCH, PRODUCE, Proxy, read_frame
+from tests.support.proxy import PRODUCE, Proxy, read_frame
 
 _HEADER = struct.Struct(">4xh2x4sh")  # Key, correlation id, and length of the client id.
 
@@ -35,15 +35,13 @@ class Relay(Proxy):
             server_reader, server = await asyncio.open_connection("127.0.0.1", self._target)
         except OSError:
             return
-        with_records, lost = set(), {}  # By correlation id.
+        lost = {}  # By correlation id.
 
         async def pass_requests():
             while True:
                 frame = await read_frame(reader)
-                # The login that follows SaslHandshake 0 has no header. It is never taken for one of these keys.
+                # The login that follows SaslHandshake 0 has no header. It is never taken for this key.
                 key, correlation, size = _HEADER.unpack_from(frame)
-                if key in (PRODUCE, FETCH):
-                    with_records.add(correlation)
                 if key == PRODUCE and (loss := self._losses.pop(frame[_HEADER.size :][:size].decode(), None)):
                     lost[correlation] = loss
                 server.write(frame)
@@ -54,8 +52,8 @@ class Relay(Proxy):
                 frame = await read_frame(server_reader)
                 correlation = frame[4:8]
                 if not (loss := loss or lost.get(correlation)):
-                    writer.write(frame if correlation in with_records else self._with_own_addresses(frame))
-                with_records.discard(correlation)
+                    # Responses to Produce and Fetch name a new leader too (KIP-951). No record looks like an address.
+                    writer.write(self._with_own_addresses(frame))
 
         both = [asyncio.create_task(pass_requests()), asyncio.create_task(pass_responses())]
         self._clients.add(writer)
