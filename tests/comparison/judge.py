@@ -16,6 +16,7 @@ _FAILED = "failed with "
 # Kinds of faults that a finding covers, of the clients that it names. By its code and by words of its message.
 _ANNOUNCED = {
     ("ACKS_ZERO", ""): ("lost", "doubled", "reordered", _FAILED),
+    ("INEXACT_LIBRARY", "fail sends"): (_FAILED,),
     ("INEXACT_LIBRARY", "loses records"): ("lost",),
     ("INEXACT_LIBRARY", "markers"): ("unexpected",),
     ("INEXACT_LIBRARY", "twice"): ("doubled", "copies doubled", "errors "),

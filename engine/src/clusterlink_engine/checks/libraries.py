@@ -64,6 +64,7 @@ _OLD_KAFKA_PYTHON = Library(
     other_ids=r"kafka-python-.*|aiokafka-.*|rdkafka",
 )
 _OLD_LIBRDKAFKA = Library("librdkafka before 2.1", software=r"(librdkafka|confluent-kafka-python) v?([01]\.|2\.0\.).*")
+_OLD_SARAMA = Library("an old sarama", software=r"sarama v1\.[1-3]\d\..*", requests=({"Metadata 5", "Produce 3"},))
 _UNFENCED = Library("a library without KIP-447", software=".*")
 
 # Since this version, the request names the member of the group, so that a rebalance fences it.
@@ -93,6 +94,12 @@ FLAWS = (
         lambda client: client.groups,
         "loses records in any rebalance if the application reads them in batches, such as with consume() in Python",
         "Upgrade it, or read with poll().",
+    ),
+    Flaw(
+        _OLD_SARAMA,
+        lambda client: client.written_topics and not client.lacks_idempotence,
+        "can fail sends of an idempotent producer after any retry, as in any change of a partition's leader",
+        "Upgrade it.",
     ),
     Flaw(
         _UNFENCED,

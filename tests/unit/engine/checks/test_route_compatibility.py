@@ -133,3 +133,11 @@ def test_a_group_of_librdkafka_is_named_if_it_can_lose_records_in_a_rebalance(so
 def test_offsets_in_transactions_need_the_fencing_of_kip_447(software):
     _is_one(_shown(GatewayClients(["t"], [_client(2802, software=software)])), "INEXACT_LIBRARY", False, "twice")
     assert _shown(GatewayClients(["t"], [_client(2803, software=software)])) == []
+
+
+def test_an_idempotent_producer_of_an_old_sarama_is_named():
+    found = _shown(GatewayClients(["t"], [_client(3, 305, written_topics=("t",))]))
+    _is_one(found, "INEXACT_LIBRARY", False, "an old sarama", "fail sends")
+    assert (
+        _shown(GatewayClients(["t"], [_client(7, 307, 1803, software="sarama v1.62.0", written_topics=("t",))])) == []
+    )
