@@ -32,7 +32,7 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_provider.resources.provider import ClusterlinkProvider
-from generator import errors, gateway, rest, rules, versions
+from generator import clients, errors, gateway, rest, rules, versions
 from generator.markdown import name_list, paragraph, table_head, table_row
 from generator.settings import sections
 from generator.sources import DOCS, ROOT
@@ -315,6 +315,7 @@ def _terraform() -> tuple[str, list[str]]:
 _PAGES: Mapping[str, Callable[[], tuple[str, list[str]]]] = {
     "reference/settings.md": _settings,
     "reference/gateway.md": gateway.page,
+    "reference/clients.md": clients.page,
     "reference/helm-values.md": _helm_values,
     "reference/link-properties.md": _link_properties,
     "reference/topic-settings.md": _topic_settings,
