@@ -44,6 +44,17 @@ async def test_silent_sockets_reach_no_broker_and_are_the_first_to_go():
         assert scene.keys.count(3) == 2  # The gateway checks each connection to a broker with a Metadata request.
 
 
+@runs
+async def test_silent_sockets_do_not_displace_a_client_that_is_logging_in():
+    async with gateway_scene(max_connections=5) as scene:
+        reader, writer = await scene.client(_VERSIONS)
+        assert await read_frame(reader) is not None
+        silent = [await scene.client() for _ in range(30)]
+        assert [await read_frame(oldest) for oldest, _ in silent[:26]] == [None] * 26
+        writer.write(WRITE)
+        assert await read_frame(reader) is not None
+
+
 @pytest.mark.parametrize("data", [b"", WRITE[:10]], ids=["silent", "unfinished"])
 async def test_a_connection_without_a_request_is_closed_in_time(data):
     async with gateway_scene(login_timeout_ms=100) as scene:

@@ -62,20 +62,24 @@ class Pool(Owner):
         self._max_connections = max_connections
         self._max_buffered_bytes = max_buffered_bytes
         self._login_seconds = login_timeout_ms / 1000
-        self._strangers: dict[Connection, None] = {}  # Open connections without a login, the oldest first.
+        # Open connections without a login, before and after their first request. The oldest are first.
+        self._silent: dict[Connection, None] = {}
+        self._logging_in: dict[Connection, None] = {}
         self._gone: deque[tuple[float, Client, int]] = deque()  # End of the remembering, client and its names.
         self._names = 0
         self._logged: dict[Fault, deque[float]] = {fault: deque(maxlen=_LOG_LINES) for fault in Fault}
 
     def admit(self, accepted: socket.socket, client: Client) -> None:
-        """Serve a new client. If the gateway is full, close the oldest connection without a login, which may be this one."""
+        """Serve a new client. If the gateway is full, close an old connection without a login, or else this one."""
         connection = Connection(self, accepted, client)
         self.traffic.connections += 1
         self.open.add(connection)
-        self._strangers[connection] = None
+        self._silent[connection] = None
         if len(self.open) > self._max_connections:
             reason = "the gateway has as many connections as limits.max_connections allows"
-            next(iter(self._strangers)).evict(Fault.CONNECTION_LIMIT, reason)
+            # A flood makes its own kind the larger one. So silent sockets do not displace a client that is logging in.
+            strangers = self._silent if len(self._silent) > len(self._logging_in) else self._logging_in
+            next(iter(strangers)).evict(Fault.CONNECTION_LIMIT, reason)
         if connection in self.open:
             connection.open(self._login_seconds)
 
@@ -92,10 +96,14 @@ class Pool(Owner):
 
     def entered(self, connection: Connection) -> None:
         """See `Owner`."""
-        if connection.state is State.SERVING:
-            del self._strangers[connection]
+        if connection.state is State.CONNECTING:
+            del self._silent[connection]
+            self._logging_in[connection] = None
+        elif connection.state is State.SERVING:
+            del self._logging_in[connection]
         elif connection.state is State.CLOSING:
-            self._strangers.pop(connection, None)
+            self._silent.pop(connection, None)
+            self._logging_in.pop(connection, None)
             self.open.remove(connection)
             self.closing.add(connection)
             self._remember(connection.client)

@@ -83,7 +83,7 @@ class ClientLimits(Section):
     """Limits for clients, in each worker. A connection beyond one of them is closed."""
 
     max_connections: int = Field(default=5000, ge=1)
-    """Maximum number of client connections. Beyond it, the oldest connection without a login is closed."""
+    """Maximum number of client connections. Beyond it, an old connection without a login is closed."""
 
     login_timeout_ms: int = Field(default=10_000, ge=100)
     """Time in which a new connection must finish its TLS handshake and its login. Without SASL, one request is enough."""
