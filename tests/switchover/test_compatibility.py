@@ -19,7 +19,7 @@ from clusterlink_engine.address import parse_address
 from clusterlink_engine.devkit import kafka
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from clusterlink_engine.wire.error_codes import Code
-from tests.support import cutover, raw, topics, ways
+from tests.support import calls, cutover, raw, topics, ways
 from tests.support.clusters import DESTINATION, SOURCE, AgedCluster
 from tests.support.waiting import wait_until
 from tests.switchover.drill import ROUTE
@@ -128,6 +128,7 @@ def _draining(drill):
 def test_a_version_that_the_target_lacks_counts_only_for_an_accepted_client(drill):
     topic, group = drill.inputs[0], f"{drill.name}-group"
     end = topics.log_ends(drill.clusters["remote"].bootstrap_servers, topic)[0]
+    calls.coordinator_of(drill.clusters["remote"], group, calls.GROUP)  # Creates the topic of the coordinators.
     with _connection(drill, "stranger") as stranger, _connection(drill, "app") as reader:
         assert _fetch(stranger, topic, end) == Code.TOPIC_AUTHORIZATION_FAILED
         assert commit(stranger, group, topic, 1) == Code.GROUP_AUTHORIZATION_FAILED
