@@ -21,7 +21,10 @@ _sarama = partial(
     producers=("default", "idempotent", "transactional"),
     consumers=("default", "read_committed"),
     copies=True,
-    limits={"errors kafka": "All connections close once, as when a broker stops. sarama reports that, and goes on."},
+    limits=dict.fromkeys(
+        ("errors kafka", "errors write", "errors EOF"),
+        "All connections close once, as when a broker stops. sarama reports that, and goes on.",
+    ),
 )
 
 LIBRARIES = [
