@@ -6,7 +6,7 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextvars import copy_context
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, TypeVar
 from weakref import WeakValueDictionary
 
 from clusterlink_engine.retries import WORK, Work
@@ -49,11 +49,9 @@ async def run_all(coroutines: Iterable[Coroutine[Any, Any, None]]) -> None:
 
 async def all_of(awaitables: Iterable[Awaitable[Result]]) -> list[Result]:
     """Run work concurrently and return its results. If a part fails, the others finish before its error is raised."""
-    results = await asyncio.gather(*awaitables, return_exceptions=True)
-    for result in results:
-        if isinstance(result, BaseException):
-            raise result
-    return cast("list[Result]", results)
+    futures = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
+    await asyncio.gather(*futures, return_exceptions=True)
+    return [future.result() for future in futures]  # The list of `gather` would hide which errors are results.
 
 
 class Tasks:

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from clusterlink_engine.aio import CallerTurns, Tasks, Turns, run_all
+from clusterlink_engine.aio import CallerTurns, Tasks, Turns, all_of, run_all
 from clusterlink_engine.retries import Backoff
 
 
@@ -148,3 +148,8 @@ async def test_run_all_ends_the_other_coroutines_before_it_raises(error: type[Ba
     with pytest.raises(error):
         await run_all([waits(), fails()])
     assert ended.is_set()
+
+
+def test_an_error_that_is_returned_is_a_result() -> None:
+    error = OSError("refused")
+    assert asyncio.run(all_of([asyncio.sleep(0, error), asyncio.sleep(0)])) == [error, None]
