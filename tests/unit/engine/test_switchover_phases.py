@@ -3,6 +3,7 @@
 import asyncio
 import time
 from contextlib import asynccontextmanager
+from functools import partial
 from itertools import groupby
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -37,6 +38,9 @@ _PLACEHOLDER = Placeholder("placeholder", 1)
 _TABLES = ProducerTables(sequences=(ProducerSequence("a", 0, 5, 0, 17),))
 _AWAY = ClusterUnavailableError("The remote cluster is away.", side=Side.REMOTE)
 _ROUTE = Route(name="r", link="l", advertise="h:1", active=Side.REMOTE, cluster_id="c", gateways={"g": "one"})
+
+# A gateway reports at least one request of each client, here ApiVersions.
+_client = partial(RouteClient, request_versions=(1803,))
 
 
 class _Scene:
@@ -130,7 +134,7 @@ class _Scene:
     async def gateway(self):
         while True:
             clients = (
-                RouteClient(groups=("app",), transactional_ids=("tx",), written_topics=self.written),
+                _client(groups=("app",), transactional_ids=("tx",), written_topics=self.written),
                 *self.others,
             )
             self.gateways.take(
@@ -284,7 +288,7 @@ async def test_a_client_that_has_begun_to_write_another_topic_is_named(scene) ->
     ],
 )
 async def test_a_client_that_has_begun_to_send_what_the_target_lacks_is_named(scene, uses, words) -> None:
-    scene.others = (RouteClient("late", groups=("app",), **uses),)
+    scene.others = (_client("late", groups=("app",), **uses),)
     scene.kafka.read_accepted.return_value = Accepted({8: (2, 9)}, has_consumer_protocol=False)
     await scene.start()
     message = (await scene.end()).message
@@ -295,13 +299,13 @@ async def test_a_client_that_has_begun_to_send_what_the_target_lacks_is_named(sc
 
 @pytest.mark.parametrize("phase", [RoutePhase.DRAINING, RoutePhase.COPYING_GROUPS])
 async def test_only_a_risk_that_has_appeared_after_the_checks_is_a_warning(scene, phase) -> None:
-    scene.others = (RouteClient("known", lacks_idempotence=True),)
+    scene.others = (_client("known", lacks_idempotence=True),)
     found = judge(GatewayClients(("a",), scene.others))
     scene.newcomers.begin(scene.route, [Compatibility(Side.LOCAL, (), Accepted({}), Accepted({}), {})], found)
     scene.unconfirmed = {phase}
     await scene.start()
     await scene.reach(phase)
-    scene.others += (RouteClient("hasty", uses_acks_zero=True),)
+    scene.others += (_client("hasty", uses_acks_zero=True),)
     scene.unconfirmed = set()
     ended = await scene.end()
     assert ended.result is SwitchoverResult.COMPLETED
