@@ -352,6 +352,8 @@ def _digests(records):
 
 
 def _delete(cluster, names):
+    if not any(node.running for node in cluster.nodes):
+        return
     client = topics.admin(cluster.bootstrap_servers)
     for deleted in client.delete_topics(list(names)).values():
         with suppress(KafkaException):  # The test may have ended before the mirror was created.

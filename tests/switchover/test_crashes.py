@@ -6,63 +6,34 @@ nothing in the way. `-s` shows the results and the pauses. CLUSTERLINK_TEST_PHAS
 # ruff: noqa: T201 - the figures are printed
 
 import os
-import signal
-import sys
 import time
 from contextlib import contextmanager
 from functools import partial
-from pathlib import Path
 
-import psutil
 import pytest
 from kafka.protocol.metadata.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 
 from clusterlink_engine.admin.group_membership import GROUP, TRANSACTION
 from clusterlink_engine.devkit import kafka
-from clusterlink_engine.model.routes import IRREVERSIBLE, RoutePhase
+from clusterlink_engine.model.routes import FENCED, IRREVERSIBLE, RoutePhase
 from clusterlink_engine.model.topic_settings import BLOCK
 from clusterlink_proto import rpc, v1
 from clusterlink_proto.channel import open_channel
 from tests.support import raw, topics
 from tests.support.clusters import pair
-from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 from tests.switchover import judge, roles
 from tests.switchover.applications import Java, Librdkafka
 from tests.switchover.drill import ROUTE
+from tests.switchover.engine import StoppingEngine
 
 pytestmark = pytest.mark.slow
 
 _ROLES = (roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.COPY, roles.EAGER, roles.KIP_848)
-_ALL_PHASES = [phase for phase in RoutePhase if phase is not RoutePhase.READY]
+_ALL_PHASES = [phase for phase in RoutePhase if phase is not RoutePhase.READY and phase not in FENCED]
 _PHASES = [RoutePhase(name) for name in os.environ.get("CLUSTERLINK_TEST_PHASES", "").split()] or _ALL_PHASES
 _JAVA = "4.4.0"
 _OTHER = {"remote": "local", "local": "remote"}
-
-
-class StoppingEngine(EngineProcess):
-    """Engine that suspends itself in a phase."""
-
-    @property
-    def _phase_file(self):
-        return self.config_file.with_name("phase")
-
-    @property
-    def command(self):
-        usual = super().command
-        program = Path(__file__).with_name("stopping_engine.py")
-        return [sys.executable, "-P", program, self._phase_file, *usual[usual.index("serve") :]]
-
-    def stop_in(self, phase):
-        self._phase_file.with_suffix(".new").write_text(phase)
-        self._phase_file.with_suffix(".new").rename(self._phase_file)
-
-    def wait_until_stopped(self):
-        process = psutil.Process(self.pid)
-        wait_until(lambda: process.status() == psutil.STATUS_STOPPED, 60, "the engine to reach the phase", 0.01)
-
-    def go_on(self):
-        os.kill(self.pid, signal.SIGCONT)
 
 
 # Victims. Each is chosen before the switchover. It yields the function that kills it, and is left when the route is READY.

@@ -80,8 +80,8 @@ def test_a_switchover_away_from_a_dead_cluster_is_refused_and_points_to_a_failov
         (finding,) = json.loads(drill.command("local", code=1).stdout)["findings"]
         assert (finding["code"], finding["refuses"]) == ("ACTIVE_CLUSTER_UNAVAILABLE", True)
         assert (drill.route()["phase"], drill.route()["generation"]) == ("READY", 1)
-        (command,) = re.findall("`clusterlink (mirror failover.*?)`", finding["message"])
-        drill.engine.run(*shlex.split(command), *names, "--yes")
+        (command,) = re.findall("`clusterlink (route failover.*?)`", finding["message"])
+        drill.engine.run(*shlex.split(command), "--yes")
         cutover.wait_for_state(drill.engine, names, "STOPPED")
         cutover.add_records(local, names[0], 1)
     finally:

@@ -1,115 +1,25 @@
 """The same batches go to a broker directly, and through gateways with switchovers. All responses must be equal."""
 
-import time
-from contextlib import contextmanager
+from functools import partial
 
 import pytest
 from confluent_kafka.admin import AclOperation, ResourcePatternType, ResourceType
-from kafka.protocol.producer import transaction as txn
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
-from kafka.protocol.sasl import (
-    SaslAuthenticateRequest,
-    SaslAuthenticateResponse,
-    SaslHandshakeRequest,
-    SaslHandshakeResponse,
-)
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.wire.error_codes import Code
-from tests.support import calls, cutover, raw, rights, topics
+from tests.support import calls, cutover, rights, topics
 from tests.support.waiting import wait_until
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.gateway import GatewayProcess
+from tests.switchover.raw_producer import NOW, PASSING, RawProducer, connected
 
 pytestmark = pytest.mark.kafka
 
 _PORTS = 3  # One to bootstrap, and one for the broker of each cluster.
-_NOW = int(time.time() * 1000)
+_producer = partial(RawProducer, logs_in=True)
 _OUT_OF_ORDER = Code.OUT_OF_ORDER_SEQUENCE_NUMBER
-
-# A client repeats its request after these errors. A gateway gives the first one if the engine is slow.
-_PASSING = (
-    Code.REQUEST_TIMED_OUT,
-    Code.NOT_LEADER_OR_FOLLOWER,
-    Code.COORDINATOR_LOAD_IN_PROGRESS,
-    Code.NOT_COORDINATOR,
-    Code.CONCURRENT_TRANSACTIONS,
-)
-
-
-class _Producer:
-    """Producer of one topic that chooses its sequence numbers, with a new connection for each request."""
-
-    def __init__(self, topic, port, name=None):
-        self.topic, self.port, self.name, self.passing = topic, port, name, _PASSING
-        asked = txn.InitProducerIdRequest(transactional_id=name, transaction_timeout_ms=60_000)
-        response = self._settled(asked, txn.InitProducerIdResponse, 1, lambda response: [response.error_code])
-        self.id, self.epoch = response.producer_id, response.producer_epoch
-
-    def send(self, batches, version, epoch=0, *, is_damaged=False):
-        """Send the first sequence and the count of records for each partition. Return the fields of the responses."""
-        kind, parts = ProduceRequest.TopicProduceData, []
-        for index, (sequence, count) in batches.items():
-            builder = DefaultRecordBatchBuilder(2, 0, bool(self.name), self.id, self.epoch + epoch, sequence, 1 << 20)
-            for number in range(count):
-                builder.append(number, _NOW + sequence + number, None, f"{epoch}:{sequence + number}".encode(), [])
-            records = bytes(builder.build())
-            parts.append(kind.PartitionProduceData(index=index, records=records[:-1] + b"?" if is_damaged else records))
-        asked = ProduceRequest(
-            transactional_id=self.name,
-            acks=-1,
-            timeout_ms=20_000,
-            topic_data=[kind(name=self.topic, partition_data=parts)],
-        )
-        response = self._settled(asked, ProduceResponse, version, lambda got: [part.error_code for part in _parts(got)])
-        return {
-            part.index: (part.error_code, part.base_offset, part.log_append_time_ms, part.log_start_offset)
-            for part in _parts(response)
-        }
-
-    def begin(self):
-        kind = txn.AddPartitionsToTxnRequest
-        asked = kind(
-            v3_and_below_transactional_id=self.name,
-            v3_and_below_producer_id=self.id,
-            v3_and_below_producer_epoch=self.epoch,
-            v3_and_below_topics=[kind.AddPartitionsToTxnTopic(name=self.topic, partitions=[0, 1])],
-        )
-
-        def errors(response):
-            return [
-                part.partition_error_code for part in response.results_by_topic_v3_and_below[0].results_by_partition
-            ]
-
-        assert errors(self._settled(asked, txn.AddPartitionsToTxnResponse, 1, errors)) == [0, 0]
-
-    def commit(self):
-        asked = txn.EndTxnRequest(
-            transactional_id=self.name, producer_id=self.id, producer_epoch=self.epoch, committed=True
-        )
-        assert not self._settled(asked, txn.EndTxnResponse, 1, lambda response: [response.error_code]).error_code
-
-    def _settled(self, request, kind, version, errors):
-        def call():
-            with _connected(self.port) as connection:
-                response = connection.call(request, kind, version)
-            assert not set(errors(response)).intersection(self.passing), response
-            return [response]
-
-        return wait_until(call, 60, "a final response")[0]
-
-
-@contextmanager
-def _connected(port):
-    with raw.Connection("127.0.0.1", port) as connection:
-        connection.call(SaslHandshakeRequest(mechanism="PLAIN"), SaslHandshakeResponse, 1)
-        connection.call(SaslAuthenticateRequest(auth_bytes=b"\0alice\0s"), SaslAuthenticateResponse, 1)
-        yield connection
-
-
-def _parts(response):
-    return [part for topic in response.responses for part in topic.partition_responses]
 
 
 class _Twins:
@@ -148,8 +58,8 @@ class _Twins:
         for cluster in self.drill.clusters.values() if is_transactional else ():
             calls.coordinator_of(cluster, names[0], calls.TRANSACTION)  # It creates the topic of the coordinators.
         port = int(self.drill.clusters["remote"].sasl_bootstrap_servers.rpartition(":")[2])
-        self.direct = _Producer(self._alone, port, names[0])
-        self.moved = _Producer(self.drill.inputs[0], self.ports[0], names[1])
+        self.direct = _producer(self._alone, port, names[0])
+        self.moved = _producer(self.drill.inputs[0], self.ports[0], names[1])
 
     def expect(self, error, sequence, count=1, *, version=9, **options):
         """Send a batch to partition 0 both ways."""
@@ -203,7 +113,7 @@ def test_the_last_five_batches_are_known_across_gateways_restarts_and_switchover
     twins.expect(0, 4)
     twins.moved.port = twins.ports[0]
     twins.expect(0, 5)  # This gateway has not seen the first batch.
-    other = _Producer(drill.inputs[0], twins.ports[0]), _Producer(twins.direct.topic, twins.direct.port)
+    other = _producer(drill.inputs[0], twins.ports[0]), _producer(twins.direct.topic, twins.direct.port)
     for producer in other:  # The same sequence numbers must not be mistaken, and they make the search longer.
         for sequence, count in ((0, 1), (1, 1), (2, 500)):
             producer.send({0: (sequence, count)}, 9)
@@ -233,7 +143,7 @@ def test_old_epochs_append_times_and_ended_transactions_get_the_responses_of_a_b
     plain = twins.direct, twins.moved
     twins.expect(0, 0, epoch=1)
     topics.alter(secured_clusters[0].bootstrap_servers, drill.output, {"message.timestamp.type": "LogAppendTime"})
-    stamped = _Producer(drill.output, twins.ports[0])
+    stamped = _producer(drill.output, twins.ports[0])
     twins.start(is_transactional=True)
     for producer in (twins.direct, twins.moved):
         producer.begin()
@@ -241,7 +151,7 @@ def test_old_epochs_append_times_and_ended_transactions_get_the_responses_of_a_b
     for producer in (twins.direct, twins.moved):
         producer.commit()
     first = stamped.send({0: (0, 2)}, 9)
-    assert first[0][2] > _NOW + 1
+    assert first[0][2] > NOW + 1
     drill.command("local")
 
     assert stamped.send({0: (0, 2)}, 9) == first
@@ -279,7 +189,7 @@ def test_a_batch_stays_in_doubt_while_its_cluster_is_dead_and_delays_nothing(new
         wait_until(lambda: f"{producer.topic}-0 were not found" in drill.engine.log(), 60, "the warning")
     finally:
         old.start()
-    producer.passing = _PASSING
+    producer.passing = PASSING
     assert producer.send({0: (0, 1)}, 9)[0][:2] == on_old
 
 
@@ -288,9 +198,9 @@ def test_a_write_without_acknowledgement_is_reported_only_if_the_broker_accepts_
     twins = _Twins(drill := new_drill(*secured_clusters), gateways=1)
     topics.create(secured_clusters[0].bootstrap_servers, forbidden := f"forbidden-{drill.name}")
     for port in (twins.direct.port, twins.moved.port):
-        with _connected(port) as connection, pytest.raises(AssertionError, match="closed the connection"):
+        with connected(port) as connection, pytest.raises(AssertionError, match="closed the connection"):
             connection.call(_unacknowledged(forbidden), ProduceResponse, 9)
-    with _connected(twins.moved.port) as connection:
+    with connected(twins.moved.port) as connection:
         connection.send(_unacknowledged(drill.output), 9)
 
     def clients():
@@ -307,6 +217,6 @@ def test_a_write_without_acknowledgement_is_reported_only_if_the_broker_accepts_
 
 def _unacknowledged(topic):
     builder, kind = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1 << 20), ProduceRequest.TopicProduceData
-    builder.append(0, _NOW, None, b"once", [])
+    builder.append(0, NOW, None, b"once", [])
     parts = [kind.PartitionProduceData(index=0, records=bytes(builder.build()))]
     return ProduceRequest(transactional_id=None, acks=0, topic_data=[kind(name=topic, partition_data=parts)])

@@ -41,7 +41,7 @@ _OPERATE = {
     ),
     *("FailoverMirrorTopic", "ReverseMirrorTopic", "TruncateAndRestoreMirrorTopic", "ChangeMirrorTopics"),
     *("VerifyMirrorTopics", "CancelVerification"),
-    *("Switchover", "CancelSwitchover"),
+    *("Switchover", "CancelSwitchover", "FailoverRoute"),
 }
 
 

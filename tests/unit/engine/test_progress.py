@@ -21,7 +21,7 @@ class _Cursor:
     topic, topic_id = "orders", "1" * 32
 
     def __init__(self, index: int) -> None:
-        self.index = index
+        self.index, self.recent = index, None
         self.core = Partition(f"orders-{index}", 7)
         self.settled = asyncio.Event()
         self.is_unstorable = False

@@ -350,7 +350,9 @@ def launch_of(engine, *findings):
         return engine.route
 
     checks = SimpleNamespace(findings=lambda *_, **__: asyncio.sleep(0, list(findings)))
-    return Launch(engine.state, engine.enrollment, engine.clusters, checks, SimpleNamespace(start=start))
+    return Launch(
+        engine.state, engine.enrollment, engine.clusters, checks, SimpleNamespace(start=start), engine.gateways
+    )
 
 
 @pytest.mark.parametrize("validate_only", [False, True])
@@ -373,7 +375,7 @@ async def test_a_switchover_can_be_repeated_to_remove_a_dead_gateway(engine):
     await engine.begin()
     engine.now += SILENT_SECONDS + 1
     await launch.run("apps", wanted, validate_only=True)
-    phase, silent = (family.samples[0] for family in route_metrics([engine.route], engine.gateways))
+    (phase,), (silent,), () = (family.samples for family in route_metrics([engine.route], engine.gateways))
     assert (phase.labels["phase"], silent.value) == ("PREPARING", 1)
     assert not (await launch.run("apps", wanted, validate_only=False)).is_started
     assert engine.route.gateways == {}

@@ -88,6 +88,7 @@ class _Scene:
                 self.gateways,
                 lambda _: "a broker is slow",
                 self.newcomers,
+                lambda _: SourceAtFailover(),
             ),
             self.tasks,
         )

@@ -48,8 +48,8 @@ async def marker_ids(cluster: Cluster, node: int, at: LogOffset, end: int) -> fr
     return frozenset(found)
 
 
-async def write_marker(cluster: Cluster, node: int, marker: Marker) -> None:
-    """Write one marker to one partition.
+async def write_marker(cluster: Cluster, node: int, marker: Marker, times: int = 1) -> None:
+    """Write a marker to one partition, once or several times in one request.
 
     Raises:
         BrokerRefusedError: The marker was not written.
@@ -65,13 +65,13 @@ async def write_marker(cluster: Cluster, node: int, marker: Marker) -> None:
         coordinator_epoch=marker.generation,
     )
     response = await cluster.call(
-        node, WriteTxnMarkersRequest(markers=[entry]), WriteTxnMarkersResponse, (LOWEST, HIGHEST)
+        node, WriteTxnMarkersRequest(markers=[entry] * times), WriteTxnMarkersResponse, (LOWEST, HIGHEST)
     )
     codes = [
         partition.error_code for result in response.markers for topic in result.topics for partition in topic.partitions
     ]
-    code = as_many(cluster, "WriteTxnMarkers", codes, 1)[0]
-    if code:
+    # Apache Kafka merges the results of equal markers, and other brokers do not.
+    if code := max(codes if len(codes) == times else as_many(cluster, "WriteTxnMarkers", codes, 1), key=abs):
         raise broker_error(code, f"Writing a marker to {name}-{index}", cluster.side)
 
 

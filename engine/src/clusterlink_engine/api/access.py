@@ -65,6 +65,7 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "ListRouteClients": Role.VIEWER,
         "Switchover": Role.OPERATOR,
         "CancelSwitchover": Role.OPERATOR,
+        "FailoverRoute": Role.OPERATOR,
         "SyncGateway": Role.GATEWAY,
     },
 }

@@ -70,6 +70,7 @@ _DONE: Mapping[str, str] = {
     "DeleteRoute": "Deleted the route.",
     "Switchover": "Started a switchover.",
     "CancelSwitchover": "Cancelled the switchover.",
+    "FailoverRoute": "Started the failover of the route.",
 }
 
 # Method for single mirror topics, by the action for many.
@@ -231,6 +232,8 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
     elif isinstance(response, v1.SwitchoverResponse) and not response.is_started:
         codes = sorted({finding.code for finding in response.findings})
         text = f"Started no switchover: {f'the checks found {some_of(codes)}' if codes else 'none is needed'}."
+    elif isinstance(response, v1.FailoverRouteResponse) and not response.is_started:
+        text = "Started no failover: none is needed."
     elif error is None:
         note = getattr(getattr(response, "mirror_topic", response), "note", "")
         text = (

@@ -8,14 +8,15 @@ from clusterlink_engine.api.convert_problems import problems
 from clusterlink_engine.checks.facts.status import RouteNow
 from clusterlink_engine.checks.problems import of_route
 from clusterlink_engine.errors import InvalidArgumentError, Side
-from clusterlink_engine.model import switchovers
+from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.doubts import Doubt
-from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
+from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient, Witness
 from clusterlink_engine.model.routes import (
     DEFAULT_MAX_PAUSE_MS,
     HOLDING_WRITES,
     SELF_RELEASING,
     GroupHandover,
+    Loss,
     MovedTransactionalId,
     ProducerSequence,
     Route,
@@ -92,7 +93,14 @@ def _switchover(now: RouteNow) -> v1.Switchover:
         max_pause_ms=stored.max_pause_ms,
         holds_writes=now.route.phase in HOLDING_WRITES,
         can_cancel=now.can_cancel,
+        is_failover=now.route.is_failover,
+        loss=loss(failovers.failover_of(now.route).loss) if now.route.is_failover else None,
     )
+
+
+def loss(found: Loss | None) -> v1.RouteLoss | None:
+    """Describe the loss of a failover, if there is one."""
+    return None if found is None else v1.RouteLoss(**found._asdict(), summary=failovers.describe_loss(found))
 
 
 def _time(milliseconds: int) -> Timestamp | None:
@@ -126,7 +134,22 @@ def report(message: v1.GatewayReport) -> GatewayReport:
             Doubt(batch.id, (batch.topic, batch.partition, batch.producer_id), batch.epoch, batch.sequence)
             for batch in message.doubts
         ),
+        witness=_witness(message.witness),
     )
+
+
+def _witness(message: v1.GatewayWitness) -> Witness:
+    groups = tuple(
+        GroupHandover(
+            group=group.group,
+            uses_consumer_protocol=group.uses_consumer_protocol,
+            members=tuple(group.guests),
+            instances=dict(group.instances),
+        )
+        for group in message.groups
+    )
+    ends = {topic.topic: tuple(topic.ends) for topic in message.topics}
+    return Witness(message.generation, message.is_complete, ends, groups)
 
 
 def _reported_client(message: v1.RouteClient, gateway: str) -> RouteClient:
@@ -177,6 +200,12 @@ def desired_state(stored: Route, now_ms: int) -> v1.GatewayOrders:
         sequences=map(_sequence, stored.tables.sequences),
         transactional_ids=map(_moved_id, stored.tables.transactional_ids),
         handovers=map(_handover, stored.handovers),
+        failover_generation=stored.failover.generation if stored.failover else 0,
+        lost_transactional_ids=[
+            v1.MovedTransactionalId(name=name, shown_id=producer_id, shown_epoch=epoch)
+            for name, (producer_id, epoch) in (stored.failover.transactional_ids if stored.failover else {}).items()
+        ],
+        abandoned_topics=failovers.abandoned(stored),
     )
 
 

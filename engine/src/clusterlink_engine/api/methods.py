@@ -11,7 +11,7 @@ from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.convert_problems import problem
 from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.overview import OverviewMethods
-from clusterlink_engine.api.previews import add_texts, consequences
+from clusterlink_engine.api.previews import add_routes, add_texts, consequences
 from clusterlink_engine.api.readiness import get_link_readiness, preview_findings
 from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
@@ -273,6 +273,8 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
             response.readiness.extend(findings)
         if wanted.validate_only:
             add_texts(response, wanted, leader.state.links)
+            if request.action == v1.MIRROR_TOPIC_ACTION_FAILOVER:
+                add_routes(response, leader.state)
         return response
 
     return {

@@ -2,11 +2,13 @@
 
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api.lag_messages import missing_records_of
-from clusterlink_engine.checks.facts.preview import Applications, CutoverRequest, Links, Removal
+from clusterlink_engine.checks.facts.preview import Applications, CutoverRequest, Links, Removal, RoutedFailover
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.model.failovers import is_abandoning
 from clusterlink_engine.model.mirrors import Stop, TopicDisposal
+from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
 
 
@@ -34,6 +36,18 @@ def add_texts(response: v1.ChangeMirrorTopicsResponse, change: Change, links: Li
         facts = Applications(change, live, response.groups, response.groups_error, now_ms())
         response.applications.extend(map(_consequence, judge(facts)))
         response.lag_text = missing_records_of(mirror.lag for mirror in live)
+
+
+def add_routes(response: v1.ChangeMirrorTopicsResponse, state: View) -> None:
+    """Add what the failover of a preview does to routes."""
+    changed = {result.name for result in response.results if not result.reason and not result.mirror_topic.note}
+    for _, route in sorted(state.routes.items()):
+        mirrors = route.mirrors_among(state.mirrors.values())
+        names = [
+            mirror.name for mirror in mirrors if mirror.name in changed and is_abandoning(route, mirror, state.mirrors)
+        ]
+        remaining = sorted({mirror.name for mirror in mirrors}.difference(names, route.abandoned_topics))
+        response.consequences.extend(consequences(RoutedFailover(route.name, names, remaining)) if names else ())
 
 
 def _consequence(finding: Finding) -> v1.Consequence:

@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.doubts import MAX_DOUBTS
+from clusterlink_engine.model.gateway_reports import MAX_SEEN_PARTITIONS
 from clusterlink_engine.model.route_rules import MAX_TOPICS
 from clusterlink_proto import v1
 from clusterlink_proto.link.field import Field
@@ -27,6 +28,7 @@ _KAFKA_TEXT = 32_767
 _CLIENT_LISTS = (
     *("RouteClient.written_topics", "RouteClient.read_topics", "RouteClient.groups", "RouteClient.member_ids"),
     *("RouteClient.transactional_ids", "GatewayReport.arrived_guests"),
+    *("GatewayWitness.groups", "GroupHandover.guests", "GroupHandover.instances"),  # words: stored name
 )
 
 
@@ -54,6 +56,8 @@ _LISTS: Mapping[str, int] = {
     "GatewayReport.clients": 2_000,
     "RouteClient.request_versions": 1000,
     "GatewayReport.doubts": MAX_DOUBTS,
+    "GatewayWitness.topics": MAX_TOPICS,
+    "SeenEnds.ends": MAX_SEEN_PARTITIONS,
     **dict.fromkeys(_CLIENT_LISTS, 10_000),
 }
 

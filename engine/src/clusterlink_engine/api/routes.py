@@ -95,10 +95,20 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
     async def cancel(request: v1.CancelSwitchoverRequest) -> v1.Route:
         return _described(leader, await leader.routing.switchovers.cancel(request.name))
 
+    async def fail_over(request: v1.FailoverRouteRequest) -> v1.FailoverRouteResponse:
+        launched = await leader.routing.launch.fail_over(
+            request.name, tuple(request.dead_gateways), request.skip_offsets, validate_only=request.validate_only
+        )
+        return v1.FailoverRouteResponse(
+            route=_described(leader, launched.route),
+            is_started=launched.is_started,
+            expected_loss=convert_routes.loss(launched.expected_loss),
+        )
+
     async def sync(request: v1.GatewayReport) -> v1.GatewayOrders:
         route = await leader.routing.enrollment.sync(convert_routes.report(request), request.wait_ms / 1000)
         if route is None:
             return v1.GatewayOrders(revision=request.known_revision)
         return convert_routes.desired_state(route, now_ms())
 
-    return {"Switchover": switch_over, "CancelSwitchover": cancel, "SyncGateway": sync}
+    return {"Switchover": switch_over, "CancelSwitchover": cancel, "FailoverRoute": fail_over, "SyncGateway": sync}

@@ -214,6 +214,7 @@ class Process:
         self._tasks.start("events", self._journal.run())
         self._local.destination.start()
         self._tasks.start("choosing how to fill gaps", self._local_worker.gaps.run())
+        self._tasks.start("watching for silent sources", self._local_worker.watch_silent_sources())
         if self._supervised is not None:
             self._tasks.start("listen", self._listen_when_allowed(self._supervised))
         elif self._membership.leads:

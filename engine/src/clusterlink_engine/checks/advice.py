@@ -169,6 +169,11 @@ KINDS: Mapping[str, Kind] = {
         "Start a gateway. If all applications have left the route, delete it.",
         (Action.DESCRIBE_ROUTE,),
     ),
+    "ROUTE_LEFT_BEHIND": Kind(
+        "Route {} leads to topics that were failed over",
+        "Move all its clients, or take these topics out of the route if the clients are to stay.",
+        (Action.DESCRIBE_ROUTE,),
+    ),
     "WRITES_HELD": Kind(
         "A switchover of route {} holds the writes",
         "This is part of every switchover, and normally ends within seconds.",

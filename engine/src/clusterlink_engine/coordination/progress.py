@@ -152,6 +152,7 @@ class ProgressKeeper:
             update={
                 **memory._asdict(),
                 "complete_at": cursor.core.lost_tombstones.proven_at,
+                "last_batches": cursor.recent.saved if cursor.recent is not None else None,
                 "lost_offsets": present.lost_offsets + lost,
                 "failure": present.failure or self._failures.get(cursor),
                 "warnings": {kind: text for kind, text in {**present.warnings, **warnings}.items() if text},

@@ -1,7 +1,7 @@
 """Select and encode the records of the state that the leader sends to another process. This module is pure.
 
-Every process gets all links and mirror topics. Only the owner of a partition gets its progress, together with the grant
-of its shard. Otherwise each process would decode and keep a record for every partition of the engine.
+Every process gets all links and mirror topics, and the topics of each route. Only the owner of a partition gets its
+progress, together with the grant of its shard. Otherwise each process would keep a record for every partition of the engine.
 """
 
 from collections import defaultdict
@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 
 from clusterlink_engine.coordination.assignment import shard_of
 from clusterlink_engine.model.mirrors import PartitionProgress
+from clusterlink_engine.model.routes import Route, RouteSpec
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state.records import decode, encode
 
@@ -60,7 +61,7 @@ def is_for_all(key: str, value: Stored | None) -> bool:
     """Return whether every process needs a record, or has to know that it was deleted (None)."""
     if isinstance(value, PartitionProgress):
         return value.failure is not None  # A failed partition does not count when the read limits are shared.
-    return key.startswith(("link/", "mirror/", _PROGRESS))
+    return key.startswith(("link/", "mirror/", "route/", _PROGRESS))
 
 
 def shard_of_progress(name: str) -> int:
@@ -80,6 +81,8 @@ def decoded(records: Mapping[str, str | None]) -> dict[str, Stored | None]:
 
 
 def _encode(key: str, value: Stored) -> str:
+    if isinstance(value, Route):  # Its tables are large, and change while writes are held.
+        value = Route(**{name: getattr(value, name) for name in (*RouteSpec.model_fields, "active", "cluster_id")})
     # Progress has no secrets, and both processes have the same version. The stored format takes five times as long.
     return value.model_dump_json() if key.startswith(_PROGRESS) else encode(key, value).decode()
 

@@ -3,18 +3,19 @@
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.aio import Tasks, now_ms
 from clusterlink_engine.coordination.assignment import shard_of
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant
 from clusterlink_engine.coordination.partition_counts import PartitionCounts
 from clusterlink_engine.coordination.shared_records import decoded
 from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.links import Direction, Link
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase, Stop
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
 from clusterlink_engine.replication.lease import Lease, WriteGrant
+from clusterlink_engine.replication.recent_batches import RecentBatches
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS
 from clusterlink_engine.replication.status import PartitionStatus, status_of
 from clusterlink_engine.runtime.flow import ReplicationFlow
@@ -23,6 +24,9 @@ from clusterlink_engine.state.view import View
 
 # Pause before a link starts again after an unexpected error, which will probably occur again.
 _PAUSE_SECONDS = 10.0
+
+# A source that has not responded for this time may be lost. A fetch normally waits for at most half a second.
+_SILENCE_MS = 2000
 
 
 class LocalWorker:
@@ -72,6 +76,7 @@ class LocalWorker:
         # The mirror topics whose metadata the leader watches, each with its link, direction and source topic.
         self._watched: dict[str, tuple[str, Direction, str]] = {}
         self._doubts: dict[str, dict[str, str]] = {}
+        self._routed: set[tuple[str, tuple[str, ...]]] = set()  # Link and topics of each route.
         self.use(self.view)
 
     def __getitem__(self, link: str) -> LinkRuntime:
@@ -162,7 +167,8 @@ class LocalWorker:
     # Links and partitions.
 
     def _changed(self, changes: Mapping[str, Stored | None]) -> None:
-        if any(key.startswith("link/") for key in changes):
+        has_routes = any(key.startswith("route/") for key in changes)
+        if any(key.startswith("link/") for key in changes) or (has_routes and self._routed != self._routes_now()):
             self._align()
             return
         links: set[str] = set()
@@ -184,6 +190,9 @@ class LocalWorker:
             self._lead(link)
         self._share_limits()
 
+    def _routes_now(self) -> set[tuple[str, tuple[str, ...]]]:
+        return {(route.link, route.topics) for route in self.view.routes.values()}
+
     def _watch(self, name: str) -> set[str]:
         """Note whether the leader has to watch a mirror topic, and return the links for which that is a change."""
         before, mirror = self._watched.pop(name, None), self.view.mirrors.get(name)
@@ -196,6 +205,7 @@ class LocalWorker:
         """Start, replace and stop links and partitions as the view and the grants require."""
         if self._stopped:
             return
+        self._routed = self._routes_now()
         for name in self._runtimes.keys() - self.view.links.keys():
             self._leave(self._runtimes.pop(name))
         for link in self.view.links.values():
@@ -296,6 +306,7 @@ class LocalWorker:
                 if grant is not None and (index not in failures or index in present):
                     grants[index] = grant
         runtime.mirror(mirror, grants)
+        self._track_batches(mirror, runtime.cursors(mirror.name))
         if mirror.phase is Phase.SEALING:
             for cursor in runtime.cursors(mirror.name):
                 cursor.seal()
@@ -305,6 +316,30 @@ class LocalWorker:
                 cursor.limit_writes(write_limit)  # The head is deleted, or seeding has ended.
         if grants:
             runtime.flow(mirror.direction).config_sync.run_now_for(mirror.name)
+
+    def _track_batches(self, mirror: MirrorTopic, cursors: list[Cursor]) -> None:
+        """Let the cursors of a topic to which a route can fail over remember the last batches of its producers."""
+        is_routed = any(route.covers(mirror) for route in self.view.routes.values())
+        for cursor in cursors:
+            if not is_routed or mirror.direction is not Direction.REMOTE_TO_LOCAL:
+                cursor.recent = None
+            elif cursor.recent is None:
+                cursor.recent = RecentBatches(
+                    self.view.progress(mirror.name, mirror.topic_id, cursor.index).last_batches
+                )
+            if mirror.stop is Stop.FAILOVER and not cursor.is_ending:
+                cursor.store_recent_batches()
+
+    async def watch_silent_sources(self) -> None:
+        """Store the last batches of routes' topics when their source falls silent, because this process may die too."""
+        while True:
+            await asyncio.sleep(_SILENCE_MS / 4000)
+            silent_before = now_ms() - _SILENCE_MS
+            for cursor in self._all_cursors() if self._routed else ():
+                if cursor.lag.heard_at >= silent_before:
+                    cursor.drop_stored_batches()
+                elif not cursor.is_ending:
+                    cursor.store_recent_batches()
 
     def retired(self, cursor: Cursor) -> None:
         """Continue after a cursor has stopped and has no more requests in flight."""

@@ -15,6 +15,8 @@ _HELD: Mapping[int, frozenset[Held]] = {
     v1.ROUTE_PHASE_ROLLING_BACK: _WRITES,
     v1.ROUTE_PHASE_REVERSING: _WRITES,
     v1.ROUTE_PHASE_COPYING_GROUPS: frozenset(Held),
+    v1.ROUTE_PHASE_FENCING: frozenset(Held),
+    v1.ROUTE_PHASE_FAILING_OVER: frozenset(Held),
 }
 
 # In these phases the gateway has not promised anything yet, so clients do not depend on the engine.

@@ -8,6 +8,7 @@ from uuid import UUID
 from clusterlink_engine.address import parse_address
 from clusterlink_engine.gateway.holds import Holds
 from clusterlink_engine.gateway.sequences import Sequences
+from clusterlink_engine.gateway.witness import Witness
 from clusterlink_proto import v1
 
 Address = tuple[str, int]
@@ -16,6 +17,8 @@ Address = tuple[str, int]
 _SHORT_HEARTBEATS_SECONDS = 8.0
 
 MAX_RECENT_NAMES = 50_000
+
+FENCED_PHASES = (v1.ROUTE_PHASE_FENCING, v1.ROUTE_PHASE_FAILING_OVER)
 
 # Maximum memory of the offsets of migrating members, and that of one offset without its metadata.
 _MAX_OFFSETS_BYTES, _OFFSET_BYTES = 32 * 1024 * 1024, 400
@@ -86,6 +89,8 @@ class RouteView:
         virtual_ids: Topic ids that clients see, by the ids on the active cluster, if they differ.
         active_ids: The reverse.
         sequences: Last sequence numbers from before the switchover.
+        witness: What the clients have seen, while the route can fail over.
+        abandoned_topics: See `v1.GatewayOrders`.
         open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
             A transaction that times out stays, so only the latest are kept.
         arrived_members: See `v1.GatewayReport`.
@@ -107,6 +112,9 @@ class RouteView:
         self.virtual_ids: dict[bytes, bytes] = {}
         self.active_ids: dict[bytes, bytes] = {}
         self.sequences = Sequences()
+        self.witness = Witness()
+        self.abandoned_topics: frozenset[str] = frozenset()
+        self.lost_ids: dict[str, v1.MovedTransactionalId] = {}
         self.moved_ids: dict[str, v1.MovedTransactionalId] = {}
         self.open_transactions = RecentNames()
         self.migrating_offsets = MigratingOffsets()
@@ -129,7 +137,8 @@ class RouteView:
             for cluster_id in self.brokers.keys() - {desired.active_cluster_id, desired.target_cluster_id}:
                 del self.brokers[cluster_id]
             self.active_problem = self.target_problem = None
-            self.sequences, self.open_transactions = Sequences(), RecentNames()
+            self.sequences = Sequences(has_gaps=desired.generation == desired.failover_generation)
+            self.witness, self.open_transactions = Witness(), RecentNames()
             self.arrived_members = {
                 member
                 for handover in desired.handovers
@@ -152,6 +161,9 @@ class RouteView:
         }
         self.active_ids = {virtual: active for active, virtual in self.virtual_ids.items()}
         self.sequences.follow(desired.sequences)
+        self.witness.follow(topic.name for topic in desired.topics if desired.active == v1.ROUTE_SIDE_REMOTE)
+        self.abandoned_topics = frozenset(desired.abandoned_topics)
+        self.lost_ids = {lost.name: lost for lost in desired.lost_transactional_ids}
         self.moved_ids = {moved.name: moved for moved in desired.transactional_ids}
         self.handovers = {
             handover.group: Handover(
@@ -171,6 +183,11 @@ class RouteView:
         return self.brokers[self.desired.active_cluster_id]
 
     @property
+    def is_fenced(self) -> bool:
+        """Whether no client may be connected, because the active cluster is given up."""
+        return self.desired.phase in FENCED_PHASES
+
+    @property
     def has_short_heartbeats(self) -> bool:
         """Whether members of KIP-848 groups get a short heartbeat interval."""
         return self.desired.phase != v1.ROUTE_PHASE_READY or self.clock() < self._short_heartbeats_until
@@ -181,7 +198,9 @@ class RouteView:
         if self.desired.phase == v1.ROUTE_PHASE_PREPARING:
             is_reachable = self.tried_attempt == self.desired.attempt and not self.target_problem
             return is_reachable and self.clock() >= self.slow_heartbeats_until
-        return self.holds.is_complete
+        return (
+            self.is_fenced or self.holds.is_complete
+        )  # No client gets the response to a write that is still in flight.
 
     def virtual_topic_id(self, active: bytes) -> bytes:
         """Return the id that clients see for a topic id of the active cluster."""
@@ -205,6 +224,10 @@ class RouteView:
         """Return whether a group still waits for its migrating members."""
         handover = self.handovers.get(group)
         return handover is not None and not handover.is_complete
+
+    def holds_joins(self, group: str) -> bool:
+        """Return whether the gateway is the barrier of a classic group. After a failover, it has no placeholder."""
+        return self.generation == self.desired.failover_generation and self.is_handing_over(group)
 
     @property
     def notes_leaving(self) -> bool:

@@ -42,7 +42,10 @@ class Sequences:
         has_news: Whether there are doubts that no report has had yet.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_gaps: bool = False) -> None:
+        """Start without entries. With `has_gaps`, a failover may have lost acknowledged batches after them."""
+        self._has_gaps = has_gaps
+        self._lowest: dict[SequenceKey, tuple[int, int]] = {}  # Epoch and first sequence that were sent after an entry.
         self.entries: dict[SequenceKey, v1.ProducerSequence] = {}
         self.continued: set[SequenceKey] = set()
         self.has_news = False
@@ -72,10 +75,21 @@ class Sequences:
         is_current = entry.doubt_id == doubt_id
         if batch.epoch == entry.epoch and is_behind(batch.sequence, entry.last_sequence):
             return self._judge_repeated(batch, entry, is_current=is_current)
-        if batch.sequence == ((entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0):
+        if batch.sequence == self._first_sequence(batch, entry):
             return Verdict.SEND
         # The first batch may have gone through another gateway, or its response was lost.
         return Verdict.OUT_OF_ORDER if is_current else Verdict.IN_DOUBT
+
+    def _first_sequence(self, batch: MovedBatch, entry: v1.ProducerSequence) -> int:
+        """Return the sequence number that the active cluster must get before any other."""
+        if not self._has_gaps:
+            return (entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0
+        # A client repeats its unacknowledged batches in their order.
+        epoch, lowest = self._lowest.get(batch.key, (-1, 0))
+        if batch.epoch > epoch or (batch.epoch == epoch and is_behind(batch.sequence, lowest)):
+            self._lowest[batch.key] = batch.epoch, batch.sequence
+            return batch.sequence
+        return lowest
 
     def _judge_repeated(
         self, batch: MovedBatch, entry: v1.ProducerSequence, *, is_current: bool

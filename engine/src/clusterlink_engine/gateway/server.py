@@ -17,7 +17,7 @@ from clusterlink_engine.gateway.connection_states import State
 from clusterlink_engine.gateway.listener import Listener, bind
 from clusterlink_engine.gateway.pool import Pool
 from clusterlink_engine.gateway.probe import Endpoint
-from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.gateway.route import FENCED_PHASES, RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.gateway.upstream import Upstreams
 from clusterlink_proto import v1
@@ -31,6 +31,9 @@ _TICK_SECONDS = 0.1
 _TIMER_SECONDS = 0.001
 
 _LOOK_SECONDS = 0.02
+
+# A little below the default limit of the API.
+_REPORT_BYTES = 500 * 1024
 
 
 class Gateway:
@@ -87,7 +90,7 @@ class Gateway:
         Raises:
             InvalidArgumentError: The gateway cannot listen on a port. The state is applied nevertheless.
         """
-        if self.route.is_switched_by(desired):
+        if self.route.is_switched_by(desired) or desired.phase in FENCED_PHASES:
             # Each client logs in at the new cluster by itself, and sends its held requests again.
             for connection in list(self._pool.open):
                 connection.interrupt()
@@ -116,7 +119,7 @@ class Gateway:
         clients, has_more = described(self._pool.clients(), name, self._pool.memory)
         self.news.clear()
         self._reported = self.route.confirms, len(self.route.arrived_members)
-        return v1.GatewayReport(
+        report = v1.GatewayReport(
             known_revision=self.route.desired.revision,
             confirms=self._reported[0],
             abandoned_attempt=self.route.holds.abandoned_attempt,
@@ -129,6 +132,9 @@ class Gateway:
             target_problem=self.route.target_problem or "",
             doubts=self.route.sequences.report(monotonic()),
         )
+        if self.route.witness.ends:
+            report.witness.CopyFrom(self.route.witness.report(self.route.generation, _REPORT_BYTES - report.ByteSize()))
+        return report
 
     async def drain(self, seconds: float) -> None:
         """Stop listening, and close each connection once its requests in flight have their responses, for a time at most."""

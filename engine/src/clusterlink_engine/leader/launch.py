@@ -1,4 +1,4 @@
-"""Command that checks a route, and starts its switchover if nothing is in the way."""
+"""Commands that check a route, and start its switchover or its failover if nothing is in the way."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -7,11 +7,14 @@ from typing import NamedTuple
 from clusterlink_engine.checks.finding import Finding
 from clusterlink_engine.checks.selection import refuses
 from clusterlink_engine.checks.switchover import RouteChecks
-from clusterlink_engine.errors import Side
+from clusterlink_engine.errors import FailedPreconditionError, Side
+from clusterlink_engine.model import failovers
 from clusterlink_engine.model.route_rules import check_max_pause
-from clusterlink_engine.model.routes import Route
+from clusterlink_engine.model.routes import Loss, Route
+from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.enrollment import Enrollment
+from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.routes.switchover import Switchovers
 from clusterlink_engine.state.store import StateStore
 
@@ -36,17 +39,19 @@ class Launched(NamedTuple):
     route: Route
     findings: Sequence[Finding] = ()
     is_started: bool = False
+    expected_loss: Loss | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Launch:
-    """Start of switchovers."""
+    """Start of switchovers and failovers."""
 
     state: StateStore
     enrollment: Enrollment
     clusters: RouteClusters
     checks: RouteChecks
     switchovers: Switchovers
+    gateways: Gateways
 
     async def run(self, name: str, wanted: SwitchoverOptions, *, validate_only: bool) -> Launched:
         """Check a route and start its switchover. Dead gateways are removed even if none starts.
@@ -72,6 +77,31 @@ class Launch:
                     await self.clusters.refresh(route)  # A topic or a broker may be only a moment old.
             after = await self.switchovers.start(name, wanted.to, wanted.max_pause_ms, validate_only=validate_only)
             return Launched(after, findings, is_started=after.attempt > route.attempt and not validate_only)
+
+    async def fail_over(self, name: str, dead: Collection[str], skip_offsets: int, *, validate_only: bool) -> Launched:
+        """Start the failover of a route. It takes no lock, because the checks of a switchover may wait for the lost cluster.
+
+        Raises:
+            RequestError: An option is invalid, a silent gateway is not declared dead, or see `Switchovers.fail_over`.
+            StateError: Nothing was started.
+        """
+        failovers.check_skip_offsets(skip_offsets)
+        route = self.state.route(name)
+        if not failovers.is_needed(route):
+            return Launched(route)
+        alive = self.enrollment.without_dead(route, dead).gateways
+        if silent := [gateway for gateway in self.gateways.silent(route) if gateway in alive]:
+            raise FailedPreconditionError(
+                f"These gateways do not report: {some_of(silent)}. If they still reach the remote cluster, they acknowledge "
+                "records that are lost. Stop them, and name them with --dead-gateway (`dead_gateways` in the API).",
+                field="dead_gateways",
+                reason="GATEWAY_SILENT",
+            )
+        if validate_only:
+            failovers.started(route, self.state.mirrors, skip_offsets, (), 0)
+            return Launched(route, expected_loss=self.switchovers.expected_loss(route))
+        after = await self.switchovers.fail_over(name, skip_offsets, route.gateways.keys() - alive.keys())
+        return Launched(after, is_started=after.attempt > route.attempt)
 
     async def _without_dead(self, name: str, dead: Collection[str], *, validate_only: bool) -> Route:
         stored = self.state.route(name)

@@ -103,9 +103,16 @@ class Routing:
             parts, self.gateways, status.lags, status.state_tracker, leader.settings.local_cluster
         )
         self.switchovers = Switchovers(
-            RouteParts(*parts, self.gateways, leader.reconciler.waits_for, self.checks.newcomers), tasks
+            RouteParts(
+                *parts,
+                self.gateways,
+                leader.reconciler.waits_for,
+                self.checks.newcomers,
+                leader.commands.stops.source_now,
+            ),
+            tasks,
         )
-        self.launch = Launch(state, self.enrollment, self._clusters, self.checks, self.switchovers)
+        self.launch = Launch(state, self.enrollment, self._clusters, self.checks, self.switchovers, self.gateways)
 
     def start(self, tasks: Tasks) -> None:
         """Continue the unfinished switchovers, and start the loops."""
@@ -167,8 +174,8 @@ class Leader:
         creation = Creation(parts, tasks, destroyed)
         self.reconciler = MirrorTopicReconciler(state, all_steps(parts, self.guard, creation, destroyed), tasks)
         self.status = Status(parts, journal)
-        self.routing = Routing(self, parts, tasks)
         self.commands = self._commands(parts, MirrorTopics(parts, topics, self.reconciler, creation, destroyed))
+        self.routing = Routing(self, parts, tasks)
 
         engine_settings = EngineSettings(
             settings.local_cluster.bootstrap_servers,

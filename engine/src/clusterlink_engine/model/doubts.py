@@ -75,3 +75,18 @@ def last_batches(found: Mapping[int, WrittenBatch], last_sequence: int) -> tuple
 def settles(batches: Sequence[WrittenBatch], sequence: int) -> bool:
     """Return whether some last batches show if a broker would remember a batch that begins at a sequence number."""
     return len(batches) >= REMEMBERED_BATCHES or (bool(batches) and is_behind(batches[0].sequence, sequence))
+
+
+class FetchedBatch(NamedTuple):
+    """Batch of an idempotent producer behind a gateway, with the producer id that it has in the log."""
+
+    producer_id: int
+    epoch: int
+    batch: WrittenBatch
+
+
+class LastBatches(NamedTuple):
+    """Last batches of each such producer that the engine has fetched from a partition, below the offset `until`."""
+
+    until: int
+    batches: tuple[FetchedBatch, ...]

@@ -1,12 +1,17 @@
 """What gateways tell the engine about themselves and their clients. None of it is stored."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Final
 
 from clusterlink_engine.model.doubts import Doubt
+from clusterlink_engine.model.routes import GroupHandover
 
 VERSIONS_PER_KEY: Final = 100
 """Factor of the API key in a number of `RouteClient.request_versions`."""
+
+MAX_SEEN_PARTITIONS: Final = 10_000
+"""Maximum number of partitions of one topic in a `Witness`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +42,16 @@ class RouteClient:
 
 
 @dataclass(frozen=True, slots=True)
+class Witness:
+    """What the clients of a gateway process have seen of the active cluster. The .proto file describes the fields."""
+
+    generation: int = 0
+    is_complete: bool = False
+    ends: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
+    groups: tuple[GroupHandover, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class GatewayReport:
     """What a gateway process says about itself. The .proto file describes the fields."""
 
@@ -56,3 +71,4 @@ class GatewayReport:
     target_problem: str = ""
     active_problem: str = ""
     doubts: tuple[Doubt, ...] = ()
+    witness: Witness = Witness()

@@ -6,6 +6,7 @@ from typing import Any, TypedDict, Unpack
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
 
+from clusterlink_engine.model.doubts import LastBatches
 from clusterlink_engine.model.lag import TopicLag, missing
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
@@ -388,6 +389,8 @@ class PartitionProgress(Named):
     complete_at: int = 0
     """Time in milliseconds since 1970 up to which deletions in a compacted source were repeated on
     the mirror. 0 if unknown."""
+    last_batches: LastBatches | None = None
+    """For the failover of a route. Stored while the source does not respond, and at a failover."""
 
 
 class FormerMirror(Named):

@@ -25,6 +25,12 @@ def issued_id(shown: int, generation: int) -> int | None:
     return shown % (1 << _SHOWN_AT) if shown >> _SHOWN_AT == _tag(generation, _SHOWN_TAGS) else None
 
 
+def generation_of(shown: int, generation: int) -> int:
+    """Return the generation in which a client has got an id, which is at most the present `generation`."""
+    tag = shown >> _SHOWN_AT
+    return generation - (_tag(generation, _SHOWN_TAGS) - tag) % _SHOWN_TAGS if 0 < tag <= _SHOWN_TAGS else generation
+
+
 def written_id(shown: int, generation: int) -> int:
     """Return the id with which a producer without transactions writes to the active cluster."""
     return shown % (1 << _WRITTEN_AT) + (_tag(generation, _WRITTEN_TAGS) << _WRITTEN_AT)

@@ -7,7 +7,7 @@ import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from clusterlink_engine.model.doubts import SEQUENCES, Lookup, SequenceKey
+from clusterlink_engine.model.doubts import SEQUENCES, FetchedBatch, Lookup, SequenceKey, last_batches
 from clusterlink_engine.model.producer_ids import virtual_id, writer_of, written_id
 from clusterlink_engine.model.routes import (
     MAX_TABLE_ENTRIES,
@@ -74,6 +74,43 @@ class TransactionState(NamedTuple):
     has_committed: bool | None = None
     started_at: int = -1
     topics: frozenset[str] = frozenset()
+
+
+def tables_after_failover(
+    last: ProducerTables, fetched: Mapping[tuple[str, int], Sequence[FetchedBatch]], *, generation: int, now: int
+) -> tuple[ProducerTables, bool]:
+    """Return the tables for the local cluster after a failover, and whether they have room for all producers.
+
+    Args:
+        last: Tables with which the gateways have worked on the old cluster.
+        fetched: By topic and partition, the last batches that the local cluster has, in the order of their offsets.
+        generation: Generation of the route on the old cluster.
+        now: Current time.
+    """
+    transactional = {moved.virtual_id for moved in last.transactional_ids}
+    entries = {
+        entry.key: entry
+        for entry in expired(last, now).sequences
+        if not entry.has_continued and entry.producer_id not in transactional
+    }
+    found: dict[SequenceKey, list[FetchedBatch]] = {}
+    for (topic, partition), batches in fetched.items():
+        for batch in batches:
+            if (writer := writer_of(batch.producer_id, generation)) is not None:
+                found.setdefault((topic, partition, writer), []).append(batch)
+    for key, batches in found.items():
+        _, epoch, newest = batches[-1]
+        known = last_batches(
+            {batch.last_sequence: batch for _, at, batch in batches if at == epoch}, newest.last_sequence
+        )
+        entries[key] = ProducerSequence(*key, epoch, newest.last_sequence, now, lookup=Lookup(0, now, known))
+    # The batches in doubt are among the newest.
+    kept = sorted(
+        entries.values(), key=lambda entry: -found[entry.key][-1].batch.timestamp if entry.key in found else 0
+    )
+    while is_too_large(tables := ProducerTables(sequences=tuple(sorted(kept)))):
+        del kept[len(kept) * 3 // 4 :]
+    return tables, len(kept) == len(entries)
 
 
 def next_tables(

@@ -34,18 +34,22 @@ class RoutePhase(StrEnum):
     REVERSING = "REVERSING"
     COPYING_GROUPS = "COPYING_GROUPS"
     SETTLING = "SETTLING"
+    FENCING = "FENCING"
+    FAILING_OVER = "FAILING_OVER"
 
 
 NEXT_PHASES: Mapping[RoutePhase, frozenset[RoutePhase]] = {
-    RoutePhase.READY: frozenset({RoutePhase.PREPARING}),
-    RoutePhase.PREPARING: frozenset({RoutePhase.DRAINING, RoutePhase.READY}),
-    RoutePhase.DRAINING: frozenset({RoutePhase.HOLDING, RoutePhase.READY}),
-    RoutePhase.HOLDING: frozenset({RoutePhase.COMMITTING, RoutePhase.READY}),
+    RoutePhase.READY: frozenset({RoutePhase.PREPARING, RoutePhase.FENCING}),
+    RoutePhase.PREPARING: frozenset({RoutePhase.DRAINING, RoutePhase.READY, RoutePhase.FENCING}),
+    RoutePhase.DRAINING: frozenset({RoutePhase.HOLDING, RoutePhase.READY, RoutePhase.FENCING}),
+    RoutePhase.HOLDING: frozenset({RoutePhase.COMMITTING, RoutePhase.READY, RoutePhase.FENCING}),
     RoutePhase.COMMITTING: frozenset({RoutePhase.REVERSING, RoutePhase.ROLLING_BACK}),
-    RoutePhase.ROLLING_BACK: frozenset({RoutePhase.READY}),
+    RoutePhase.ROLLING_BACK: frozenset({RoutePhase.READY, RoutePhase.FENCING}),
     RoutePhase.REVERSING: frozenset({RoutePhase.COPYING_GROUPS}),
     RoutePhase.COPYING_GROUPS: frozenset({RoutePhase.SETTLING}),
     RoutePhase.SETTLING: frozenset({RoutePhase.READY}),
+    RoutePhase.FENCING: frozenset({RoutePhase.FAILING_OVER}),
+    RoutePhase.FAILING_OVER: frozenset({RoutePhase.SETTLING}),
 }
 
 # Phases in which gateways release the writes by themselves at the deadline.
@@ -54,8 +58,11 @@ SELF_RELEASING = frozenset({RoutePhase.DRAINING, RoutePhase.HOLDING})
 # Phases in which producers wait.
 HOLDING_WRITES = frozenset(RoutePhase) - {RoutePhase.READY, RoutePhase.PREPARING, RoutePhase.SETTLING}
 
+# Phases in which gateways accept no connection.
+FENCED = frozenset({RoutePhase.FENCING, RoutePhase.FAILING_OVER})
+
 # Phases after the point of no return.
-IRREVERSIBLE = frozenset({RoutePhase.REVERSING, RoutePhase.COPYING_GROUPS, RoutePhase.SETTLING})
+IRREVERSIBLE = FENCED | frozenset({RoutePhase.REVERSING, RoutePhase.COPYING_GROUPS, RoutePhase.SETTLING})
 
 
 class SwitchoverResult(StrEnum):
@@ -192,6 +199,36 @@ class Switchover(Stored):
         return self.deadline - self.max_pause_ms if self.deadline else 0
 
 
+class Loss(NamedTuple):
+    """Offsets that clients have seen and the local cluster lacks, their partitions, and why there may be more."""
+
+    records: int
+    partitions: int
+    unknown_reason: str = ""
+
+
+class Failover(Stored):
+    """What the last failover of a route has in addition to its `Switchover`."""
+
+    attempt: int
+    """That of its `Switchover`."""
+    generation: int
+    """Generation that it begins."""
+    skip_offsets: int = 0
+    dead_gateways: tuple[str, ...] = ()
+    """Gateways that it does not wait for."""
+    seen_ends: dict[str, tuple[int, ...]] = Field(default_factory=dict)
+    """By topic and partition, the offset after the last record that a client could see. Only in the phase FAILING_OVER."""
+    unknown_reason: str = ""
+    """Why clients may have seen more."""
+    loss: Loss | None = None
+    """Set with the phase SETTLING."""
+    transactional_ids: dict[str, PreparedId] = Field(default_factory=dict)
+    """Producer id and epoch that the last producer of each transactional id knew."""
+    has_fenced_old_cluster: bool = False
+    """Whether the old cluster has responded again, blocks the topics, and has ended members and transactions."""
+
+
 class RouteSpec(Named):
     """Attributes of a route that its user chooses."""
 
@@ -229,6 +266,8 @@ class RouteChanges(TypedDict, total=False):
     tables: ProducerTables
     served_ids: dict[str, PreparedId]
     handovers: tuple[GroupHandover, ...]
+    failover: Failover
+    abandoned_topics: tuple[str, ...]
 
 
 class Route(RouteSpec):
@@ -241,7 +280,7 @@ class Route(RouteSpec):
     active: Side
     """Cluster that the clients use."""
     generation: int = 1
-    """1, plus the number of completed switchovers."""
+    """1, plus the number of completed switchovers and failovers."""
     cluster_id: str
     """Cluster id that clients see. Immutable."""
     cluster_ids: dict[Side, str] = Field(default_factory=dict)
@@ -262,7 +301,15 @@ class Route(RouteSpec):
     served_ids: dict[str, PreparedId] = Field(default_factory=dict)
     """Transactional ids that gateways have reported in this generation. An idle producer has no connection that shows it."""
     handovers: tuple[GroupHandover, ...] = ()
-    """Groups of the last switchover that has reached SETTLING."""
+    """Groups of the last switchover that has reached SETTLING, or of the last failover that has left FENCING."""
+    failover: Failover | None = None
+    abandoned_topics: tuple[str, ...] = ()
+    """Topics that were failed over while the remote cluster is active. Gateways pass no records to them."""
+
+    @property
+    def is_failover(self) -> bool:
+        """Whether `switchover` is that of a failover."""
+        return self.failover is not None and self.failover.attempt == self.attempt
 
     @property
     def is_switching(self) -> bool:

@@ -289,6 +289,7 @@ def switched(
     there = there.changed(
         topic_ids=route_rules.topic_ids(there, mirrors.values(), is_switched=True),
         served_ids={},
+        abandoned_topics=(),
         tables=switchover.pending,
         handovers=tuple(handovers),
     )

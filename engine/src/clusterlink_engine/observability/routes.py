@@ -12,7 +12,7 @@ def route_metrics(routes: Iterable[Route], gateways: Gateways) -> list[Metric]:
     """Return the metrics for some routes."""
     phase = GaugeMetricFamily(
         "clusterlink_route_phase",
-        "1 for the current phase of a route, and the cluster that its clients use. READY means that no switchover runs.",
+        "1 for the current phase of a route, and the cluster that its clients use. READY means that they stay there.",
         labels=["link", "route", "phase", "active"],
     )
     silent = GaugeMetricFamily(
@@ -20,7 +20,14 @@ def route_metrics(routes: Iterable[Route], gateways: Gateways) -> list[Metric]:
         "Gateways of a route that have not reported for several seconds. They prevent a switchover.",
         labels=["link", "route"],
     )
+    lost = GaugeMetricFamily(
+        "clusterlink_route_lost_records",
+        "Records that the last failover of a route has lost. If `known` is false, there may be more.",
+        labels=["link", "route", "known"],
+    )
     for route in routes:
+        if route.failover is not None and (loss := route.failover.loss) is not None:
+            lost.add_metric([route.link, route.name, "false" if loss.unknown_reason else "true"], loss.records)
         phase.add_metric([route.link, route.name, route.phase, route.active], 1)
         silent.add_metric([route.link, route.name], len(gateways.silent(route)))
-    return [phase, silent]
+    return [phase, silent, lost]

@@ -32,6 +32,7 @@ from clusterlink_engine.replication.lease import WriteGrant
 from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame
 from clusterlink_engine.replication.merging import Merging
 from clusterlink_engine.replication.probe_schedule import ProbeSchedule
+from clusterlink_engine.replication.recent_batches import RecentBatches
 from clusterlink_engine.replication.roles import BatchWriter, FetchLoop, LogReader, Watcher, Writer
 from clusterlink_engine.replication.write_queue import Waiting, WriteQueue
 from clusterlink_engine.replication.write_refusal import WriteRefusal
@@ -78,6 +79,7 @@ class Cursor:
         is_unstorable: Whether the last attempt to store the core's memory failed. Set by the worker.
         fillers_may_return: Whether a crash of the mirror's brokers could restore deleted fillers. Set by
             the replicator.
+        recent: Last batches of the source's producers, if a route may fail over to this mirror. Set by the worker.
     """
 
     def __init__(
@@ -132,6 +134,7 @@ class Cursor:
         self.is_unstorable = False
         self.fillers_may_return = False
         self.lag = Lag()
+        self.recent: RecentBatches | None = None
         self._watcher = watcher
         self._splitter = splitter
         self._merging = Merging(is_wanted=merges)
@@ -282,6 +285,8 @@ class Cursor:
         """
         aborting = {producer_id for producer_id, _ in response.aborted}
         merges = self._merging.may_merge(self.core.fetch_offset, monotonic())
+        if self.recent is not None:
+            self.recent.note(response.records, time_ns() // 1_000_000)
         cut = self._splitter(response.records, aborting, merges=merges)
         if cut.batches and cut.batches[-1].header.magic != 2:
             # The next fetch begins with this message of an old format, and the fetch loop converts it.
@@ -440,6 +445,17 @@ class Cursor:
     def fill_by(self, filling: MarkerFilling) -> None:
         """Set how gaps are filled from now on."""
         self.core.fill_by(filling)
+
+    def store_recent_batches(self) -> None:
+        """Store the last batches of the source's producers, if they have changed."""
+        if self.recent is not None and self.recent.save(self.core.fetch_offset, self.lag.heard_at):
+            self._watcher.memory_changed(self)
+
+    def drop_stored_batches(self) -> None:
+        """Remove the stored last batches, because the source responds again. Earlier engines could not read them."""
+        if self.recent is not None and self.recent.saved is not None and not self.is_ending:
+            self.recent.saved = None
+            self._watcher.memory_changed(self)
 
     def seal(self) -> None:
         """Stop mirroring permanently. Wait for all requests in flight, and write a seal if one is needed."""

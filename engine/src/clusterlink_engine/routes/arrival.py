@@ -16,14 +16,12 @@ from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.printable import quoted_name, some_of
 from clusterlink_engine.routes import groups
 from clusterlink_engine.routes.departure import return_groups
-from clusterlink_engine.routes.gateways import SILENT_SECONDS
 from clusterlink_engine.routes.stage import Stage
-
-# Longest wait for a gateway that reports, but does not confirm. The clients of all others are waiting.
-_CONFIRM_SECONDS = 15.0
 
 # Time after which a migrating member is given up: the default session timeout of consumers.
 _ARRIVAL_SECONDS = 45.0
+# After an outage, members may have lost their ids, and no cluster can tell which have ended.
+_FAILOVER_ARRIVAL_SECONDS = 15.0
 
 # A gateway reports a static member when it forwards its join, which the coordinator must have before the placeholder leaves.
 _STATIC_SECONDS = 0.3
@@ -42,7 +40,7 @@ async def reverse(stage: Stage) -> str | None:
 
 async def copy_groups(stage: Stage) -> str | None:
     """Copy the offsets and read the members, while the gateways hold the groups: the step of the phase COPYING_GROUPS."""
-    if _waits_for_gateways(stage):
+    if stage.waits_for_gateways():
         return stage.unconfirmed()
     warnings = _given_up_gateways(stage)
     switchover, old = stage.switchover, stage.route.active
@@ -110,17 +108,19 @@ async def hand_over(stage: Stage) -> str | None:
 async def settle(stage: Stage) -> str | None:
     """Make the old cluster a mirror, and complete the switchover after `hand_over`: a step of the phase SETTLING."""
     # A member whose connection is still open would learn that it was removed, and drop its partitions without a commit.
-    if _waits_for_gateways(stage):
+    if stage.waits_for_gateways():
         return stage.unconfirmed()
-    warnings = list(await stage.once(_empty_old_groups))
-    if switchovers.is_failed_over(stage.route, stage.parts.state.mirrors):
+    is_failover = stage.route.is_failover  # Its old cluster is tidied up when it responds again.
+    warnings = [] if is_failover else list(await stage.once(_empty_old_groups))
+    if not is_failover and switchovers.is_failed_over(stage.route, stage.parts.state.mirrors):
         warnings.append(
             f"Topics were failed over, so the {other_side(stage.route.active)} cluster does not mirror them, and the "
             "route cannot go back."
         )
     elif reversing := [mirror.name for mirror in stage.mirrors if mirror.phase is Phase.REVERSING]:
         return stage.late(reversing, "it is becoming a mirror")
-    await stage.once(_return_groups)
+    if not is_failover:
+        await stage.once(_return_groups)
     arrivals = await stage.once(_arrivals)
     if _placeholder_groups(stage, arrivals) or not all(handover.is_complete for handover in stage.route.handovers):
         return None  # `hand_over` has the reason.
@@ -142,13 +142,6 @@ async def _return_groups(stage: Stage) -> None:
     await stage.unless_lost(return_groups(stage))
 
 
-def _waits_for_gateways(stage: Stage) -> bool:
-    """Return whether gateways have not confirmed the phase, and are not given up yet."""
-    late = stage.parts.gateways.unconfirmed(stage.route)
-    are_silent = set(late).issubset(stage.parts.gateways.silent(stage.route))
-    return bool(late) and time.monotonic() - stage.began_at <= (SILENT_SECONDS if are_silent else _CONFIRM_SECONDS)
-
-
 def _given_up_gateways(stage: Stage) -> list[str]:
     """Return a warning if gateways have not confirmed the phase."""
     if not (late := stage.parts.gateways.unconfirmed(stage.route)):
@@ -164,13 +157,15 @@ class _Arrivals:
     """Barriers of the groups: no member gets partitions on the target before all migrating members have arrived.
 
     Attributes:
-        give_up_at: Time on the monotonic clock after which no member is waited for.
+        began_at: Start of the wait, on the monotonic clock.
+        seconds: Time after which no member is waited for.
         members: Members that have arrived. A gateway that starts again has forgotten them.
         full_at: Time at which the last member has arrived, by group.
         left: Groups whose placeholder is removed.
     """
 
-    give_up_at: float
+    began_at: float
+    seconds: float
     members: set[str]
     full_at: dict[str, float] = field(default_factory=dict)
     left: set[str] = field(default_factory=set)
@@ -179,14 +174,14 @@ class _Arrivals:
         """Return whether the barrier of a group is to end."""
         now = time.monotonic()
         if not self.members.issuperset(handover.members):
-            return now > self.give_up_at
+            return now > self.began_at + self.seconds
         is_delayed = handover.instances and not handover.uses_consumer_protocol
         return now >= self.full_at.setdefault(handover.group, now) + (_STATIC_SECONDS if is_delayed else 0.0)
 
     def warnings(self, handovers: Sequence[GroupHandover]) -> list[str]:
         """Return a warning for each group with members that have not arrived."""
         return [
-            f"These members of the group {quoted_name(handover.group)} have not arrived within {_ARRIVAL_SECONDS:g} s: "
+            f"These members of the group {quoted_name(handover.group)} have not arrived within {self.seconds:g} s: "
             f"{some_of(list(map(quoted_name, absent)), 3)}. What they had not committed is read again."
             for handover in handovers
             if (absent := sorted(set(handover.members) - self.members))
@@ -195,7 +190,7 @@ class _Arrivals:
 
 async def _arrivals(stage: Stage) -> _Arrivals:
     idle = {member for handover in stage.route.handovers for member in handover.idle_members}
-    return _Arrivals(stage.began_at + _ARRIVAL_SECONDS, idle)
+    return _Arrivals(stage.began_at, _FAILOVER_ARRIVAL_SECONDS if stage.route.is_failover else _ARRIVAL_SECONDS, idle)
 
 
 def _placeholder_groups(stage: Stage, arrivals: _Arrivals) -> set[str]:

@@ -4,10 +4,11 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.model.doubts import Doubt
-from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
+from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient, Witness
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.stored import Stored
@@ -40,6 +41,8 @@ class Gateways:
         self._processes: dict[str, tuple[dict[str, str], float]] = {}
         # Last reports of the processes that have left during the running switchover, by route.
         self._departed: dict[str, deque[GatewayReport]] = {}
+        # Last witnesses of the processes that have ended, by route.
+        self._former: dict[str, deque[Witness]] = {}
         self._news = asyncio.Event()
         self._change = asyncio.Event()
         state.listeners.append(self._on_change)
@@ -59,8 +62,22 @@ class Gateways:
 
         Its clients move too. The other gateways hold their requests, and so do not learn what they use.
         """
+        self._keep_witness(report)
         if route.is_switching:
             self._departed.setdefault(route.name, deque(maxlen=MAX_GATEWAYS)).append(report)
+
+    def _keep_witness(self, report: GatewayReport) -> None:
+        if report.witness.ends:
+            self._former.setdefault(report.route, deque(maxlen=MAX_GATEWAYS)).append(report.witness)
+
+    def witnesses(self, route: Route) -> list[Witness]:
+        """Return what the processes of a route have seen in its generation, also those that have ended."""
+        present = [report.witness for report in self.reports(route).values()]
+        former = list(self._former.get(route.name, ()))
+        # The members of an ended process have gone on at another one, unless the cluster was lost already.
+        if any(witness.groups for witness in present):
+            former = [replace(witness, groups=()) for witness in former]
+        return [witness for witness in (*former, *present) if witness.generation == route.generation]
 
     async def news(self, seconds: float) -> None:
         """Wait until a report arrives or a route changes, but not longer than `seconds`."""
@@ -145,8 +162,12 @@ class Gateways:
 
     def _on_change(self, changes: Mapping[str, Stored | None]) -> None:
         if any(key.startswith("route/") for key in changes):
-            stored = {(route.name, name) for route in self._state.routes.values() for name in route.gateways}
-            self._latest = {key: latest for key, latest in self._latest.items() if key in stored}
+            routes = self._state.routes
+            for (route, name), (report, _) in list(self._latest.items()):
+                if route not in routes or routes[route].gateways.get(name) != report.incarnation:
+                    self._keep_witness(report)
+                    del self._latest[route, name]
+            self._former = {name: witnesses for name, witnesses in self._former.items() if name in routes}
             self._processes = {name: self._since(route) for name, route in self._state.routes.items()}
             switching = {name for name, route in self._state.routes.items() if route.is_switching}
             self._departed = {name: reports for name, reports in self._departed.items() if name in switching}

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event, EventKind
+from clusterlink_engine.model.failovers import describe_loss, failover_of
 from clusterlink_engine.model.routes import Route, RoutePhase, SwitchoverResult
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.routes.gateways import Gateways
@@ -66,10 +67,19 @@ def _news(before: Route, route: Route) -> Iterator[tuple[EventKind, str, str]]:
     last = route.switchover
     if last is None:
         return
+    if route.is_failover and route.attempt != before.attempt:
+        yield EventKind.STATE, "FAILOVER_STARTED", "Its failover has begun, so the gateways close all connections."
     if route.active is not before.active:
         yield EventKind.STATE, "SWITCHED", f"Its clients use the {route.active} cluster now."
     if before.is_switching and route.phase is RoutePhase.READY:
-        if last.result is SwitchoverResult.COMPLETED:
+        if route.is_failover and (loss := failover_of(route).loss) is not None:
+            kind = EventKind.DATA_LOSS if loss.records or loss.unknown_reason else EventKind.STATE
+            yield (
+                kind,
+                "FAILOVER_COMPLETED",
+                " ".join(["The failover is complete.", describe_loss(loss), *last.warnings]),
+            )
+        elif last.result is SwitchoverResult.COMPLETED:
             text = f"The switchover is complete. Writes were held for {last.pause_ms / 1000:.1f} s."
             yield EventKind.STATE, "SWITCHOVER_COMPLETED", " ".join([text, *last.warnings])
         else:

@@ -116,6 +116,15 @@ async def open_transactions(old: Cluster, names: Collection[str]) -> list[str]:
     return [name for _, name in sorted((state.started_at, name) for name, state in states.items() if state.is_open)]
 
 
+async def abort_transactions(old: Cluster, names: Collection[str]) -> None:
+    """Abort the open transactions of transactional ids, by claiming these ids.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    await prepare_ids(old, old, await open_transactions(old, names), {})
+
+
 async def read_tables(
     old: Cluster, route: Route, topics: Collection[str], prepared: Mapping[str, PreparedId], now: int
 ) -> ProducerTables:
@@ -134,8 +143,15 @@ async def read_tables(
     """
     transactions = await describe_transactions(old, prepared)
     producers = await producers_of(old, topics)
+    # After a failover, the next batch of a quiet producer need not follow its entry.
+    has_gaps = route.failover is not None and route.failover.generation == route.generation
     tables = route_tables.next_tables(
-        route.tables, producers, transactions, prepared, generation=route.generation, now=now
+        ProducerTables() if has_gaps else route.tables,
+        producers,
+        transactions,
+        prepared,
+        generation=route.generation,
+        now=now,
     )
     if route_tables.is_too_large(tables):
         raise FailedPreconditionError(route_tables.size_problem(tables))

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
@@ -10,13 +10,14 @@ from clusterlink_engine.aio import now_ms
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError, NotLeadingError, Side
+from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic, SourceAtFailover
 from clusterlink_engine.model.routes import Route, RoutePhase, Switchover, other_side
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.printable import some_of
-from clusterlink_engine.routes.gateways import Gateways
+from clusterlink_engine.routes.gateways import SILENT_SECONDS, Gateways
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
@@ -32,6 +33,9 @@ LOOK_SECONDS = 0.1
 
 # Time that the old cluster still gets for a response after a failover.
 _LOST_SECONDS = 3.0
+
+# Longest wait for a gateway that reports, but does not confirm. The clients of all others are waiting.
+_CONFIRM_SECONDS = 15.0
 
 
 class ClientCheck(NamedTuple):
@@ -53,7 +57,12 @@ class NewcomerChecks(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class RouteParts:
-    """Parts of the leader with which switchovers work. `waits_for` tells what the step of a mirror topic waits for."""
+    """Parts of the leader with which switchovers work.
+
+    Attributes:
+        waits_for: Tells what the step of a mirror topic waits for.
+        source_now: Tells what is known of the source of a mirror topic.
+    """
 
     state: StateStore
     local_worker: LocalWorker
@@ -61,6 +70,12 @@ class RouteParts:
     gateways: Gateways
     waits_for: Callable[[str], str | None]
     newcomers: NewcomerChecks
+    source_now: Callable[[MirrorTopic], SourceAtFailover]
+
+    @property
+    def of_mirrors(self) -> Parts:
+        """Parts with which the steps of mirror topics work."""
+        return Parts(self.state, self.local_worker, self.coordinator)
 
     def flow_from(self, route: Route, side: Side) -> ReplicationFlow:
         """Return the flow of a route's link that has its sources on a side.
@@ -188,6 +203,12 @@ class Stage:
         why = gateways.target_problems(route) if route.phase is RoutePhase.PREPARING else {}
         names = [f"{name} ({why[name]})" if name in why else name for name in gateways.unconfirmed(route)]
         return f"these gateways have not confirmed the phase {route.phase}: {some_of(names)}" if names else None
+
+    def waits_for_gateways(self, ignored: Collection[str] = ()) -> bool:
+        """Return whether gateways have not confirmed a phase after the point of no return, and are not given up yet."""
+        late = set(self.parts.gateways.unconfirmed(self.route)).difference(ignored)
+        are_silent = late.issubset(self.parts.gateways.silent(self.route))
+        return bool(late) and time.monotonic() - self.began_at <= (SILENT_SECONDS if are_silent else _CONFIRM_SECONDS)
 
     def late(self, names: Sequence[str], reason: str) -> str | None:
         """Return what the first of some mirror topics waits for, by default `reason`. None if there is no topic."""

@@ -1,4 +1,4 @@
-"""Switchovers: their commands, and the table of steps with which the reconciler drives a route back to READY.
+"""Switchovers and failovers: their commands, and the table of steps with which the reconciler drives a route back to READY.
 
 `lifecycle.step` has the contract of a step. A side step watches each switchover, and aborts it when
 `model.switchovers` has a reason.
@@ -6,21 +6,20 @@
 
 import logging
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
 from clusterlink_engine.aio import Tasks, now_ms
 from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, Side, is_retriable
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
-from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import Step, alone
-from clusterlink_engine.model import switchovers
+from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.routes import Route, RoutePhase
+from clusterlink_engine.model.routes import Loss, Route, RoutePhase
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.routes import arrival, departure
+from clusterlink_engine.routes import arrival, departure, failover
 from clusterlink_engine.routes.batch_lookups import look_up_batches
 from clusterlink_engine.routes.stage import LOOK_SECONDS, RouteParts, Stage
 from clusterlink_engine.routes.table_upkeep import TABLES_SECONDS, keep_tables
@@ -83,8 +82,12 @@ _STEPS = (
     _phase(RoutePhase.ROLLING_BACK, departure.unblock),
     _phase(RoutePhase.REVERSING, arrival.reverse),
     _phase(RoutePhase.COPYING_GROUPS, arrival.copy_groups),
+    _phase(RoutePhase.FENCING, failover.fence),
+    _phase(RoutePhase.FAILING_OVER, failover.fail_over),
     _phase(RoutePhase.SETTLING, arrival.hand_over),
     _phase(RoutePhase.SETTLING, arrival.settle),
+    _step(lambda stage: failovers.is_due(stage.route, stage.parts.state.mirrors), failover.follow_topics),
+    _step(failover.has_open_old_cluster, failover.fence_old_cluster, 1.0, 'blocking the old topics of the route "{}"'),
     _step(lambda stage: stage.phase in TABLES_SECONDS, keep_tables, activity='reading the producers of the route "{}"'),
     _step(lambda stage: stage.phase in TABLES_SECONDS, look_up_batches, 0.01, 'finding batches of the route "{}"'),
 )
@@ -125,11 +128,32 @@ class Switchovers:
 
         if (wanted := begin(state.route(name))) is not None:
             mirror = switchovers.moving(wanted, state.mirrors)[0]
-            parts = Parts(state, self._parts.local_worker, self._parts.coordinator)
-            await prepare_failback(parts, mirror, ignores_transactions=False, validate_only=validate_only)
+            await prepare_failback(
+                self._parts.of_mirrors, mirror, ignores_transactions=False, validate_only=validate_only
+            )
             if not validate_only:
                 await self._parts.store(name, begin)
         return state.route(name)
+
+    async def fail_over(self, name: str, skip_offsets: int, dead_gateways: Collection[str]) -> Route:
+        """Begin a failover unless the route is on the local cluster or failing over, and return the stored route.
+
+        Raises:
+            RequestError: A switchover cannot be replaced in its phase, or the route has no mirror topics.
+            StateError: Nothing was stored.
+        """
+
+        def begin(route: Route) -> Route | None:
+            if not failovers.is_needed(route):
+                return None
+            return failovers.started(route, self._state.mirrors, skip_offsets, dead_gateways, now_ms())
+
+        await self._parts.store(name, begin)
+        return self._state.route(name)
+
+    def expected_loss(self, route: Route) -> Loss:
+        """Return what a failover would lose now."""
+        return failover.expected_loss(self._parts, route)
 
     async def cancel(self, name: str) -> Route:
         """Begin to abort a switchover, and return the stored route. Without a switchover nothing is changed.
@@ -141,6 +165,12 @@ class Switchovers:
         mirrors = self._state.mirrors
 
         def cancelled(route: Route) -> tuple[Route, Sequence[MirrorTopic]] | None:
+            if route.is_failover and route.is_switching:
+                raise FailedPreconditionError(
+                    f'The failover of the route "{name}" cannot be cancelled. Wait for its end, and then fail back.',
+                    field="name",
+                    reason="POINT_OF_NO_RETURN",
+                )
             if switchovers.has_passed(route, mirrors):
                 raise FailedPreconditionError(
                     f'The switchover of the route "{name}" has passed its point of no return. Wait for its end, and '

@@ -49,7 +49,7 @@ PLAIN_VERSION = 9
 # Groups of fields of a mirror topic. They are stored next to the other fields.
 _GROUPS: Mapping[str, type[Stored]] = {"origin": Origin, "seed": Seed, "stopping": Stopping, "replacement": Replacement}
 
-# Later fields of mirror topics, with the version that added them and their default. Those of links are in their table.
+# Later fields of records, with the version that added them and their default. Those of links are in their table.
 _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "terms": (10, StopOptions().model_dump()),
     "cohort": (10, None),  # words: stored name
@@ -60,6 +60,9 @@ _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "renamed_on": (10, ""),
     "kept_retention": (11, {}),
     "seals": (11, []),
+    "last_batches": (12, None),
+    "failover": (12, None),
+    "abandoned_topics": (12, []),
 }
 _LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11}
 
@@ -143,7 +146,7 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
     content = value.model_dump(mode="json")
     if isinstance(value, MirrorTopic):
         content = _flat(content)
-    elif isinstance(value, DetachedMirror):
+    elif isinstance(value, DetachedMirror | PartitionProgress | Route):
         content = _without_unused(content)
     versions = _shorten_link(value, content) if isinstance(value, Link) else _versions_in(content)
     version = max([_LATER_KINDS.get(type(value), PLAIN_VERSION), *versions])
@@ -199,7 +202,7 @@ def _flat(mirror: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _without_unused(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Leave out the later fields of a mirror topic that have their defaults."""
+    """Leave out the later fields of a record that have their defaults."""
     return {
         name: value for name, value in fields.items() if name not in _LATER_FIELDS or value != _LATER_FIELDS[name][1]
     }

@@ -86,7 +86,9 @@ def test_clients_behind_the_gateways_pass() -> None:
 
 def test_a_dead_cluster_points_to_the_failover_only_if_it_is_the_active_one() -> None:
     error = ClusterTimeoutError("No response.", side=Side.LOCAL)
-    _is_one(_judge(RouteContact(_ROUTE, {Side.REMOTE: error})), "ACTIVE_CLUSTER_UNAVAILABLE", "mirror failover")
+    _is_one(_judge(RouteContact(_ROUTE, {Side.REMOTE: error})), "ACTIVE_CLUSTER_UNAVAILABLE", "route failover")
+    local = RouteContact(_ROUTE.changed(active=Side.LOCAL), {Side.LOCAL: error})
+    _is_one(_judge(local), "ACTIVE_CLUSTER_UNAVAILABLE", "mirror failover")
     assert "failover" not in _judge(RouteContact(_ROUTE, {Side.LOCAL: error}))[0].text
     _is_one(_judge(RouteContact(_ROUTE, {}, error)), "CHECK_FAILED", "Try again")
 

@@ -94,6 +94,14 @@ class ScriptedEngine(FakeEngine):
             self.route = holding()
         return v1.SwitchoverResponse(route=self.route, findings=self.findings, is_started=starts)
 
+    def _failover_route(self, request: v1.FailoverRouteRequest) -> v1.FailoverRouteResponse:
+        loss = v1.RouteLoss(records=18, summary="At most 18 acknowledged records of 2 partitions are missing.")
+        if request.validate_only:
+            return v1.FailoverRouteResponse(route=self.route, expected_loss=loss)
+        ended = v1.Switchover(attempt=1, result=v1.SWITCHOVER_RESULT_COMPLETED, is_failover=True, loss=loss)
+        self.route = v1.Route(name=request.name, active=v1.ROUTE_SIDE_LOCAL, switchover=ended)
+        return v1.FailoverRouteResponse(route=self.route, is_started=True)
+
     def _cancel_switchover(self, _: v1.CancelSwitchoverRequest) -> v1.Route:
         return self.route
 
@@ -317,3 +325,12 @@ def test_a_cancellation_waits_for_the_abort(engine: ScriptedEngine, capsys: Outp
     assert capsys.readouterr().out.startswith("Aborted")
     assert run("switchover", "apps", "--cancel") == 0
     assert capsys.readouterr().out == "No switchover of the route apps is running.\n"
+
+
+def test_a_failover_shows_its_loss_and_needs_a_confirmation(engine: ScriptedEngine, capsys: Output) -> None:
+    assert run("route", "failover", "apps", "--dry-run") == 0
+    assert run("route", "failover", "apps") == 2
+    assert capsys.readouterr().err.count("would lead to the local cluster. At most 18") == 2
+    assert engine.route.active == v1.ROUTE_SIDE_REMOTE
+    assert run("route", "failover", "apps", "--yes") == 0
+    assert capsys.readouterr().out.startswith('The route "apps" leads to the local cluster. At most 18 acknowledged')

@@ -21,6 +21,14 @@ class CutoverRequest(NamedTuple):
     links: Links
 
 
+class RoutedFailover(NamedTuple):
+    """Failover of some topics to which a route leads. `remaining` are its other topics that are still mirrored."""
+
+    route: str
+    topics: Sequence[str]
+    remaining: Sequence[str]
+
+
 class Applications(NamedTuple):
     """Producers and consumer groups of at least one mirror topic in a cutover. `at` is in milliseconds since 1970."""
 

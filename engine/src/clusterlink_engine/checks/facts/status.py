@@ -7,7 +7,7 @@ from clusterlink_engine.checks.finding import Finding, Requirement
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
-from clusterlink_engine.model import switchovers
+from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_proto import v1
@@ -49,6 +49,7 @@ class RouteNow(NamedTuple):
         connections: Number of connections in these reports.
         can_cancel: Whether a switchover runs that can be aborted.
         unusable: Why gateways cannot use a cluster, by its side and by gateway.
+        left_behind: Topics that were failed over without it.
     """
 
     route: Route
@@ -58,6 +59,7 @@ class RouteNow(NamedTuple):
     connections: Mapping[str, int]
     can_cancel: bool
     unusable: Mapping[Side, Mapping[str, str]] = {}
+    left_behind: Sequence[str] = ()
 
 
 def look(route: Route, gateways: Gateways, mirrors: switchovers.Mirrors, now: int) -> RouteNow:
@@ -70,4 +72,5 @@ def look(route: Route, gateways: Gateways, mirrors: switchovers.Mirrors, now: in
         {name: report.connections for name, report in gateways.reports(route).items()},
         switchovers.can_abort(route, mirrors),
         {route.active: gateways.active_problems(route), other_side(route.active): gateways.target_problems(route)},
+        failovers.left_behind(route, mirrors),
     )

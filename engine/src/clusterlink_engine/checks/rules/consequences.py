@@ -2,7 +2,15 @@
 
 from collections.abc import Iterator
 
-from clusterlink_engine.checks.facts.preview import CutoverRequest, Links, Mirrors, Rebuild, Removal, Retention
+from clusterlink_engine.checks.facts.preview import (
+    CutoverRequest,
+    Links,
+    Mirrors,
+    Rebuild,
+    Removal,
+    Retention,
+    RoutedFailover,
+)
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
@@ -30,6 +38,20 @@ def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
             "its application keeps it. Stop them first."
         )
         yield Finding("PRODUCERS_REJECTED", Severity.ERROR, text)
+
+
+@rule(RoutedFailover, "ROUTE_FAILS_OVER", "ROUTE_STOPS_WRITES")
+def routes_are_untouched(facts: RoutedFailover) -> Iterator[Finding]:
+    """Check that a failover has no topic to which a route leads."""
+    if not facts.remaining:
+        text = f'The route "{facts.route}" fails over too, so its running clients move to the local cluster.'
+        yield Finding("ROUTE_FAILS_OVER", Severity.WARNING, text)
+        return
+    text = (
+        f'The route "{facts.route}" stays on the remote cluster because of {some_of(facts.remaining)}, and its gateways stop '
+        f"the writes to {some_of(facts.topics)}. To move its clients, use `{command_line('route failover', [facts.route])}`."
+    )
+    yield Finding("ROUTE_STOPS_WRITES", Severity.ERROR, text)
 
 
 @rule(CutoverRequest, "GROUPS_NOT_COPIED")

@@ -9,8 +9,8 @@ from clusterlink_engine.checks.facts.route import (
 )
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.errors import is_retriable
-from clusterlink_engine.model.routes import other_side
+from clusterlink_engine.errors import Side, is_retriable
+from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.printable import command_line, counted, duration, quoted_name
 
@@ -35,8 +35,7 @@ def clusters(facts: RouteContact) -> Iterator[Finding]:
                 "ACTIVE_CLUSTER_UNAVAILABLE",
                 Severity.ERROR,
                 f"The {side} cluster, which the clients use, does not respond. {error} A switchover needs both clusters. If "
-                f"this one is lost, use `{command_line('mirror failover', link=facts.route.link)}` with its topics, and give "
-                "the clients the address of the other cluster.",
+                f"this one is lost, {_after_loss(facts.route)}",
             )
     if facts.error is not None:
         is_passing = is_retriable(facts.error)
@@ -115,3 +114,10 @@ def mirror_topics(facts: RouteSetup) -> Iterator[Finding]:
                 f'The mirror topic "{name}" is behind by {counted(lag.records, "record")} and '
                 f"{duration(lag.milliseconds / 1000)}. Try again when it has caught up.",
             )
+
+
+def _after_loss(route: Route) -> str:
+    if route.active is Side.REMOTE:
+        return f"move the clients with `{command_line('route failover', [route.name])}`."
+    failover = command_line("mirror failover", link=route.link)
+    return f"use `{failover}` with its topics, and give the clients the address of the other cluster."

@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from clusterlink_engine.checks.facts.status import RouteNow
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.model import switchovers
+from clusterlink_engine.errors import Side
+from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.routes import HOLDING_WRITES, RoutePhase
-from clusterlink_engine.printable import counted, duration, some_of
+from clusterlink_engine.printable import command_line, counted, duration, some_of
 
 STUCK_MS = 30_000
 """Longest hold that is not an emergency. Clients begin to reach their time limits then."""
@@ -27,7 +28,7 @@ def switchover_ends(now: RouteNow) -> Iterator[Finding]:
     route, switchover = now.route, now.route.switchover
     if switchover is None:
         return
-    subject = f"switchover to the {switchover.to} cluster"
+    subject = f"{'failover' if route.is_failover else 'switchover'} to the {switchover.to} cluster"
     waits = f": {switchover.message.rstrip('.')}." if switchover.message else "."
     if route.phase in HOLDING_WRITES:
         pause = switchovers.pause_ms(route, now.at)
@@ -46,6 +47,22 @@ def switchover_ends(now: RouteNow) -> Iterator[Finding]:
         more = len(switchover.warnings) - _MAX_WARNINGS
         reason = " ".join(switchover.warnings[:_MAX_WARNINGS]) + f" ({counted(more, 'more warning')})" * (more > 0)
         yield Finding("SWITCHOVER_WARNINGS", Severity.WARNING, reason, state="WARNING", since=switchover.ended_at)
+
+
+@rule(RouteNow, "ROUTE_LEFT_BEHIND")
+def follows_its_topics(now: RouteNow) -> Iterator[Finding]:
+    """Check that a route does not lead to topics that a failover has given up."""
+    route = now.route
+    if now.left_behind:
+        remedy = "A route cannot fail over to the remote cluster, so give its clients that address."
+        if route.active is Side.REMOTE:
+            remedy = f"Complete the failover with `{command_line('route failover', [route.name])}`."
+        effect = " The gateways pass no records to them." if failovers.abandoned(route) else ""
+        reason = (
+            f"These topics were failed over, but its clients still use the {route.active} cluster: "
+            f"{some_of(now.left_behind)}.{effect} {remedy}"
+        )
+        yield Finding("ROUTE_LEFT_BEHIND", Severity.ERROR, reason, state="LEFT_BEHIND")
 
 
 @rule(RouteNow, "NO_GATEWAY", "GATEWAY_SILENT")

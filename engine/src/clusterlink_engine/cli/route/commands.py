@@ -7,6 +7,7 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.cli.route import failover
 from clusterlink_engine.cli.shared.common import UsageError, ask, milliseconds, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_dry_run, show
 from clusterlink_engine.cli.shared.parser import Parser, add_global_options
@@ -30,8 +31,12 @@ def add(parser: Parser) -> None:
     create = verb(route, "create", "create a route, whose clients can move between the clusters of a link", _create)
     update = verb(route, "update", "change a route", _update)
     delete = verb(route, "delete", "delete a route that no gateway serves; changes no topic", _delete)
-    for parser in (describe, clients, create, update, delete):
+    fail_over = verb(
+        route, "failover", "move the running clients to the local cluster, if the remote one is lost", failover.run
+    )
+    for parser in (describe, clients, create, update, delete, fail_over):
         parser.add_argument("name", metavar="ROUTE")
+    failover.add_options(fail_over)
     create.add_argument("--link", required=True, metavar="LINK", help="name of a BIDIRECTIONAL link")
     create.add_argument(
         "--advertise",
@@ -211,7 +216,11 @@ def _show(options: argparse.Namespace, route: v1.Route) -> int:
             )
             for gateway in route.gateways
         ),
-        ("switchover", _switchover(route.switchover) if route.switchover.attempt else ""),
+        (
+            "failover" if route.switchover.is_failover else "switchover",
+            _switchover(route.switchover) if route.switchover.attempt else "",
+        ),
+        ("loss", route.switchover.loss.summary),
         ("why", route.switchover.message),
         *(("warning", text) for text in route.switchover.warnings),
         *(("problem", f"{problem.title}. {problem.help}") for problem in route.problems),

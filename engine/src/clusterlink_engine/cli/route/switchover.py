@@ -10,10 +10,11 @@ from collections.abc import Iterable
 import grpc
 
 from clusterlink_engine.cli.route import commands as route_commands
+from clusterlink_engine.cli.route import progress
 from clusterlink_engine.cli.route.commands import seconds, side
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import UsageError, add_question, ask, asks_engine, is_confirmed
-from clusterlink_engine.cli.shared.output import name_of, print_dry_run, print_error, print_warning, show
+from clusterlink_engine.cli.shared.output import print_dry_run, print_error, print_warning, show
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
 from clusterlink_engine.printable import command_line, printable
 from clusterlink_proto import v1
@@ -34,13 +35,7 @@ def add(parser: Parser) -> None:
     parser.add_argument("--dry-run", action="store_true", help="only run the checks, change nothing")
     parser.add_argument("--cancel", action="store_true", help="abort a switchover before its point of no return")
     waiting.add_options(parser, started="the switchover has started")
-    parser.add_argument(
-        "--dead-gateway",
-        action="append",
-        default=[],
-        metavar="NAME",
-        help="remove a silent gateway from the route; only for a process that you know has ended; may be repeated",
-    )
+    progress.add_dead_gateway(parser)
     add_question(parser)
     asks_engine(parser, _run)
 
@@ -64,7 +59,7 @@ def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
                 print_warning(finding.message)
     elif response.findings:
         return _refuse(options, response)
-    elif _is_running(response.route):
+    elif progress.is_running(response.route):
         print("In progress already.", file=sys.stderr)
     else:
         return show(options, response, None, [(_unchanged(response.route),)])
@@ -94,10 +89,10 @@ def _call(
 def _cancel(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if options.dry_run or options.dead_gateway:
         raise UsageError("--cancel cannot be combined with --dry-run or --dead-gateway; remove one of them")
-    was_running = _is_running(route_commands.get(channel, options.name))
+    was_running = progress.is_running(route_commands.get(channel, options.name))
     route = ask(channel, v1.CancelSwitchoverRequest(name=options.name))
     response = v1.SwitchoverResponse(route=route)
-    if not (was_running or _is_running(route)):
+    if not (was_running or progress.is_running(route)):
         return show(options, response, None, [(f"No switchover of the route {route.name} is running.",)])
     return _follow(channel, options, response, v1.SWITCHOVER_RESULT_ROLLED_BACK)
 
@@ -114,7 +109,7 @@ def _refuse(options: argparse.Namespace, response: v1.SwitchoverResponse) -> int
 def _show_preview(options: argparse.Namespace, preview: v1.SwitchoverResponse) -> int:
     _show_findings(options, preview)
     route = preview.route
-    if _is_running(route):
+    if progress.is_running(route):
         print_dry_run(_outcome(route))
     elif route.active == _SIDES[options.to]:
         print_dry_run(_unchanged(route))
@@ -143,7 +138,7 @@ def _follow(
 ) -> int:
     """Wait for the switchover of a response unless the user does not want that, print it, and return the exit code."""
     try:
-        route = _wait(channel, options, response.route) if options.wait else response.route
+        route = progress.wait(channel, options, response.route) if options.wait else response.route
     except KeyboardInterrupt:
         if options.cancel:
             raise
@@ -159,29 +154,9 @@ def _follow(
     sys.stdout.flush()
     for text in route.switchover.warnings:
         print_warning(text)
-    if _is_running(route):
+    if progress.is_running(route):
         return waiting.EXIT_WAITING if options.wait else 0
     return 0 if route.switchover.result == wanted else EXIT_FAILURE
-
-
-def _wait(channel: grpc.Channel, options: argparse.Namespace, route: v1.Route) -> v1.Route:
-    """Return the route when its switchover has ended, or at the time limit."""
-    attempt = route.switchover.attempt
-    with waiting.Wait(options.timeout) as wait:
-        while _is_running(route) and route.switchover.attempt == attempt and wait.pause():
-            if (found := wait.ask(lambda: route_commands.get(channel, options.name))) is not None:
-                route = found
-                if _is_running(route):
-                    wait.show(_progress(route))
-    return route
-
-
-def _is_running(route: v1.Route) -> bool:
-    return route.switchover.result == v1.SWITCHOVER_RESULT_RUNNING
-
-
-def _progress(route: v1.Route) -> str:
-    return ": ".join(filter(None, [name_of(v1.RoutePhase, route.phase), route.switchover.message]))
 
 
 def _unchanged(route: v1.Route) -> str:
@@ -190,8 +165,8 @@ def _unchanged(route: v1.Route) -> str:
 
 def _outcome(route: v1.Route) -> str:
     switchover = route.switchover
-    if _is_running(route):
-        return f"The switchover of {route.name} to the {side(switchover.to)} cluster is running ({_progress(route)})."
+    if progress.is_running(route):
+        return f"The switchover of {route.name} to the {side(switchover.to)} cluster is running ({progress.described(route)})."
     pause = f" Writes were held for {seconds(switchover.pause_ms)}." if switchover.pause_ms else ""
     if switchover.result == v1.SWITCHOVER_RESULT_COMPLETED:
         return f"The route {route.name} has moved to the {side(route.active)} cluster.{pause}"

@@ -1,8 +1,11 @@
 """Classic groups. For a migrating member, the handover is one ordinary rebalance.
 
 The engine has joined the group on the new cluster: the placeholder. It does not join again, so the coordinator
-assigns nothing until all migrating members have joined and the placeholder has left.
+assigns nothing until all migrating members have joined and the placeholder has left. After a failover there is no
+placeholder, so the gateways hold the joins instead. The group stays empty meanwhile, and takes the commits.
 """
+
+from typing import Any
 
 from kafka.protocol.consumer.group import (
     HeartbeatRequest,
@@ -16,7 +19,7 @@ from kafka.protocol.consumer.group import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Forward, Frame, Held, Reply, Request, Send
+from clusterlink_engine.gateway.exchange import WAIT, Exchange, Forward, Frame, Held, Reply, Request, Send
 from clusterlink_engine.gateway.patching import head_of
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.acceptance import coordinator_error, may_join
@@ -36,8 +39,14 @@ def heartbeat(request: Request, route: RouteView, client: Client) -> Exchange:
         return request.response(HeartbeatResponse(error_code=Code.NONE if is_loading else error))
     frame = yield Forward(request.frame)
     if request.decode_response(HeartbeatResponse, frame).error_code in (Code.NONE, Code.REBALANCE_IN_PROGRESS):
-        client.uses_group(message.group_id, message.member_id)
+        _accepted(route, client, message, message.member_id)
     return frame
+
+
+def _accepted(route: RouteView, client: Client, message: Any, member_id: str) -> None:
+    client.uses_group(message.group_id, member_id)
+    instance_id = message.group_instance_id or ""
+    route.witness.accepted(message.group_id, member_id, instance_id, route.clock(), uses_consumer_protocol=False)
 
 
 def sync(request: Request, route: RouteView, _: Client) -> Exchange:
@@ -58,6 +67,13 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
     yield from route.holds.wait(Held.GROUP_CHANGES)
     known_id = message.member_id
     migrating_id = known_id or route.restarted_member(message.group_id, message.group_instance_id)
+    if route.holds_joins(message.group_id):
+        if error := (yield from coordinator_error(message.group_id)):
+            return request.response(JoinGroupResponse(error_code=error, protocol_name="", member_id=known_id))
+        if route.handover_of(message.group_id, migrating_id) is not None:
+            route.arrived_members.add(migrating_id)
+        while route.holds_joins(message.group_id):
+            yield WAIT
     joining: Frame = request.frame
     if route.handover_of(message.group_id, migrating_id) is not None:
         gets_id_first = request.version >= _MEMBER_ID_REQUIRED_SINCE and not message.group_instance_id
@@ -84,7 +100,7 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
             Request.of(LeaveGroupRequest(version=1, group_id=message.group_id, member_id=message.member_id)).frame
         )
     elif response.error_code in (Code.NONE, Code.MEMBER_ID_REQUIRED):
-        client.uses_group(message.group_id, response.member_id)
+        _accepted(route, client, message, response.member_id)
     return frame
 
 
@@ -92,6 +108,7 @@ def leave(request: Request, route: RouteView, client: Client) -> Exchange:
     """Let a migrating member leave, so that the others do not wait for it."""
     group = head_of(request, LeaveGroupRequest).group_id
     counts = (route.notes_leaving or group in route.handovers) and (yield from may_join(client, group))
+    route.witness.left(group, client.members.get(group, ""))
     client.leaves_group(group)
     if counts:
         message = request.decode(LeaveGroupRequest)
@@ -106,5 +123,7 @@ def leave(request: Request, route: RouteView, client: Client) -> Exchange:
             ]
             return request.response(LeaveGroupResponse(members=left))
     yield Send(request.frame, reply=Reply.RELAY)
-    client.leaves_group(group)  # Again, because a commit or a heartbeat may have been in flight.
+    # Again, because a commit or a heartbeat may have been in flight.
+    route.witness.left(group, client.members.get(group, ""))
+    client.leaves_group(group)
     return None

@@ -65,7 +65,14 @@ def _forward(request: Request, route: RouteView, client: Client, message: Any) -
     if message.member_epoch > _JOINING and response.error_code in (Code.GROUP_ID_NOT_FOUND, Code.UNKNOWN_MEMBER_ID):
         response.error_code = Code.FENCED_MEMBER_EPOCH  # The first of these errors is fatal for a client.
     if not response.error_code:
-        client.uses_group(message.group_id, response.member_id or message.member_id)
+        group, member_id = message.group_id, response.member_id or message.member_id
+        client.uses_group(group, member_id)
+        if message.member_epoch < _JOINING:
+            route.witness.left(group, member_id)
+        else:
+            route.witness.accepted(
+                group, member_id, message.instance_id or "", route.clock(), uses_consumer_protocol=True
+            )
         if response.assignment is not None:
             client.has_partitions = any(topic.partitions for topic in response.assignment.topic_partitions)
         if _tolerates_short_interval(client):

@@ -32,6 +32,9 @@ _NO_RECORDS: Final = struct.pack(">i", HEADER_BYTES - PREFIX_BYTES)
 _LIST_OFFSETS_VERSION: Final = 4
 _EARLIEST: Final = -2
 
+# After UNKNOWN_PRODUCER_ID, Java keeps trying if the log start is -1, or above its last acknowledged offset, which can be -1.
+_BELOW_ANY_START: Final = -2
+
 _ERRORS: Final = {
     Verdict.OUT_OF_ORDER: Code.OUT_OF_ORDER_SEQUENCE_NUMBER,
     Verdict.OLD_EPOCH: Code.INVALID_PRODUCER_EPOCH,
@@ -73,6 +76,11 @@ def own_responses(
         elif verdict is not Verdict.SEND:
             responses[partition] = _response(partition, _ERRORS[verdict], starts[partition])
     return responses
+
+
+def own_errors(errors: Mapping[TopicPartition, int]) -> dict[TopicPartition, Any]:
+    """Return the part of the response for batches that get an error."""
+    return {partition: _response(partition, error, _BELOW_ANY_START) for partition, error in errors.items()}
 
 
 def _response(partition: TopicPartition, error: int, log_start: int = -1, offset: int = -1, time: int = -1) -> Any:

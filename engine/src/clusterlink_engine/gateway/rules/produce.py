@@ -1,7 +1,8 @@
 """Produce: the producer ids of the active cluster, and what a client has written.
 
 Most requests are changed in place, and their responses are relayed. The gateway reads a response only if it has to know
-the result: for the first use of something on a connection, and for a batch that the active cluster cannot judge.
+the result: for the first use of something on a connection, for a batch that the active cluster cannot judge, and for the
+offsets that a failover must not use again.
 """
 
 import struct
@@ -13,7 +14,8 @@ from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH, Client
 from clusterlink_engine.gateway.exchange import Exchange, Forward, Frame, Held, RefusalError, Reply, Request, Send
 from clusterlink_engine.gateway.route import RouteView
-from clusterlink_engine.gateway.rules.moved_batches import own_responses
+from clusterlink_engine.gateway.rules.lost_transactions import lost_error
+from clusterlink_engine.gateway.rules.moved_batches import own_errors, own_responses
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
 from clusterlink_engine.gateway.rules.transactions import active_producer
 from clusterlink_engine.gateway.sequences import MovedBatch
@@ -40,7 +42,7 @@ _RESPONSE_HEADER_BYTES: Final = 8
 _ACKS: Final = struct.Struct(">h4x")
 _INT16: Final = struct.Struct(">h")
 _INT32: Final = struct.Struct(">i")
-_RESULT: Final = struct.Struct(">ih16x")  # Partition and error code, before the offset and the append time.
+_RESULT: Final = struct.Struct(">ihq8x")  # Partition, error code and offset, before the append time.
 _PRODUCER: Final = struct.Struct(">qhi")
 _PRODUCER_END: Final = PRODUCER_AT + _PRODUCER.size
 _ALL_BITS: Final = 0xFFFFFFFF
@@ -48,6 +50,9 @@ _ZEROS: Final = memoryview(bytes(1 << 16))
 
 # A broker sends these errors after it has appended the batch.
 _ACCEPTED: Final = (Code.NONE, Code.REQUEST_TIMED_OUT, Code.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
+
+_Result = tuple[str, int, int, int]
+"""Topic, partition, error code and offset."""
 
 
 def produce(request: Request, route: RouteView, client: Client) -> Exchange:
@@ -61,33 +66,68 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
     is_new = not acks and not client.uses_acks_zero
     without_idempotence: set[TopicPartition] = set()
     moved: dict[TopicPartition, tuple[MovedBatch, memoryview]] = {}
+    records: dict[TopicPartition, int] = {}  # Numbers of records for the topics that may fail over.
+    refused: dict[TopicPartition, int] = {}
     for topic, index, batch in _batches(reader, is_flexible=is_flexible):
         is_new = is_new or topic not in client.written_topics
-        if _PRODUCER.unpack_from(batch, PRODUCER_AT)[0] < 0:
+        producer_id, epoch, _ = _PRODUCER.unpack_from(batch, PRODUCER_AT)
+        if topic in route.witness.ends:
+            records[topic, index] = _INT32.unpack_from(batch, LAST_DELTA_AT)[0] + 1
+        if error := _refusal(route, client, name, topic, producer_id, epoch):
+            refused[topic, index] = error
+        elif producer_id < 0:
             if not client.lacks_idempotence:
                 without_idempotence.add((topic, index))
         elif (found := _translate(route, name, topic, index, batch)) is not None and -1 <= acks <= 1:
             moved[topic, index] = found, batch
-    if not (is_new or without_idempotence or moved):
-        yield Forward(request.frame, Held.WRITES, Reply.RELAY if acks else Reply.NONE)
-        return None
+    if not (is_new or without_idempotence or moved or refused):
+        frame = yield Forward(
+            request.frame, Held.WRITES, (Reply.READ if records else Reply.RELAY) if acks else Reply.NONE
+        )
+        if frame:
+            _note_offsets(route, records, _results(frame, request.version))
+        return frame or None
 
     if not acks:
         _INT16.pack_into(request.frame, acks_at, 1)  # Only a response shows that the broker has accepted the write.
     own = yield from own_responses(request.version, name, route, moved)
+    own.update(own_errors(refused))
     frame = yield from _send_others(request, route, own)
-    has_failed = False
-    for topic, index, error in _results(frame, request.version):
-        has_failed = has_failed or error != Code.NONE
-        if not error and (topic, index) in moved and (topic, index) not in own:
-            route.sequences.continued.add(moved[topic, index][0].key)
-        if error in _ACCEPTED:
-            client.written_topics.add(topic)
-            client.uses_acks_zero = client.uses_acks_zero or not acks
-            client.lacks_idempotence = client.lacks_idempotence or (topic, index) in without_idempotence
-    if has_failed and not acks:
+    results = _results(frame, request.version)
+    _note_offsets(route, records, results)
+    route.sequences.continued.update(
+        moved[topic, index][0].key
+        for topic, index, error, _ in results
+        if not error and (topic, index) in moved and (topic, index) not in own
+    )
+    _note_use(client, results, without_idempotence, has_acks=bool(acks))
+    if not acks and any(error for _, _, error, _ in results):
         raise RefusalError("a write with acks=0 was refused, so a broker would close the connection too")
     return frame if acks else None
+
+
+def _refusal(route: RouteView, client: Client, name: str, topic: str, producer_id: int, epoch: int) -> int:
+    """Return the error for a batch that a failover keeps from the active cluster, or 0."""
+    if topic in route.abandoned_topics:
+        return Code.NOT_LEADER_OR_FOLLOWER  # The client tries again until the route has followed.
+    error = lost_error(route, client, name, producer_id, epoch) if name else 0
+    return Code.INVALID_PRODUCER_EPOCH if error == Code.PRODUCER_FENCED else error
+
+
+def _note_use(
+    client: Client, results: list[_Result], without_idempotence: set[TopicPartition], *, has_acks: bool
+) -> None:
+    for topic, index, error, _ in results:
+        if error in _ACCEPTED:
+            client.written_topics.add(topic)
+            client.uses_acks_zero = client.uses_acks_zero or not has_acks
+            client.lacks_idempotence = client.lacks_idempotence or (topic, index) in without_idempotence
+
+
+def _note_offsets(route: RouteView, records: Mapping[TopicPartition, int], results: list[_Result]) -> None:
+    for topic, index, error, offset in results:
+        if not error and (topic, index) in records:
+            route.witness.saw(topic, index, offset + records[topic, index])
 
 
 def _batches(reader: Reader, *, is_flexible: bool) -> Iterator[tuple[str, int, memoryview]]:
@@ -165,8 +205,9 @@ def _send_others(
     return request.response(response)
 
 
-def _results(frame: Frame, version: int) -> Iterator[tuple[str, int, int]]:
-    """Yield topic, partition and error code from a response."""
+def _results(frame: Frame, version: int) -> list[_Result]:
+    """Return the results in a response."""
+    results: list[_Result] = []
     is_flexible, reader = version >= _FLEXIBLE_SINCE, Reader(memoryview(frame), len(frame))
     array, text = (reader.array, reader.text) if is_flexible else (reader.old_array, reader.old_text)
     reader.skip(_RESPONSE_HEADER_BYTES)
@@ -175,8 +216,8 @@ def _results(frame: Frame, version: int) -> Iterator[tuple[str, int, int]]:
     for _ in range(array(MAX_PARTITIONS)):
         topic = text()[:MAX_NAME_LENGTH]
         for _ in range(array(MAX_PARTITIONS)):
-            index, error = reader.fixed(_RESULT)
-            yield topic, index, error
+            index, error, offset = reader.fixed(_RESULT)
+            results.append((topic, index, error, offset))
             reader.skip(8 if version >= _LOG_START_SINCE else 0)
             if version >= _REASONS_SINCE:
                 for _ in range(array(len(frame))):  # Errors of single records.
@@ -189,3 +230,4 @@ def _results(frame: Frame, version: int) -> Iterator[tuple[str, int, int]]:
                 reader.tags()
         if is_flexible:
             reader.tags()
+    return results

@@ -29,7 +29,7 @@ def _layout(version: int) -> tuple[int, int, tuple[int, ...]]:
     return head, 16 + 8 * (version >= 5) + _EPOCH.size * len(epochs), epochs
 
 
-def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
+def fetch(request: Request, route: RouteView, client: Client) -> Exchange:
     """Change Fetch in place. Its response is streamed, and shows which topics the client may read."""
     is_flexible = request.version >= FLEXIBLE_FETCH_SINCE
     reader = request.begin_body(is_flexible=is_flexible)
@@ -53,7 +53,8 @@ def fetch(request: Request, _: RouteView, client: Client) -> Exchange:
     batch_epoch = 0 if client.may_be_franz_go else -1
     # In a session, a topic that was refused can be accepted later without being in the request.
     is_new = client.has_refused_topics or not client.read_topics.issuperset(topics)
-    epochs_of_response = FetchEpochs(request.version, batch_epoch, client.read_topics if is_new else None)
+    witness = route.witness if route.witness.ends else None
+    epochs_of_response = FetchEpochs(request.version, batch_epoch, client.read_topics if is_new else None, witness)
     yield Send(request.frame, reply=Reply.RELAY, rewrite=epochs_of_response.rewrite)
     if is_new and not client.read_topics.issuperset(topics):
         client.has_refused_topics = True

@@ -2,10 +2,11 @@
 
 Transactions end before a switchover: at first only the request that begins one is held. Afterwards a client keeps its
 producer id and epoch. The gateway replaces exactly this pair with the one that the engine got from the new cluster. A
-zombie has another pair, so it stays fenced.
+zombie has another pair, so it stays fenced. `lost_transactions` has the rules after a failover.
 """
 
 import struct
+from functools import partial
 from typing import Any
 
 from kafka.protocol.producer.transaction import (
@@ -22,15 +23,19 @@ from kafka.protocol.producer.transaction import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Request, Send
-from clusterlink_engine.gateway.patching import head_of, patch_request
+from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
+from clusterlink_engine.gateway.patching import head_of, patch_request, rewriter
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.acceptance import send_partitions
 from clusterlink_engine.gateway.rules.commits import NO_EPOCHS
+from clusterlink_engine.gateway.rules.lost_transactions import is_lost, is_zombie, lost_error
 from clusterlink_engine.model.producer_ids import issued_id, virtual_id
 from clusterlink_engine.wire.error_codes import Code
 
-_ID, _EPOCH = struct.Struct(">q"), struct.Struct(">h")
+_ID, _EPOCH, _ERROR = struct.Struct(">q"), struct.Struct(">h"), struct.Struct(">h")
+
+# Older versions of these requests do not know PRODUCER_FENCED (KIP-588).
+_FENCED_SINCE, _FENCED_IN_INIT_SINCE = 2, 4
 
 
 def active_producer(route: RouteView, name: str, producer_id: int, epoch: int) -> tuple[int, int]:
@@ -56,8 +61,35 @@ def _translated(request: Request, route: RouteView, kind: Any, prefix: str = "")
     return head
 
 
+def _lost(request: Request, route: RouteView, client: Client, kind: Any, prefix: str = "") -> int:
+    """Return the error for a request of a producer from before a failover, or 0. Call it before `_translated`."""
+    if not route.desired.failover_generation:
+        return Code.NONE
+    head = head_of(request, kind)
+    producer = (getattr(head, prefix + field) for field in ("transactional_id", "producer_id", "producer_epoch"))
+    error = lost_error(route, client, *producer)
+    return Code.INVALID_PRODUCER_EPOCH if error == Code.PRODUCER_FENCED and request.version < _FENCED_SINCE else error
+
+
+def _refuse(request: Request, response: Any, error: int) -> Exchange:
+    """Let the coordinator refuse a lost producer after all its other checks, and replace that refusal."""
+
+    def replaced(code: bytes) -> bytes:
+        return _ERROR.pack(error) if _ERROR.unpack(code)[0] == Code.INVALID_PRODUCER_ID_MAPPING else code
+
+    rewrite = rewriter(response, request.version, {"error_code": replaced, "partition_error_code": replaced})
+    yield Send(request.frame, reply=Reply.RELAY, rewrite=rewrite)
+    return None
+
+
 def init_producer_id(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate InitProducerId, which also ends an open transaction."""
+    head = head_of(request, InitProducerIdRequest)
+    if head.transactional_id and is_lost(route, head.producer_id):
+        if is_zombie(route, head.transactional_id, head.producer_id, head.producer_epoch):
+            error = Code.PRODUCER_FENCED if request.version >= _FENCED_IN_INIT_SINCE else Code.INVALID_PRODUCER_EPOCH
+            return request.response(InitProducerIdResponse(error_code=error, producer_id=-1, producer_epoch=-1))
+        patch_request(request, InitProducerIdRequest, {"producer_id": _ID.pack(-1), "producer_epoch": _EPOCH.pack(-1)})
     message = _translated(request, route, InitProducerIdRequest)
     yield from route.holds.wait(Held.WRITES)
     response = request.decode_response(InitProducerIdResponse, (yield Send(request.frame, Held.WRITES)))
@@ -81,6 +113,8 @@ def _open_transaction(route: RouteView, client: Client, name: str) -> None:
 
 def add_partitions(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate AddPartitionsToTxn."""
+    if error := _lost(request, route, client, AddPartitionsToTxnRequest, "v3_and_below_"):
+        return (yield from _refuse(request, AddPartitionsToTxnResponse, error))
     name = _translated(request, route, AddPartitionsToTxnRequest, "v3_and_below_").v3_and_below_transactional_id
     kind = _hold_of(route, name)
     yield from route.holds.wait(kind)
@@ -96,6 +130,8 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     When librdkafka has lost all its connections, in a switchover or with a gateway, it may wait for a group coordinator
     that it has given up (its issue 5511). It looks for the new one only when a connection changes, at least a second later.
     """
+    if error := _lost(request, route, client, AddOffsetsToTxnRequest):
+        return (yield from _refuse(request, AddOffsetsToTxnResponse, error))
     message = _translated(request, route, AddOffsetsToTxnRequest)
     kind = _hold_of(route, message.transactional_id)
     yield from route.holds.wait(kind)
@@ -109,6 +145,8 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
 
 def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate TxnOffsetCommit. A coordinator accepts it without a member, so a migrating member sends it that way."""
+    if _lost(request, route, client, TxnOffsetCommitRequest):  # Not every coordinator would check the transaction.
+        return request.response(_without_generation(request.decode(TxnOffsetCommitRequest)))
     head = _translated(request, route, TxnOffsetCommitRequest)
     yield from route.holds.wait(Held.WRITES)
     frame: Frame = request.frame
@@ -123,9 +161,26 @@ def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchan
     return frame
 
 
+def _without_generation(commit: Any) -> Any:
+    """Return the response that lets a client abort its transaction, as after a rebalance."""
+    kind = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
+    refused = partial(kind.TxnOffsetCommitResponsePartition, error_code=Code.ILLEGAL_GENERATION)
+    return TxnOffsetCommitResponse(
+        topics=[
+            kind(
+                name=topic.name, partitions=[refused(partition_index=part.partition_index) for part in topic.partitions]
+            )
+            for topic in commit.topics
+        ]
+    )
+
+
 def end_transaction(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate EndTxn."""
     client.may_be_stuck = False
+    if error := _lost(request, route, client, EndTxnRequest):
+        is_commit = head_of(request, EndTxnRequest).committed
+        return (yield from _refuse(request, EndTxnResponse, error if is_commit else Code.NONE))
     message = _translated(request, route, EndTxnRequest)
     yield from route.holds.wait(Held.WRITES)
     response = request.decode_response(EndTxnResponse, (yield Send(request.frame, Held.WRITES)))

@@ -59,9 +59,15 @@ def decide(state: StateStore, name: str, link: str, transition: Transition) -> D
 
 
 async def carry_out(
-    state: StateStore, decide_all: Callable[[], Mapping[str, Decision]], *, validate_only: bool
+    state: StateStore,
+    decide_all: Callable[[], Mapping[str, Decision]],
+    *,
+    validate_only: bool,
+    beside: Callable[[Sequence[MirrorTopic]], Mapping[str, Stored]] = lambda _: {},
 ) -> list[Outcome]:
     """Store the decisions about mirror topics in one transaction. `decide_all` sees the state right before it.
+
+    `beside` gets the changed mirror topics, and returns further records by key.
 
     Raises:
         StateError: Nothing was stored.
@@ -73,11 +79,8 @@ async def carry_out(
         nonlocal decisions, earlier
         decisions = decide_all()
         earlier = {name: state.mirrors.get(name) for name in decisions}
-        return {
-            key_of("mirror", name): decision
-            for name, decision in decisions.items()
-            if isinstance(decision, MirrorTopic)
-        }
+        changed = [decision for decision in decisions.values() if isinstance(decision, MirrorTopic)]
+        return {**{key_of("mirror", mirror.name): mirror for mirror in changed}, **beside(changed)}
 
     if changes() and not validate_only:  # A command without an effect does not wait for the state topic.
         await state.transact(changes)

@@ -20,7 +20,7 @@ from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped, committed_offsets
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
-from clusterlink_engine.model import transitions
+from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.specs import check_start_offset
@@ -76,6 +76,7 @@ class Restores:
             mirror = self._state.mirror(name, link)
             if isinstance(phase := transitions.outcome(mirror, Command.RESTORE), Unchanged):
                 return Outcome(name, mirror, note=phase.note, truncations=())
+            failovers.check_not_active(mirror, self._state.routes.values())
             if mirror.stopping.unsealed:
                 # Their end offsets are unknown or may still change, and limit the offsets that groups get back.
                 why = describe_unsealed(mirror.stopping.unsealed)

@@ -16,12 +16,14 @@ from clusterlink_engine.lifecycle.commands.outcomes import Decision, Outcome, ap
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
-from clusterlink_engine.model import transitions
+from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, Stop, StopOptions
 from clusterlink_engine.model.route_rules import check_not_in_use, check_not_switching, check_not_turned_away
+from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.transitions import Unchanged
+from clusterlink_engine.state.records import key_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,14 +134,32 @@ class StopCommands:
 
     async def failover(self, names: Sequence[str], link: str, *, validate_only: bool) -> list[Outcome]:
         """Start to make mirror topics normal topics with the records that they have. The source need not respond."""
-        await self._lags.ask_sources([self._state.mirrors[name] for name in names if name in self._state.mirrors])
+        state = self._state
+        await self._lags.ask_sources([state.mirrors[name] for name in names if name in state.mirrors])
 
         def fail_over(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
-            return transitions.fail_over(mirror, SourceAtFailover() if validate_only else self._source_now(mirror))
+            source = SourceAtFailover() if validate_only else self.source_now(mirror)
+            is_routed = any(failovers.is_abandoning(route, mirror, state.mirrors) for route in state.routes.values())
+            return (failovers.failed_over if is_routed else transitions.fail_over)(mirror, source)
 
-        return await apply(self._state, names, link, fail_over, validate_only=validate_only)
+        def fence_routes(mirrors: Sequence[MirrorTopic]) -> dict[str, Route]:
+            """Let gateways stop the writes to these topics. A route follows by itself when that are all of its topics."""
+            return {
+                key_of("route", route.name): route.changed(
+                    abandoned_topics=tuple(sorted({*route.abandoned_topics, *lost}))
+                )
+                for route in state.routes.values()
+                if (
+                    lost := [mirror.name for mirror in mirrors if failovers.is_abandoning(route, mirror, state.mirrors)]
+                )
+            }
 
-    def _source_now(self, mirror: MirrorTopic) -> SourceAtFailover:
+        def decide_all() -> dict[str, Decision]:
+            return {name: decide(state, name, link, fail_over) for name in names}
+
+        return await carry_out(state, decide_all, validate_only=validate_only, beside=fence_routes)
+
+    def source_now(self, mirror: MirrorTopic) -> SourceAtFailover:
         """Return what is known of the source, to tell afterwards how many records are missing."""
         now = now_ms()
         lags = self._lags.of(mirror, self._coordinator.statuses(mirror.name))

@@ -574,6 +574,10 @@ class _RoutePhaseEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._Enu
     """Commits and joins of groups are held too, and their offsets are copied."""
     ROUTE_PHASE_SETTLING: _RoutePhase.ValueType  # 9
     """Clients work on the target, and the members of their groups are handed over."""
+    ROUTE_PHASE_FENCING: _RoutePhase.ValueType  # 10
+    """First phase of a failover. The gateways close all connections, accept none, and report what their clients have seen."""
+    ROUTE_PHASE_FAILING_OVER: _RoutePhase.ValueType  # 11
+    """The mirror topics are failed over, and skip the offsets that clients have seen of lost records. SETTLING follows."""
 
 class RoutePhase(_RoutePhase, metaclass=_RoutePhaseEnumTypeWrapper): ...
 
@@ -596,6 +600,10 @@ ROUTE_PHASE_COPYING_GROUPS: RoutePhase.ValueType  # 8
 """Commits and joins of groups are held too, and their offsets are copied."""
 ROUTE_PHASE_SETTLING: RoutePhase.ValueType  # 9
 """Clients work on the target, and the members of their groups are handed over."""
+ROUTE_PHASE_FENCING: RoutePhase.ValueType  # 10
+"""First phase of a failover. The gateways close all connections, accept none, and report what their clients have seen."""
+ROUTE_PHASE_FAILING_OVER: RoutePhase.ValueType  # 11
+"""The mirror topics are failed over, and skip the offsets that clients have seen of lost records. SETTLING follows."""
 global___RoutePhase = RoutePhase
 
 class _SwitchoverResult:
@@ -3956,7 +3964,7 @@ class Route(google.protobuf.message.Message):
     phase: global___RoutePhase.ValueType
     """Output only."""
     generation: builtins.int
-    """Output only: 1, plus the number of completed switchovers."""
+    """Output only: 1, plus the number of completed switchovers and failovers."""
     @property
     def topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Mirror topics that move together. Empty for all of the link."""
@@ -3971,7 +3979,7 @@ class Route(google.protobuf.message.Message):
 
     @property
     def switchover(self) -> global___Switchover:
-        """Output only: the running switchover, or the last one."""
+        """Output only: the running switchover or failover, or the last one."""
 
     @property
     def problems(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Problem]:
@@ -4042,6 +4050,8 @@ class Switchover(google.protobuf.message.Message):
     MAX_PAUSE_MS_FIELD_NUMBER: builtins.int
     HOLDS_WRITES_FIELD_NUMBER: builtins.int
     CAN_CANCEL_FIELD_NUMBER: builtins.int
+    IS_FAILOVER_FIELD_NUMBER: builtins.int
+    LOSS_FIELD_NUMBER: builtins.int
     attempt: builtins.int
     """Number of the switchovers that were started on the route, including this one."""
     to: global___RouteSide.ValueType
@@ -4056,6 +4066,8 @@ class Switchover(google.protobuf.message.Message):
     """Whether producers are waiting at the moment."""
     can_cancel: builtins.bool
     """Whether it runs, and neither has passed its point of no return nor is being aborted."""
+    is_failover: builtins.bool
+    """Whether it is a failover."""
     @property
     def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Groups that were not handed over cleanly, and risks of clients that appeared after the checks."""
@@ -4065,6 +4077,10 @@ class Switchover(google.protobuf.message.Message):
     @property
     def ended_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Not set while it runs."""
+
+    @property
+    def loss(self) -> global___RouteLoss:
+        """What the failover has lost. Not set before the clients have moved."""
 
     def __init__(
         self,
@@ -4080,11 +4096,97 @@ class Switchover(google.protobuf.message.Message):
         max_pause_ms: builtins.int = ...,
         holds_writes: builtins.bool = ...,
         can_cancel: builtins.bool = ...,
+        is_failover: builtins.bool = ...,
+        loss: global___RouteLoss | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["ended_at", b"ended_at", "started_at", b"started_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["attempt", b"attempt", "can_cancel", b"can_cancel", "ended_at", b"ended_at", "holds_writes", b"holds_writes", "max_pause_ms", b"max_pause_ms", "message", b"message", "pause_ms", b"pause_ms", "result", b"result", "started_at", b"started_at", "to", b"to", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["ended_at", b"ended_at", "loss", b"loss", "started_at", b"started_at"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["attempt", b"attempt", "can_cancel", b"can_cancel", "ended_at", b"ended_at", "holds_writes", b"holds_writes", "is_failover", b"is_failover", "loss", b"loss", "max_pause_ms", b"max_pause_ms", "message", b"message", "pause_ms", b"pause_ms", "result", b"result", "started_at", b"started_at", "to", b"to", "warnings", b"warnings"]) -> None: ...
 
 global___Switchover = Switchover
+
+@typing.final
+class RouteLoss(google.protobuf.message.Message):
+    """Records that clients of a route have seen acknowledged, or could read, and that the local cluster lacks."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    RECORDS_FIELD_NUMBER: builtins.int
+    PARTITIONS_FIELD_NUMBER: builtins.int
+    UNKNOWN_REASON_FIELD_NUMBER: builtins.int
+    SUMMARY_FIELD_NUMBER: builtins.int
+    records: builtins.int
+    """Number of their offsets. Markers and aborted records count too."""
+    partitions: builtins.int
+    unknown_reason: builtins.str
+    """Why more may be lost. Empty if `records` is an upper bound."""
+    summary: builtins.str
+    """All this in sentences."""
+    def __init__(
+        self,
+        *,
+        records: builtins.int = ...,
+        partitions: builtins.int = ...,
+        unknown_reason: builtins.str = ...,
+        summary: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["partitions", b"partitions", "records", b"records", "summary", b"summary", "unknown_reason", b"unknown_reason"]) -> None: ...
+
+global___RouteLoss = RouteLoss
+
+@typing.final
+class FailoverRouteRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    DEAD_GATEWAYS_FIELD_NUMBER: builtins.int
+    SKIP_OFFSETS_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    validate_only: builtins.bool
+    """Only tell what would be lost."""
+    skip_offsets: builtins.int
+    """If the gateways cannot tell what their clients have seen, each partition skips this many further offsets."""
+    @property
+    def dead_gateways(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Names of silent gateways that are known to be dead. They are removed from the route."""
+
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        validate_only: builtins.bool = ...,
+        dead_gateways: collections.abc.Iterable[builtins.str] | None = ...,
+        skip_offsets: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["dead_gateways", b"dead_gateways", "name", b"name", "skip_offsets", b"skip_offsets", "validate_only", b"validate_only"]) -> None: ...
+
+global___FailoverRouteRequest = FailoverRouteRequest
+
+@typing.final
+class FailoverRouteResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ROUTE_FIELD_NUMBER: builtins.int
+    IS_STARTED_FIELD_NUMBER: builtins.int
+    EXPECTED_LOSS_FIELD_NUMBER: builtins.int
+    is_started: builtins.bool
+    @property
+    def route(self) -> global___Route: ...
+    @property
+    def expected_loss(self) -> global___RouteLoss:
+        """Only with `validate_only`: what a failover would lose now. Not set if none is needed."""
+
+    def __init__(
+        self,
+        *,
+        route: global___Route | None = ...,
+        is_started: builtins.bool = ...,
+        expected_loss: global___RouteLoss | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["expected_loss", b"expected_loss", "route", b"route"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["expected_loss", b"expected_loss", "is_started", b"is_started", "route", b"route"]) -> None: ...
+
+global___FailoverRouteResponse = FailoverRouteResponse
 
 @typing.final
 class CreateRouteRequest(google.protobuf.message.Message):
@@ -4440,6 +4542,7 @@ class GatewayReport(google.protobuf.message.Message):
     TARGET_PROBLEM_FIELD_NUMBER: builtins.int
     ACTIVE_PROBLEM_FIELD_NUMBER: builtins.int
     DOUBTS_FIELD_NUMBER: builtins.int
+    WITNESS_FIELD_NUMBER: builtins.int
     route: builtins.str
     name: builtins.str
     """It stays the same after a restart, so that the new process replaces the old one."""
@@ -4475,6 +4578,10 @@ class GatewayReport(google.protobuf.message.Message):
     def doubts(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___BatchInDoubt]:
         """Batches for which the process waits until the engine has looked at the logs."""
 
+    @property
+    def witness(self) -> global___GatewayWitness:
+        """What a failover needs. Only set while the remote cluster is active."""
+
     def __init__(
         self,
         *,
@@ -4495,10 +4602,64 @@ class GatewayReport(google.protobuf.message.Message):
         target_problem: builtins.str = ...,
         active_problem: builtins.str = ...,
         doubts: collections.abc.Iterable[global___BatchInDoubt] | None = ...,
+        witness: global___GatewayWitness | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "active_problem", b"active_problem", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "doubts", b"doubts", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "target_problem", b"target_problem", "wait_ms", b"wait_ms"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["witness", b"witness"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "active_problem", b"active_problem", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "doubts", b"doubts", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "target_problem", b"target_problem", "wait_ms", b"wait_ms", "witness", b"witness"]) -> None: ...
 
 global___GatewayReport = GatewayReport
+
+@typing.final
+class GatewayWitness(google.protobuf.message.Message):
+    """What the clients of a gateway process have seen of the active cluster."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    GENERATION_FIELD_NUMBER: builtins.int
+    IS_COMPLETE_FIELD_NUMBER: builtins.int
+    TOPICS_FIELD_NUMBER: builtins.int
+    GROUPS_FIELD_NUMBER: builtins.int
+    generation: builtins.int
+    is_complete: builtins.bool
+    """Whether the process has reached that cluster, and lists all offsets. Otherwise it may have replaced one that knew more."""
+    @property
+    def topics(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SeenEnds]: ...
+    @property
+    def groups(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___GroupHandover]:
+        """Groups with the members whose heartbeats that cluster has accepted last."""
+
+    def __init__(
+        self,
+        *,
+        generation: builtins.int = ...,
+        is_complete: builtins.bool = ...,
+        topics: collections.abc.Iterable[global___SeenEnds] | None = ...,
+        groups: collections.abc.Iterable[global___GroupHandover] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["generation", b"generation", "groups", b"groups", "is_complete", b"is_complete", "topics", b"topics"]) -> None: ...
+
+global___GatewayWitness = GatewayWitness
+
+@typing.final
+class SeenEnds(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: builtins.int
+    ENDS_FIELD_NUMBER: builtins.int
+    topic: builtins.str
+    @property
+    def ends(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """By partition, the offset after the last record that a client could see."""
+
+    def __init__(
+        self,
+        *,
+        topic: builtins.str = ...,
+        ends: collections.abc.Iterable[builtins.int] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["ends", b"ends", "topic", b"topic"]) -> None: ...
+
+global___SeenEnds = SeenEnds
 
 @typing.final
 class BatchInDoubt(google.protobuf.message.Message):
@@ -4574,6 +4735,9 @@ class GatewayOrders(google.protobuf.message.Message):
     ACTIVE_CLUSTER_ID_FIELD_NUMBER: builtins.int
     TARGET_BOOTSTRAP_SERVERS_FIELD_NUMBER: builtins.int
     TARGET_CLUSTER_ID_FIELD_NUMBER: builtins.int
+    FAILOVER_GENERATION_FIELD_NUMBER: builtins.int
+    LOST_TRANSACTIONAL_IDS_FIELD_NUMBER: builtins.int
+    ABANDONED_TOPICS_FIELD_NUMBER: builtins.int
     revision: builtins.int
     """It grows with each change of the route."""
     phase: global___RoutePhase.ValueType
@@ -4588,6 +4752,8 @@ class GatewayOrders(google.protobuf.message.Message):
     active_cluster_id: builtins.str
     """Real id of the active cluster. The gateway refuses brokers of any other."""
     target_cluster_id: builtins.str
+    failover_generation: builtins.int
+    """Generation that the last failover has begun, or 0. Transactions of earlier ones are lost."""
     @property
     def broker_ports(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]: ...
     @property
@@ -4610,6 +4776,14 @@ class GatewayOrders(google.protobuf.message.Message):
     def target_bootstrap_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """The same for the cluster that is not active. The gateway tries it before it confirms PREPARING."""
 
+    @property
+    def lost_transactional_ids(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MovedTransactionalId]:
+        """Last producer of each transactional id before that failover, without an active id. Earlier ones stay fenced."""
+
+    @property
+    def abandoned_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Topics that were failed over without the route. The gateway passes no records to them."""
+
     def __init__(
         self,
         *,
@@ -4631,8 +4805,11 @@ class GatewayOrders(google.protobuf.message.Message):
         active_cluster_id: builtins.str = ...,
         target_bootstrap_servers: collections.abc.Iterable[builtins.str] | None = ...,
         target_cluster_id: builtins.str = ...,
+        failover_generation: builtins.int = ...,
+        lost_transactional_ids: collections.abc.Iterable[global___MovedTransactionalId] | None = ...,
+        abandoned_topics: collections.abc.Iterable[builtins.str] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "generation", b"generation", "handovers", b"handovers", "phase", b"phase", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "target_bootstrap_servers", b"target_bootstrap_servers", "target_cluster_id", b"target_cluster_id", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_topics", b"abandoned_topics", "active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "failover_generation", b"failover_generation", "generation", b"generation", "handovers", b"handovers", "lost_transactional_ids", b"lost_transactional_ids", "phase", b"phase", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "target_bootstrap_servers", b"target_bootstrap_servers", "target_cluster_id", b"target_cluster_id", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
 
 global___GatewayOrders = GatewayOrders
 

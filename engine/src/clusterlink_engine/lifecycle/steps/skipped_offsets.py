@@ -1,0 +1,42 @@
+"""Advance the log ends of a topic after its failover, so that it does not use the offsets of lost records again."""
+
+from collections.abc import Mapping
+
+from clusterlink_engine.admin import own_producer, partitions
+from clusterlink_engine.admin.markers import write_marker
+from clusterlink_engine.aio import all_of
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.wire.error_codes import broker_error
+from clusterlink_engine.wire.protocol.write_txn_markers import Marker
+
+_MARKERS_IN_A_REQUEST = 500
+
+
+async def advance_ends(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int]) -> None:
+    """Write markers to a STOPPED mirror topic until its partitions end at some offsets, or later. It can be repeated.
+
+    Raises:
+        KafkaError: A leader does not respond, or rejects a request.
+    """
+    end = parts.local_worker.flow(mirror).destination
+    producer_id = parts.state.links[mirror.link].producer_id_of(mirror.direction)
+    topic = await end.topics.visible(mirror.name)
+
+    async def advance(index: int) -> None:
+        key, leader = (mirror.name, index), topic.partitions[index].leader
+        known = (await own_producer.producer_states(end.cluster, leader, {key: producer_id}))[key]
+        if isinstance(known, int):
+            raise broker_error(known, f"Reading the producers of {mirror.name}-{index}", end.cluster.side)
+        # Higher values would fence the process that mirrors to this topic again after a failback.
+        epoch, generation = (known.epoch, max(known.coordinator_epoch, 0)) if known is not None else (0, 0)
+        marker = Marker(producer_id, epoch, generation, (key,))
+        while True:
+            found = (await partitions.log_ends(end.cluster, leader, [key]))[key]
+            if found.error:
+                raise broker_error(found.error, f"Reading the log end of {mirror.name}-{index}", end.cluster.side)
+            if found.offset >= wanted[index]:
+                return
+            await write_marker(end.cluster, leader, marker, min(wanted[index] - found.offset, _MARKERS_IN_A_REQUEST))
+
+    await all_of(map(advance, wanted))

@@ -1,0 +1,202 @@
+"""Steps of the failover of a route. Up to SETTLING, none of them needs the old cluster."""
+
+import asyncio
+import time
+from collections.abc import Collection, Sequence
+from functools import partial
+
+from clusterlink_engine.aio import all_of, now_ms
+from clusterlink_engine.errors import KafkaError, RequestError, Side, is_retriable
+from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
+from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
+from clusterlink_engine.model import failovers, route_tables, switchovers
+from clusterlink_engine.model.doubts import FetchedBatch
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.routes import Loss, Route
+from clusterlink_engine.printable import some_of
+from clusterlink_engine.routes import groups, producers
+from clusterlink_engine.routes.stage import RouteParts, Stage
+
+# Longest wait for the mirror topics to get what clients have seen, while their sources still respond.
+_CATCH_UP_SECONDS = 1.0
+_RESPONDING_MS = 1500
+
+# Longest wait for the last batches that the owners of the partitions store when they seal them.
+_BATCHES_SECONDS = 1.0
+
+# Longest wait for partitions that cannot take markers at the moment. All clients are waiting.
+_ADVANCE_SECONDS = 15.0
+
+
+def expected_loss(parts: RouteParts, route: Route) -> Loss:
+    """Return what a failover would lose now, by the latest reports."""
+    mirrors = route.mirrors_among(parts.state.mirrors.values())
+    seen = failovers.seen_ends(parts.gateways.witnesses(route), [mirror.name for mirror in mirrors])
+    ends = {
+        mirror.name: {
+            index: max(status.log_end, 0) for index, status in parts.coordinator.statuses(mirror.name).items()
+        }
+        | mirror.end_offsets
+        for mirror in mirrors
+    }
+    return failovers.loss(seen, ends, _unknown_reason(parts, route, parts.gateways.absent(route)))
+
+
+def _unknown_reason(parts: RouteParts, route: Route, silent: Collection[str]) -> str:
+    witnesses = {name: report.witness for name, report in parts.gateways.reports(route).items()}
+    return failovers.unknown_reason(route, silent, witnesses)
+
+
+async def follow_topics(stage: Stage) -> None:
+    """Begin the failover of a route whose topics were all failed over: a side step."""
+    mirrors = stage.parts.state.mirrors
+    await stage.store(
+        lambda route: failovers.started(route, mirrors, 0, (), now_ms()) if failovers.is_due(route, mirrors) else None
+    )
+
+
+async def fence(stage: Stage) -> str | None:
+    """Wait until the gateways have closed all connections, and fail the topics over: the step of the phase FENCING."""
+    parts = stage.parts
+    if stage.waits_for_gateways(failovers.failover_of(stage.route).dead_gateways):
+        return stage.unconfirmed()
+    if any(now_ms() - parts.source_now(mirror).heard_at < _RESPONDING_MS for mirror in stage.mirrors):
+        await parts.coordinator.wait_until(lambda: not expected_loss(parts, stage.route).records, _CATCH_UP_SECONDS)
+
+    def fenced(route: Route) -> tuple[Route, Sequence[MirrorTopic]]:
+        changed, warnings = [], []
+        for mirror in stage.mirrors:
+            try:
+                found = failovers.failed_over(mirror, parts.source_now(mirror))
+            except RequestError as error:  # One topic must not keep the clients of all others waiting.
+                warnings += [] if mirror.phase is Phase.STOPPED else [str(error)]
+            else:
+                changed += [found] if isinstance(found, MirrorTopic) else []
+        reason = _unknown_reason(parts, route, parts.gateways.unconfirmed(route))
+        if reason and not failovers.failover_of(route).skip_offsets:
+            warnings.append("Offsets that clients have seen may be used again, so consumers may skip new records.")
+        return failovers.fenced(route, parts.gateways.witnesses(route), reason, warnings), changed
+
+    await stage.store(fenced)
+    return None
+
+
+async def fail_over(stage: Stage) -> str | None:
+    """Wait for the topics, advance their ends, and build the table of sequences: the step of the phase FAILING_OVER."""
+    state = stage.parts.state
+    if unwritable := switchovers.unwritable(stage.route, state.mirrors):
+        return stage.late(unwritable, "it is being made writable")
+    stage.doing = "the offsets of lost records are being skipped"
+    warnings = [
+        *await stage.once(_skip_offsets),
+        *await groups.remove_placeholders(stage.target, stage.switchover.groups),
+    ]
+    fetched, unknown = _last_batches(stage)
+    if unknown and time.monotonic() < await stage.once(_now) + _BATCHES_SECONDS:
+        return "the last batches of the producers are being stored"
+
+    def switched(route: Route) -> Route:
+        now = now_ms()
+        tables, has_all = route_tables.tables_after_failover(
+            route.tables, fetched, generation=route.generation, now=now
+        )
+        where = f"does not know the last batches of {some_of(unknown)}" if unknown else "has no room for all producers"
+        doubled = [f"Idempotent producers may have doubled records, because the engine {where}."]
+        return failovers.switched(
+            route, state.mirrors, tables, warnings + doubled * (bool(unknown) or not has_all), now
+        )
+
+    await stage.store(switched)
+    return None
+
+
+async def _now(_: Stage) -> float:
+    return time.monotonic()
+
+
+async def _skip_offsets(stage: Stage) -> list[str]:
+    """Write the markers, and return warnings that name their partitions."""
+    give_up_at = await stage.once(_now) + _ADVANCE_SECONDS
+    advanced, warnings = list[str](), list[str]()
+
+    async def advance(mirror: MirrorTopic) -> None:
+        wanted = failovers.first_unused(stage.route, mirror)
+        if not wanted or mirror.phase is not Phase.STOPPED:
+            return
+        try:
+            await advance_ends(stage.parts.of_mirrors, mirror, wanted)
+        except KafkaError as error:
+            if is_retriable(error) and time.monotonic() < give_up_at:
+                raise
+            warnings.append(
+                f'The topic "{mirror.name}" may use offsets again that clients have seen, so consumers may skip new '
+                f"records. {error}"
+            )
+        else:
+            advanced.extend(
+                f"{mirror.name}-{index} ({mirror.end_offsets[index]} to {end - 1})" for index, end in wanted.items()
+            )
+
+    await all_of(map(advance, stage.mirrors))
+    skipped = f"These partitions skip the offsets of lost records with markers: {some_of(sorted(advanced), 20)}."
+    return [skipped] * bool(advanced) + warnings
+
+
+def _last_batches(stage: Stage) -> tuple[dict[tuple[str, int], list[FetchedBatch]], list[str]]:
+    """Return the last batches that the local cluster has, and the partitions that may have later ones."""
+    fetched, unknown = {}, []
+    for mirror in stage.mirrors:
+        for index, end in sorted(mirror.end_offsets.items()):
+            known = stage.parts.state.progress(mirror.name, mirror.topic_id, index).last_batches
+            if end and (known is None or known.until < end):
+                unknown.append(f"{mirror.name}-{index}")
+            if known is not None:
+                fetched[mirror.name, index] = [
+                    found for found in known.batches if found.batch.offset + found.batch.records <= end
+                ]
+    return fetched, unknown
+
+
+def has_open_old_cluster(stage: Stage) -> bool:
+    """Return whether the last failover has left the old cluster as it was."""
+    route = stage.route
+    return route.is_failover and not route.is_switching and not failovers.failover_of(route).has_fenced_old_cluster
+
+
+async def fence_old_cluster(stage: Stage) -> str | None:
+    """Block the old topics, and end the members and transactions there, as soon as their cluster responds: a side step.
+
+    A gateway that cannot hear the engine still leads there. Members and transactions would delay a failback by their timeouts.
+    """
+    parts, route = stage.parts, stage.route
+    old = parts.flow_from(route, Side.REMOTE).source.cluster
+    try:
+        await old.topics([])
+    except KafkaError:
+        await asyncio.sleep(1)  # The state of the link shows it, and it may last for days.
+        return None
+    if not all(await all_of(map(partial(_block, parts), failovers.to_block(route, parts.state.mirrors)))):
+        return "the brokers of the remote cluster are beginning to block the producers"
+    warnings = await groups.empty_groups(old, route.handovers)
+    try:
+        await producers.abort_transactions(old, {*failovers.failover_of(route).transactional_ids, *stage.reported_ids})
+    except KafkaError as error:
+        if is_retriable(error):
+            raise
+        warnings.append(f"{error} A restore has to wait until the transactions there have timed out.")
+    await stage.store(
+        lambda stored: failovers.updated(switchovers.updated(stored, warnings), has_fenced_old_cluster=True)
+    )
+    return None
+
+
+async def _block(parts: RouteParts, mirror: MirrorTopic) -> bool:
+    blocks = ProducerBlocks(parts.of_mirrors)
+    async with parts.state.locked("mirror", mirror.name):  # A restore replaces the topic by a mirror.
+        found = await parts.local_worker.flow(mirror).source.topics.find(mirror.source_topic)
+        if parts.state.mirrors.get(mirror.name) is not mirror:
+            return False
+        if found is None or found.topic_id != mirror.source_topic_id:
+            return True
+        present = await blocks.present(mirror)
+        return bool(await blocks.announce([mirror], {mirror.name: present})) and await blocks.block(mirror, present)

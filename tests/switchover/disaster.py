@@ -1,0 +1,90 @@
+"""The loss of the remote cluster under a drill, the failover of its route, and the failback."""
+# ruff: noqa: T201 - the figures are printed
+
+import json
+import time
+
+from clusterlink_engine.model.topic_settings import BLOCK
+from tests.support import cutover, topics
+from tests.support.equality import caught_up
+from tests.support.waiting import wait_until
+from tests.switchover import judge
+from tests.switchover.drill import LINK, ROUTE
+from tests.switchover.roles import Work
+
+
+def strike(drill):
+    """Kill the remote cluster while the engine stands still, so that it takes acknowledged records with it."""
+    with drill.engine.asleep():
+        drill.wait_for_progress()
+        for node in drill.clusters["remote"].nodes:
+            node.kill()
+
+
+def fail_over(drill, *options):
+    """Run `clusterlink route failover`, and return the route's last switchover."""
+    began = time.monotonic()
+    route = json.loads(drill.engine.run("route", "failover", ROUTE, "--yes", "-o", "json", *options).stdout)["route"]
+    switchover = route["switchover"]
+    print(f"The failover took {time.monotonic() - began:.1f} s, and held clients for {switchover['pause_ms']} ms.")
+    print(switchover["loss"]["summary"], *switchover["warnings"])
+    assert (route["active"], route["phase"], switchover["is_failover"]) == ("LOCAL", "READY", True), route
+    return switchover
+
+
+def fail_back(drill):
+    """Start the remote cluster, restore its topics, and move the applications there."""
+    remote, names = drill.clusters["remote"], [*drill.inputs, drill.output]
+    for node in remote.nodes:
+        node.launch()
+    for node in remote.nodes:
+        node.wait_ready(brokers=len(remote.nodes))
+    began = time.monotonic()
+    for name in names:
+        wait_until(
+            lambda name=name: BLOCK.items() <= topics.settings(remote.bootstrap_servers, name).items(), 60, "a block"
+        )
+    wait_until(
+        lambda: drill.engine.run("mirror", "truncate-and-restore", "--link", LINK, *names, "--yes"), 60, "a restore", 1
+    )
+    cutover.wait_for_state(drill.engine, names, "ACTIVE")
+    wait_until(lambda: caught_up(drill.clusters["local"], remote, drill.output), 60, "the restored topic")
+    wait_until(lambda: drill.command("remote", "--dry-run"), 60, "the checks to pass", 1)
+    drill.switch("remote")
+    print(f"The failback took {time.monotonic() - began:.1f} s.")
+
+
+def finish(drill, side):
+    """Stop the writers, assert that nothing is doubled, reordered or skipped, and return the lost acknowledged records."""
+    drill.stop_writers()
+    log = [record for topic in drill.inputs for record in drill.log(side, topic)]
+    places, ends = {record[:3]: record for record in log}, {record[:2]: record.offset for record in log}
+
+    def have_read_all():
+        return all(
+            role.writes or all(seen.ends[at] > end for at, end in ends.items()) for _, role, seen in drill.histories()
+        )
+
+    wait_until(have_read_all, 60, "the readers to reach the end", 0.2)
+    faults, lost, values = [], [], {record.value for record in log}
+    for name, role, seen in drill.histories():
+        records = [record for run in seen.runs for record in run.records()]
+        faults += [
+            f"{name}: offset used twice: {record}" for record in records if places.get(record[:3], record) != record
+        ]
+        kept = [record for record in records if record.value in values]
+        if role.writes:
+            lost += [record for record in records if record.value not in values]
+            acknowledged = {record.value for record in kept}
+            # The mirror can have a transaction whose commit was not acknowledged.
+            written = [record for record in log if role.work is Work.PRODUCE or record.value in acknowledged]
+            found = judge.of_writer(name, kept, written)
+        else:
+            found = judge.of_reader(kept, log)
+        faults += [f"{name}: {fault}" for fault in (*found, *seen.faults)]
+        pauses = " ".join(f"{pause:4.1f}" for pause in drill.pauses(seen.times))
+        print(f"{name:28} {len(records):6} records, {len(seen.errors)} errors, pauses in seconds: {pauses}")
+    faults += [f"engine: {line}" for line in cutover.logged_errors(drill.engine)]
+    faults += [f"{each.name} has failed" for each in drill.gateways if "Traceback" in each.log()]
+    assert not faults, "\n".join(faults[:30])
+    return lost
