@@ -299,3 +299,39 @@ def _problem_codes(engine):
         finally:
             done.set()
         watching.result()
+
+
+async def test_a_failover_shows_its_loss_before_and_after(browser):
+    loss = v1.RouteLoss(
+        records=18, partitions=2, summary="At most 18 acknowledged records of 2 partitions are missing."
+    )
+
+    def failing(*arguments, **options):
+        responses = _responses(*arguments, **options)
+        responses["GetRoute"].switchover.is_failover = True
+        return responses
+
+    def look(web):
+        web.responses["FailoverRoute"] = v1.FailoverRouteResponse(expected_loss=loss)
+        browser.click("Fail over …")
+        browser.wait_for(loss.summary)
+        browser.driver.find_element(By.ID, "field-dead-0").click()
+        wait_until(lambda: _sent(web, "FailoverRoute")[-1].dead_gateways, 60, "the next preview")
+        browser.wait_for(loss.summary)
+        assert all(request.validate_only for request in _sent(web, "FailoverRoute"))
+        browser.click("Fail over")
+        browser.wait_for("The failover of apps has started.")
+        assert _sent(web, "FailoverRoute")[-1] == v1.FailoverRouteRequest(name="apps", dead_gateways=["gateway-1"])
+
+        web.responses |= failing("FENCING")
+        browser.wait_for("Failing over to the local cluster")
+        assert "Close the connections" in _texts(browser, "[aria-current=step]")[0]
+        _check_phone(browser)
+        ended = failing(result="COMPLETED")
+        ended["GetRoute"].switchover.loss.CopyFrom(loss)
+        web.responses |= ended
+        browser.wait_for("Failed over to the local cluster")
+        browser.wait_for(loss.summary)
+        assert not browser.offers("Fail over …")
+
+    await _look(browser, look, _responses(silent=["gateway-1"]))

@@ -1,4 +1,4 @@
-/** Commands for a route: start a switchover after its checks, and cancel it. */
+/** Commands for a route: start a switchover after its checks, cancel it, and fail over. */
 
 import { call } from "../api.js";
 import { sideName } from "../cluster.js";
@@ -22,12 +22,12 @@ export function otherSide({ active }) {
 export function switchOver(route, done) {
   // The side is fixed here, so a switchover that another user starts meanwhile is not undone.
   const [{ name }, to] = [route, otherSide(route)];
-  const silent = route.gateways.filter((gateway) => gateway.is_silent).map((gateway) => gateway.name);
+  const silent = silentGateways(route);
   const request = (values) => ({
     name,
     to,
     max_pause_ms: milliseconds(values.max_pause, MAX_PAUSE.path),
-    dead_gateways: silent.filter((_, index) => values[`dead-${index}`]),
+    dead_gateways: deadGateways(silent, values),
   });
   let previewed = [];
   openDialog({
@@ -37,12 +37,7 @@ export function switchOver(route, done) {
         ...MAX_PAUSE,
         help: `A duration such as 10s. The default of the route is ${shortDuration(route.max_pause_ms)}.`,
       },
-      ...silent.map((gateway, index) => ({
-        name: `dead-${index}`,
-        label: `Remove the silent gateway ${gateway}`,
-        kind: "checkbox",
-        help: "Only if its process has certainly ended. A running one would keep its clients on the old cluster.",
-      })),
+      ...deadGatewayFields(silent),
     ],
     preview: async (values, signal) => {
       const wanted = request(values);
@@ -60,6 +55,45 @@ export function switchOver(route, done) {
       return unseen.length ? h("div", null, h("p", null, `${started} The last checks found:`), found(unseen)) : started;
     },
   });
+}
+
+/** Ask whether to move the clients of a route off the remote cluster, after showing what that loses. */
+export function failOverRoute(route, done) {
+  const [{ name }, silent] = [route, silentGateways(route)];
+  const request = (values) => ({ name, dead_gateways: deadGateways(silent, values) });
+  openDialog({
+    title: `Fail ${name} over to ${sideName("LOCAL")}`,
+    fields: deadGatewayFields(silent),
+    preview: async (values, signal) => {
+      const wanted = { ...request(values), validate_only: true };
+      const { expected_loss: loss } = await call(`${SERVICE}/FailoverRoute`, wanted, signal);
+      if (!loss) return { body: h("p", null, `The route is on ${sideName("LOCAL")}, or on its way there.`) };
+      const effect = `The clients move while they run, and ${sideName("REMOTE")} is given up. This cannot be undone.`;
+      return { body: [h("p", null, effect), caution(loss.summary)], confirm: "Fail over", isDangerous: true };
+    },
+    run: async (values) => {
+      await call(`${SERVICE}/FailoverRoute`, request(values));
+      done();
+      return `The failover of ${name} has started.`;
+    },
+  });
+}
+
+function silentGateways({ gateways }) {
+  return gateways.filter((gateway) => gateway.is_silent).map((gateway) => gateway.name);
+}
+
+function deadGatewayFields(silent) {
+  return silent.map((gateway, index) => ({
+    name: `dead-${index}`,
+    label: `Remove the silent gateway ${gateway}`,
+    kind: "checkbox",
+    help: "Only if its process has certainly ended. A running one would keep its clients on the old cluster.",
+  }));
+}
+
+function deadGateways(silent, values) {
+  return silent.filter((_, index) => values[`dead-${index}`]);
 }
 
 /** Ask whether to abort the running switchover of a route. */

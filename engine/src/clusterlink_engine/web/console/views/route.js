@@ -3,7 +3,7 @@
 import { call, now } from "../api.js";
 import { clusterName, sideName } from "../cluster.js";
 import { may, missingRole } from "../commands/roles.js";
-import { cancelSwitchover, otherSide, switchOver } from "../commands/switchover.js";
+import { cancelSwitchover, failOverRoute, otherSide, switchOver } from "../commands/switchover.js";
 import { h } from "../dom.js";
 import { ago, counted, number, shortDuration, timeOfDay } from "../format.js";
 import { caution, commandLine, facts, missing, problem, section, state, to, toTopic } from "../parts.js";
@@ -77,6 +77,7 @@ function commands(found, { role, refresh }) {
     "div",
     { class: "actions" },
     found.phase === "READY" && button(`Switch over to ${sideName(otherSide(found))}`, switchOver),
+    found.active === "REMOTE" && ["READY", "ROLLING_BACK"].includes(found.phase) && button("Fail over", failOverRoute),
     found.switchover?.can_cancel && button("Cancel the switchover", cancelSwitchover),
   );
 }

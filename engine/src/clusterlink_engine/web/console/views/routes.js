@@ -46,7 +46,7 @@ function lastSwitchover({ switchover }) {
   const { result, ended_at: time, warnings } = switchover;
   if (result === "RUNNING") return `running, to ${sideName(switchover.to)}`;
   return [
-    result === "COMPLETED" ? "completed" : "aborted",
+    switchover.is_failover ? "failed over" : result === "COMPLETED" ? "completed" : "aborted",
     time && [" ", ago(time)],
     warnings.length > 0 && `, ${counted(warnings.length, "warning")}`,
   ];

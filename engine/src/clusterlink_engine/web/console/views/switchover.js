@@ -1,4 +1,4 @@
-/** The running switchover of a route with its progress, or the result of the last one. */
+/** The running switchover or failover of a route with its progress, or the result of the last one. */
 
 import { sideName } from "../cluster.js";
 import { h } from "../dom.js";
@@ -17,8 +17,13 @@ const IRREVERSIBLE = {
   COPYING_GROUPS: ["Copy the groups", "Producers and commits wait"],
   SETTLING: ["Hand the groups over", "Work on the target"],
 };
-const PHASES = { ...REVERSIBLE, ...IRREVERSIBLE };
-const ORDER = Object.keys(PHASES);
+const FAILOVER = {
+  FENCING: ["Close the connections", "Cannot connect"],
+  FAILING_OVER: ["Fail the topics over", "Cannot connect"],
+  SETTLING: IRREVERSIBLE.SETTLING,
+};
+const OF_SWITCHOVER = { ...REVERSIBLE, ...IRREVERSIBLE };
+const PHASES = { ...OF_SWITCHOVER, ...FAILOVER };
 
 /** Describe the latest switchover of a route, with some controls below it. Nothing if it has had none. */
 export function latestSwitchover(route, controls) {
@@ -39,9 +44,10 @@ function running({ phase, active, switchover, problems }) {
   const { to, message, holds_writes: isHeld, pause_ms: pause, max_pause_ms: limit, started_at: time } = switchover;
   const isBack = phase === "ROLLING_BACK";
   const limited = switchover.can_cancel ? ` (limit ${shortDuration(limit)})` : "";
+  const doing = switchover.is_failover ? "Failing" : "Switching";
   return {
     tone: problems.some(({ code }) => code === "SWITCHOVER_STUCK") ? "bad" : isBack ? "warning" : "busy",
-    title: isBack ? `Aborting: the clients stay on ${sideName(active)}` : `Switching over to ${sideName(to)}`,
+    title: isBack ? `Aborting: the clients stay on ${sideName(active)}` : `${doing} over to ${sideName(to)}`,
     body: [
       facts([
         ["Clients", h("strong", null, isBack ? "Producers wait" : PHASES[phase][1])],
@@ -52,16 +58,17 @@ function running({ phase, active, switchover, problems }) {
         ["Started", time && ago(time)],
       ]),
       message && h("p", { class: "waits" }, h("strong", null, "Waiting: "), prose(message)),
-      !isBack && progress(phase),
+      !isBack && progress(phase, switchover.is_failover),
     ],
   };
 }
 
-function progress(phase) {
-  const current = ORDER.indexOf(phase);
+function progress(phase, isFailover) {
+  const order = Object.keys(isFailover ? FAILOVER : OF_SWITCHOVER);
+  const current = order.indexOf(phase);
   const hasPassed = phase in IRREVERSIBLE;
   const step = ([name, [work]]) => {
-    const ahead = ORDER.indexOf(name) - current;
+    const ahead = order.indexOf(name) - current;
     const [tone, word] = ahead < 0 ? ["good", "Done: "] : ahead ? ["neutral", "To do: "] : ["busy", "Now: "];
     return h(
       "li",
@@ -77,6 +84,7 @@ function progress(phase) {
   };
   const part = (kind, title, phases) =>
     h("div", { class: kind }, h("h3", null, title), h("ol", { "aria-label": title }, Object.entries(phases).map(step)));
+  if (isFailover) return h("div", { class: "phases" }, part("irreversible", "Cannot be cancelled", FAILOVER));
   return h(
     "div",
     { class: "phases" },
@@ -89,9 +97,12 @@ function ended({ active, switchover }) {
   const { to, result, message, warnings, pause_ms: pause, ended_at: time } = switchover;
   const isComplete = result === "COMPLETED";
   const but = warnings.length ? `, with ${counted(warnings.length, "warning")}` : "";
+  const { loss } = switchover;
+  const isClean = isComplete && !warnings.length && !(loss && (Number(loss.records) || loss.unknown_reason));
+  const did = switchover.is_failover ? "Failed" : "Switched";
   return {
-    tone: isComplete && !warnings.length ? "good" : "warning",
-    title: isComplete ? `Switched over to ${sideName(to)}${but}` : `The switchover to ${sideName(to)} was aborted`,
+    tone: isClean ? "good" : "warning",
+    title: isComplete ? `${did} over to ${sideName(to)}${but}` : `The switchover to ${sideName(to)} was aborted`,
     body: [
       h(
         "p",
@@ -100,6 +111,7 @@ function ended({ active, switchover }) {
         pause ? `Writes were held for ${shortDuration(pause)}.` : "No writes were held.",
         !isComplete && ` The clients stayed on ${sideName(active)}.`,
       ),
+      loss && h("p", null, h("strong", null, loss.summary)),
       message && h("p", null, prose(message)),
     ],
   };
