@@ -232,3 +232,15 @@ def _expect_found(terraform, tmp_path):
     assert (one["active"], one["phase"], one["generation"]) == ("REMOTE", "READY", 3)
     assert [(gateway["name"], gateway["is_silent"]) for gateway in one["gateways"]] == [("gateway", False)]
     assert (one["switchover"]["to"], one["switchover"]["result"]) == ("REMOTE", "COMPLETED")
+
+
+def test_an_action_fails_a_route_over(drill, tmp_path, resident, binary):
+    terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", drill.engine.endpoint, resident.reattach, binary)
+    drill.serve()
+    terraform.write((EXAMPLES.parent / "actions/clusterlink_route_failover/action.tf").read_text())
+    invoke = "-invoke=action.clusterlink_route_failover.example"
+    assert "Clients leave the remote cluster" in _titles(terraform.plan(invoke))
+    assert drill.route()["active"] == "REMOTE"
+    for _ in range(2):
+        assert "leads to the LOCAL cluster. No acknowledged record is missing." in terraform.apply(invoke).output
+    assert (drill.route()["active"], drill.route()["generation"]) == ("LOCAL", 2)

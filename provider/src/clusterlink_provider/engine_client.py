@@ -316,6 +316,17 @@ class EngineClient:
         self._require_route(response.route, wanted.name, action)
         return response
 
+    def fail_route_over(
+        self, wanted: v1.FailoverRouteRequest, *, seconds: float, validate_only: bool = False
+    ) -> v1.FailoverRouteResponse:
+        """Start the failover of a route. It is safe to repeat the call, because it always leads to the local cluster."""
+        request = v1.FailoverRouteRequest(validate_only=validate_only)
+        request.MergeFrom(wanted)
+        action = f"fail the route {wanted.name} over"
+        response = self._call_routes(request, v1.FailoverRouteResponse, action, seconds, retry=not validate_only)
+        self._require_route(response.route, wanted.name, action)
+        return response
+
     def require_link(self, link: v1.Link, name: str, action: str) -> v1.Link:
         """Return the link if the response is about the requested one and this provider knows its mode.
 

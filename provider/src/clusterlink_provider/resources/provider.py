@@ -32,6 +32,7 @@ from clusterlink_provider.resources.data_sources.route import RouteDataSource, R
 from clusterlink_provider.resources.link.resource import LinkResource
 from clusterlink_provider.resources.mirror_topic.resource import MirrorTopicResource
 from clusterlink_provider.resources.route.action import SwitchoverAction
+from clusterlink_provider.resources.route.failover import RouteFailoverAction
 from clusterlink_provider.resources.route.resource import RouteResource
 from clusterlink_provider.resources.searches import LinkSearch, MirrorTopicSearch, RouteSearch
 from clusterlink_provider.resources.session import Session
@@ -114,6 +115,7 @@ class ClusterlinkProvider:
             FailoverAction(),
             PromoteAction(),
             ReverseAction(),
+            RouteFailoverAction(),
             SwitchoverAction(),
             TruncateAndRestoreAction(),
             UnblockProducersAction(),

@@ -1,1 +1,1 @@
-"""The resource `clusterlink_route`, and the action `clusterlink_switchover`."""
+"""The resource `clusterlink_route`, and the actions `clusterlink_switchover` and `clusterlink_route_failover`."""

@@ -1,6 +1,6 @@
 """The preview and the run of a switchover, for the attribute `active` and for the action."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from typing import Final
 
 from clusterlink_proto import v1
@@ -26,7 +26,7 @@ ACCEPT_RISKS: Final = (
 valid_side: Final = validators.one_of("REMOTE", "LOCAL")
 
 # The checks ask both clusters, but a plan must not hang.
-_PREVIEW_SECONDS: Final = 30.0
+PREVIEW_SECONDS: Final = 30.0
 
 # The engine has the same limits, and a test compares the two.
 _PAUSES_MS: Final = range(100, 300_001)
@@ -55,7 +55,7 @@ def request(name: str, to: str, config: Object) -> v1.SwitchoverRequest:
 def preview(client: EngineClient, wanted: v1.SwitchoverRequest, diagnostics: Diagnostics) -> None:
     """Report what a switchover would do. Findings are only warnings, because they may be gone at the apply."""
     try:
-        response = client.switch_over(wanted, seconds=_PREVIEW_SECONDS, validate_only=True)
+        response = client.switch_over(wanted, seconds=PREVIEW_SECONDS, validate_only=True)
     except EngineError as error:
         diagnostics.warning(
             "Switchover could not be checked",
@@ -99,16 +99,30 @@ def perform(
             raise _refused(response)
         yield f"The route {route.name} is on the {side(route.active)} cluster already."
         return
+    route = yield from follow(run, route, seen)
+    yield _result(route, diagnostics)
+
+
+def follow(
+    run: Run, route: v1.Route, seen: Callable[[v1.Route], None] = lambda _: None
+) -> Generator[str, None, v1.Route]:
+    """Yield the progress of a switchover or a failover, and return the route at its end.
+
+    Raises:
+        DiagnosticError: Its result is not known.
+    """
     run.heard()
     look = f"See `clusterlink route describe {route.name}`."
     while is_switching(route):
         progress = sentence(": ".join(filter(None, [phase(route), route.switchover.message])))
         if why := run.why_ended():
+            what, cancel = "failover" if route.switchover.is_failover else "switchover", ""
+            if not route.switchover.is_failover:
+                cancel = f" Before its point of no return, `clusterlink switchover {route.name} --cancel` aborts it."
             raise DiagnosticError.of(
-                "Switchover is still running",
-                f"The switchover of the route {route.name} did not end {why}. Its phase is {progress} The engine "
-                f"continues. Before its point of no return, "
-                f"`clusterlink switchover {route.name} --cancel` aborts it.",
+                f"{what.capitalize()} is still running",
+                f"The {what} of the route {route.name} did not end {why}. Its phase is {progress} The engine "
+                f"continues.{cancel}",
             )
         yield from run.progress(progress)
         run.pause()
@@ -126,7 +140,7 @@ def perform(
                 f"Another client has deleted the route {route.name}, or has started another switchover. {look}",
             )
         route = found
-    yield _result(route, diagnostics)
+    return route
 
 
 def _result(route: v1.Route, diagnostics: Diagnostics) -> str:

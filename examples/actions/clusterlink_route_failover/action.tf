@@ -1,0 +1,5 @@
+action "clusterlink_route_failover" "example" {
+  config {
+    route = "apps"
+  }
+}
