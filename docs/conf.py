@@ -32,6 +32,7 @@ FOLDERS = {
         "migrate-a-cluster",
         "migrate-without-downtime",
         "failover-drill",
+        "fail-over-running-clients",
         "failback",
         "import",
     ),
