@@ -3,10 +3,11 @@
 
 import json
 import time
+from bisect import bisect_left
+from collections import Counter
 
 from clusterlink_engine.model.topic_settings import BLOCK
 from tests.support import cutover, topics
-from tests.support.equality import caught_up
 from tests.support.waiting import wait_until
 from tests.switchover import judge
 from tests.switchover.drill import LINK, ROUTE
@@ -33,9 +34,10 @@ def fail_over(drill, *options):
 
 
 def fail_back(drill):
-    """Start the remote cluster, restore its topics, and move the applications there."""
-    remote, names = drill.clusters["remote"], [*drill.inputs, drill.output]
+    """Start or resume the remote cluster, restore its topics, and move the applications there."""
+    remote, names = drill.clusters["remote"], [each["name"] for each in _mirrors(drill)]
     for node in remote.nodes:
+        node.resume()
         node.launch()
     for node in remote.nodes:
         node.wait_ready(brokers=len(remote.nodes))
@@ -48,10 +50,13 @@ def fail_back(drill):
         lambda: drill.engine.run("mirror", "truncate-and-restore", "--link", LINK, *names, "--yes"), 60, "a restore", 1
     )
     cutover.wait_for_state(drill.engine, names, "ACTIVE")
-    wait_until(lambda: caught_up(drill.clusters["local"], remote, drill.output), 60, "the restored topic")
     wait_until(lambda: drill.command("remote", "--dry-run"), 60, "the checks to pass", 1)
     drill.switch("remote")
-    print(f"The failback took {time.monotonic() - began:.1f} s.")
+    print(f"The failback took {time.monotonic() - began:.1f} s.", flush=True)
+
+
+def _mirrors(drill):
+    return cutover.as_json(drill.engine, "mirror", "list", "--link", LINK)["mirror_topics"]
 
 
 def finish(drill, side):
@@ -80,11 +85,29 @@ def finish(drill, side):
             written = [record for record in log if role.work is Work.PRODUCE or record.value in acknowledged]
             found = judge.of_writer(name, kept, written)
         else:
-            found = judge.of_reader(kept, log)
-        faults += [f"{name}: {fault}" for fault in (*found, *seen.faults)]
+            found = judge.of_reader(list(dict.fromkeys(kept)) if drill.allows_reading_again else kept, log)
+        faults += [f"{name}: {fault}" for fault in (*found, *drill.faults_of(role, seen))]
         pauses = " ".join(f"{pause:4.1f}" for pause in drill.pauses(seen.times))
-        print(f"{name:28} {len(records):6} records, {len(seen.errors)} errors, pauses in seconds: {pauses}")
+        counts = f"{len(records):6} records, {len(records) - len(set(records))} again, {len(seen.errors)} errors"
+        print(f"{name:28} {counts}, pauses in seconds: {pauses}")
     faults += [f"engine: {line}" for line in cutover.logged_errors(drill.engine)]
     faults += [f"{each.name} has failed" for each in drill.gateways if "Traceback" in each.log()]
     assert not faults, "\n".join(faults[:30])
     return lost
+
+
+def assert_losses_are_reported(drill, lost, results):
+    """Assert that no failover has lost more acknowledged records than it has said. A failback follows each in the periods."""
+    ends, missing = [end for _, end in drill.periods[::2]], set(lost)
+    counts = Counter(
+        bisect_left(ends, at)
+        for _, role, seen in drill.histories()
+        for run, at in zip(seen.runs, seen.times, strict=True)
+        for record in run.records()
+        if role.writes and record in missing
+    )
+    for number, result in enumerate(results):
+        count, loss = counts.pop(number, 0), result["loss"]
+        print(f"{count:4} acknowledged records were lost. {loss['summary']}")
+        assert loss["unknown_reason"] or count <= int(loss["records"])
+    assert not counts

@@ -26,7 +26,7 @@ from tests.support.waiting import MAX_WAIT, wait_until
 from tests.switchover import judge
 from tests.switchover.applications import PARTITIONS
 from tests.switchover.gateway import GatewayProcess
-from tests.switchover.history import longest_pause
+from tests.switchover.history import REPEATED, longest_pause
 from tests.switchover.roles import Work
 
 ROUTE, LINK = "apps", "dr"
@@ -49,6 +49,7 @@ class Drill:
         ports: Ports of the route, of which the first is for bootstrapping.
         bootstrap: Address of the route.
         periods: Start and end of each measured switchover, in milliseconds.
+        allows_reading_again: Whether consumers may read a record again, as they may after a disaster.
     """
 
     def __init__(self, name, remote, local, engine, directory, stack):
@@ -64,16 +65,15 @@ class Drill:
         self._settings = {}
         self._switch = directory / "writing"
         self.periods = []
+        self.allows_reading_again = False
 
-    def link(self, inputs=1, sync_ms=1000):
-        """Create and mirror the topics."""
+    def link(self, inputs=1, sync_ms=1000, bootstrap=""):
+        """Create and mirror the topics. `bootstrap` is another way to the remote cluster."""
         sync = v1.ConsumerOffsetSync(
             enable=True, interval_ms=sync_ms, group_filters=[v1.Filter(name=self.name, pattern_type="PREFIXED")]
         )
-        remote = self.clusters["remote"]
-        self.engine.create_link(
-            LINK, remote.bootstrap_servers, consumer_offset_sync=sync, mode=v1.LINK_MODE_BIDIRECTIONAL
-        )
+        bootstrap = bootstrap or self.clusters["remote"].bootstrap_servers
+        self.engine.create_link(LINK, bootstrap, consumer_offset_sync=sync, mode=v1.LINK_MODE_BIDIRECTIONAL)
         self.inputs = [f"{self.name}-{index}" for index in range(inputs)]
         self.create(*self.inputs, self.output)
         self.mirror(*self.inputs, self.output)
@@ -308,13 +308,18 @@ class Drill:
             (name, each.roles[name], seen) for each in self._applications for name, seen in each.histories().items()
         ]
 
+    def faults_of(self, role, seen):
+        """Return the faults of a history that this drill does not allow."""
+        may_repeat = self.allows_reading_again and not role.writes
+        return [fault for fault in seen.faults if not (may_repeat and fault.startswith(REPEATED))]
+
     def _wait_for_all(self, condition, what):
         """Wait until a condition is true for all roles. A fatal error or a doubled record fails the test at once."""
         faults = []
 
         def is_over():
             histories = self.histories()
-            faults.extend(fault for _, _, seen in histories for fault in seen.faults[:3])
+            faults.extend(fault for _, role, seen in histories for fault in self.faults_of(role, seen)[:3])
             late = [name for name, role, seen in histories if not condition(name, role, seen)]
             assert faults or not late, late
             return True

@@ -8,6 +8,8 @@ from typing import NamedTuple
 
 from tests.switchover.judge import Run
 
+REPEATED = "doubled or reordered"
+
 _OF_RECORDS = ("acknowledged", "read")
 
 
@@ -81,7 +83,7 @@ class History:
         run = event.run
         sequence = run.topic, run.partition, run.writer
         if run.number < self._next_numbers[sequence]:
-            self.faults.append(f"doubled or reordered after the number {self._next_numbers[sequence] - 1}: {event}")
+            self.faults.append(f"{REPEATED} after the number {self._next_numbers[sequence] - 1}: {event}")
         self._next_numbers[sequence] = run.number + run.length
         self.ends[run.topic, run.partition] = run.offset + run.length
         self.runs.append(run)

@@ -32,11 +32,12 @@ class WordCount(Streams):
         self._drill = drill
         self._counts, self._faults = Counter(), []
         self._is_fed, self._has_ended = threading.Event(), threading.Event()
-        self._producer = None
+        self._producer, self._is_exact = None, True
 
     @contextmanager
-    def running(self):
-        """Start the application and mirror its topics. Assert at the end that it has counted each word once."""
+    def running(self, *, is_exact=True):
+        """Start the application and mirror its topics. If `is_exact`, assert that it counts each word once."""
+        self._is_exact = is_exact
         self._drill.create(self.input, self.output, partitions=PARTITIONS)
         self.start(SimpleNamespace(bootstrap_servers=self._drill.bootstrap))
         self._is_fed.set()
@@ -47,13 +48,14 @@ class WordCount(Streams):
                 self._drill.mirror(*self.topics)
                 yield self
                 self._is_fed.clear()
-                self._wait(lambda: self._counts == self.expected(self.lines), "the counts of all lines")
-                self.assert_has_committed()
+                if is_exact:
+                    self._wait(lambda: self._counts == self.expected(self.lines), "the counts of all lines")
+                    self.assert_has_committed()
             finally:
                 self._has_ended.set()
                 self.kill()
             clients.result()
-        assert self.results() == self.expected(self.lines)
+        assert not is_exact or self.results() == self.expected(self.lines)
 
     def wait_for_progress(self):
         before = len(self.times)
@@ -80,7 +82,7 @@ class WordCount(Streams):
         if not message.error() and aging.is_old(message.key().decode()):
             return
         # The cache of Kafka Streams may skip a count, but it never repeats one.
-        if message.error() or int(message.value()) <= self._counts[message.key().decode()]:
+        if message.error() or (self._is_exact and int(message.value()) <= self._counts[message.key().decode()]):
             self._faults.append(
                 (message.error(), message.partition(), message.offset(), message.key(), message.value())
             )

@@ -1,0 +1,116 @@
+"""Thirty disasters with their failbacks: six brokers, two gateways, two engine processes, and 20 ms between the sites.
+
+The remote site has the first gateway. The engine and the second gateway reach its brokers over the line. A restore copies
+a topic from its start, so each series of six disasters has new topics. `-s` shows each.
+"""
+# ruff: noqa: T201 - the figures are printed
+
+import itertools
+import time
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pytest
+
+from clusterlink_engine.devkit import kafka, ports
+from tests.support.clusters import DESTINATION, SOURCE, AgedCluster
+from tests.support.waiting import wait_until
+from tests.switchover import disaster, roles
+from tests.switchover.applications import FranzGo, Java, Librdkafka
+from tests.switchover.line import Line
+from tests.switchover.word_count import WordCount
+
+pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.whole_machine, pytest.mark.timeout(1500)]
+
+_SERIES = 5
+_ROUND_TRIP_SECONDS, _REACTION_SECONDS = 0.02, 2
+_KINDS = ("killed", "frozen", "cut off")
+
+# Six brokers and four programs share two cores.
+_ROLES = (
+    replace(roles.IDEMPOTENT, burst=2, pause_ms=50),
+    replace(roles.TRANSACTIONAL, pause_ms=600),
+    roles.EAGER,
+    roles.COOPERATIVE,
+    roles.STATIC,
+    roles.ASSIGN,
+)
+_ENGINE = {"replication": {"session_ms": 30_000, "watch_interval_ms": 1000}}
+_BROKERS = {
+    "broker.session.timeout.ms": 12_000,
+    "controller.quorum.fetch.timeout.ms": 8000,
+    "default.replication.factor": 2,
+    "offsets.topic.replication.factor": 2,
+    "transaction.state.log.replication.factor": 2,
+    "transaction.state.log.min.isr": 1,
+    "min.insync.replicas": 1,
+    "num.io.threads": 3,
+    "num.network.threads": 2,
+}
+
+
+@pytest.fixture(scope="module")
+def clusters(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("disasters")
+    created = [
+        AgedCluster(nodes=3, past=past, settings=_BROKERS, name=name, log_directory=directory)
+        for name, past in (("remote", SOURCE), ("local", DESTINATION))
+    ]
+    with kafka.running(*created):
+        yield created
+
+
+@pytest.fixture
+def line(clusters, log_directory):
+    with ExitStack() as stack:
+        own_ports = {node.port: ports.free_port() for node in clusters[0].nodes}
+        yield Line(own_ports, _ROUND_TRIP_SECONDS, log_directory, stack)
+
+
+@pytest.mark.parametrize("series", range(_SERIES))
+def test_applications_survive_disasters(clusters, line, new_drill, series):
+    drill = new_drill(*clusters, settings=_ENGINE, workers=2)
+    drill.allows_reading_again = True
+    drill.link(bootstrap=line.bootstrap_servers)
+    near = f'remote_cluster.bootstrap_servers = "{clusters[0].bootstrap_servers}"'
+    (drill.directory / "gateway-0.toml").write_text(near)
+    drill.serve(gateways=2)
+    every = (*_ROLES, roles.KIP_848)
+    applications = [
+        Librdkafka(every, drill.directory),
+        FranzGo(every, drill.directory),
+        Java("3.9.2", _ROLES, drill.directory) if series % 2 else Java("4.4.0", every, drill.directory),
+    ]
+    results = []
+    with WordCount(drill).running(is_exact=False) as words:
+        drill.start(*applications)
+        for number, kind in zip(range(6), itertools.cycle(_KINDS)):
+            has_gateway_died = bool((number + series) % 2)
+            print(f"{time.strftime('%T')} The cluster is {kind}{', with a gateway' * has_gateway_died}.", flush=True)
+            with drill.measuring():
+                _strike(drill, line, kind, has_gateway_died=has_gateway_died)
+                options = ("--dead-gateway", "gateway-0", "--skip-offsets", "300") * has_gateway_died
+                results.append(disaster.fail_over(drill, *options))
+            words.wait_for_progress()
+            line.repair()
+            if has_gateway_died:
+                drill.gateways[0].start()
+            disaster.fail_back(drill)
+            words.wait_for_progress()
+        drill.stop_writers()
+    lost = disaster.finish(drill, "remote")
+    disaster.assert_losses_are_reported(drill, lost, results)
+    assert lost, "no disaster has taken a record with it"
+    assert not [text for result in results for text in result["warnings"] if "doubled" in text]
+
+
+def _strike(drill, line, kind, *, has_gateway_died):
+    if kind == "cut off":
+        line.cut()
+    else:
+        for node in drill.clusters["remote"].nodes:
+            node.kill() if kind == "killed" else node.suspend()
+    time.sleep(_REACTION_SECONDS if kind == "cut off" else 0)  # The first gateway goes on acknowledging records.
+    if has_gateway_died:
+        drill.gateways[0].kill()
+        wait_until(lambda: drill.route()["gateways"][0]["is_silent"], 60, "the gateway to be silent")
