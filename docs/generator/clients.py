@@ -14,7 +14,8 @@ _LOSSY = "-lost-responses"
 def page() -> tuple[str, list[str]]:
     """Return the title and the lines of the page. `tests/support/tried.py` records the results."""
     recorded = json.loads((DOCS / "tried-clients.json").read_text())
-    results = [recorded[key] for key in sorted(recorded, key=str.lower)]
+    every = [recorded[key] for key in sorted(recorded, key=str.lower)]
+    results = [result for result in every if result["move"] == "switchover"]
     lines = paragraph(
         """
         Each library ran one scenario twice: directly at a cluster whose leaders and coordinators moved, and through a
@@ -45,7 +46,31 @@ def page() -> tuple[str, list[str]]:
         """
     )
     head = table_head("library", "client", "directly", "through the gateway", "explanation")
-    return "Client libraries", [*lines, *head, *details]
+    return "Client libraries", [
+        *lines,
+        *head,
+        *details,
+        *_failovers([result for result in every if result not in results]),
+    ]
+
+
+def _failovers(results: Iterable[Mapping[str, Any]]) -> list[str]:
+    lines = ["", "## In a failover", ""]
+    lines += paragraph(
+        """
+        Each library also lost its cluster, [failed over and back](../how-to/fail-over-running-clients.md). No client
+        needed a restart, no consumer skipped a record, and no idempotent producer doubled or reordered one, except these:
+        """
+    )
+    lines += table_head("library", "clients", "what happens")
+    for result in results:
+        by_reason = defaultdict[str, set[str]](set)
+        for role, row in result["roles"].items():
+            for reason in row["worse"].values():
+                by_reason[reason].add(role)
+        library = f"{result['name']} {result['version']}"
+        lines += [table_row(library, _roles(roles), reason) for reason, roles in sorted(by_reason.items())]
+    return lines
 
 
 def _roles(roles: Iterable[str]) -> str:

@@ -35,6 +35,8 @@ LIMITS = {
 # No limit excuses other kinds, because they harm records or committed offsets.
 _HARMLESS = ("errors ", "wrong results of ", "acknowledged without an offset")
 
+_NEEDS_RESTART = ("ended by ", "stalls", "stops of the commits", "hangs in the close")
+
 # Chance decides how many records a fault hits. More than this factor, and more than this number, is no chance.
 _FACTOR, _MANY = 10, 100
 
@@ -125,6 +127,12 @@ def differences(direct, through_gateway):
         for kind, count in kinds(through_gateway).items()
         if kind not in usual or count > max(_MANY, _FACTOR * usual[kind])
     )
+
+
+def broken_promises(faults, work, *, is_idempotent):
+    """Return the kinds of faults that a failover must not cause. It may lose records, and is not exactly-once."""
+    own = {"produce": ("doubled", "reordered") * is_idempotent, "consume": ("lost",)}.get(work, ())
+    return sorted(kind for kind in kinds(faults) if kind.startswith((*_NEEDS_RESTART, *own)))
 
 
 def announcement(kind, client_id, findings):

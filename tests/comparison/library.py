@@ -27,6 +27,8 @@ class Library:
         needs: Programs of tests/support/programs.py without which it is skipped.
         kafka: Version of both clusters. An older one is for a library whose requests Kafka 4 refuses.
         limits: Its own entries like those of `judge.LIMITS`. The table of clients shows them.
+        is_idempotent: Whether its producer is idempotent by default.
+        in_failover: By role, how it breaks `judge.broken_promises`. The table of clients shows that.
     """
 
     name: str
@@ -38,6 +40,8 @@ class Library:
     needs: tuple[str, ...] = ()
     kafka: str = DEFAULT_VERSION
     limits: Mapping[str, str] = field(default_factory=dict)
+    is_idempotent: bool = False
+    in_failover: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def id(self):

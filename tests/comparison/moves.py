@@ -1,6 +1,7 @@
 """The places at which the scenario runs, and how each moves its applications. Another kind of move is another class."""
 
 import json
+import time
 
 from kio.schema.alter_partition_reassignments.v0 import request as reassignment
 from kio.schema.elect_leaders.v1.request import ElectLeadersRequest
@@ -10,6 +11,7 @@ from clusterlink_engine.devkit.settings import SASL
 from tests.comparison.relay import Relays
 from tests.support import calls, cutover
 from tests.support.waiting import MAX_WAIT, wait_until
+from tests.switchover import disaster
 
 
 class Move:
@@ -121,3 +123,22 @@ class Switchover(Move):
         faults = [f"engine: {line}" for line in cutover.logged_errors(self.drill.engine)]
         failed = [each for each in self.drill.gateways if not each.running or "Traceback" in each.log()]
         return faults + [f"{each.name} has failed" for each in failed]
+
+
+class Failover(Switchover):
+    """A gateway, the loss of the remote cluster, and then the failback.
+
+    Attributes:
+        loss: What the failover has reported.
+    """
+
+    def move(self):
+        if self.side == "local":
+            disaster.restore(self.drill)
+            super().move()
+            return
+        with self.drill.engine.asleep():
+            time.sleep(0.5)  # The records of this time are acknowledged, and not mirrored.
+            for node in self.cluster.nodes:
+                node.kill()
+        self.side, self.loss = "local", disaster.fail_over(self.drill)["loss"]

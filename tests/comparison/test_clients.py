@@ -12,15 +12,15 @@ from clusterlink_engine.devkit import kafka
 from tests.comparison import judge
 from tests.comparison.libraries.librdkafka import CURRENT
 from tests.comparison.library import registered
-from tests.comparison.moves import LeaderChange, Switchover
-from tests.comparison.scenario import PASSWORD, USER, Scenario
+from tests.comparison.moves import Failover, LeaderChange, Switchover
+from tests.comparison.scenario import LOSSY, PASSWORD, USER, Scenario
 from tests.support import clusters, programs, tried
 from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 
 # Old records would have markers, which some libraries return in both runs. That would hide those of a switchover.
 pytestmark = [pytest.mark.kafka, pytest.mark.empty_topics]
 
-_SIDE_BY_SIDE = 5  # Libraries that share clusters and moves.
+_SIDE_BY_SIDE = 6  # Libraries that share clusters and moves.
 _SETTINGS = {
     "super.users": f"User:ANONYMOUS;User:{USER}",
     # Only the scenario moves leaders, also on a busy machine.
@@ -53,12 +53,15 @@ def compare(new_clusters, new_drill):  # noqa: F811
 
     def run(libraries, kind, moves):
         drill = new_drill(*new_clusters(libraries[0].kafka, libraries[0].id))
-        with ExitStack() as stack:
-            direct = Scenario(libraries, LeaderChange("direct", drill, stack), stack).run(moves)
+        if kind is not Failover:  # Without a gateway, no application survives its cluster.
+            with ExitStack() as stack:
+                direct = Scenario(libraries, LeaderChange("direct", drill, stack), stack).run(moves)
         with ExitStack() as stack:
             move = kind(drill, stack)
             through_gateway = Scenario(libraries, move, stack).run(moves)
         assert not move.faults()
+        if kind is Failover:
+            return _rows_of_failover(through_gateway, move.loss)
         return _rows(direct, through_gateway, move.findings)
 
     return run
@@ -84,6 +87,25 @@ def _rows(direct, through_gateway, findings):
         for kind in judge.differences(usual.faults, member.faults):
             code = judge.announcement(kind, member.name, findings)
             row["worse"][kind] = code or judge.limit(kind, member.adapter.library.limits)
+    return rows
+
+
+def _rows_of_failover(members, loss):
+    """Return the promises that each role has broken, with their explanations. Assert that the loss was reported."""
+    rows, lost = defaultdict(dict), 0
+    for member in members:
+        library, mode = member.adapter.library, member.task.get("mode")
+        for fault in member.faults:
+            print(f"{library.id} {member.role}: {fault[:400]}")
+        is_idempotent = mode in ("idempotent", "transactional") or library.is_idempotent
+        role = re.sub(r"(-\d+)+$", "", member.role).removesuffix(LOSSY)
+        broken = judge.broken_promises(member.faults, member.work, is_idempotent=is_idempotent)
+        row = rows[library.id].setdefault(role, {"worse": {}})
+        row["worse"] |= dict.fromkeys(broken, library.in_failover.get(role))
+        if member.work == "produce" and is_idempotent and role not in library.in_failover:
+            lost += judge.kinds(member.faults)["lost"]
+    assert not loss["unknown_reason"]
+    assert lost <= int(loss["records"]) > 0
     return rows
 
 
@@ -117,16 +139,17 @@ def test_librdkafka_observes_the_same_there_and_back(compare):
 
 @pytest.mark.slow
 @pytest.mark.whole_machine
-@pytest.mark.parametrize("kind", [Switchover])
+@pytest.mark.parametrize("kind", [Switchover, Failover])
 @pytest.mark.parametrize(
     "library", [pytest.param(each, id=each.id, marks=pytest.mark.needs(*each.needs)) for each in registered()]
 )
 def test_matrix(library, kind, compare, results, request, record_property):
-    """The third move leads to lower leader epochs again, so the orderly close happens there."""
+    """The third switchover leads to lower leader epochs again, so the orderly close happens there."""
     if (kind, library.id) not in results:
         libraries = _companions(request, library, kind, results)
         results |= {(kind, each.id): None for each in libraries}
-        results |= {(kind, name): rows for name, rows in compare(libraries, kind, moves=3).items()}
+        found = compare(libraries, kind, moves=2 if kind is Failover else 3)
+        results |= {(kind, name): rows for name, rows in found.items()}
     rows = results[kind, library.id]
     assert rows, "the run that it shares with an earlier library has failed"
     _assert_equal_or_better(rows)

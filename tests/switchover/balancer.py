@@ -23,7 +23,8 @@ async def _serve(port, count, gateways):
             with suppress(OSError):
                 far_reader, far_writer = await asyncio.open_connection(host, base + index)
                 await asyncio.gather(_carry(reader, far_writer), _carry(far_reader, writer))
-                break
+                return
+        _reset(writer)
         writer.close()
 
     for index in range(count):
@@ -38,9 +39,13 @@ async def _carry(reader, writer):
             writer.write(data)
             await writer.drain()
     except OSError:
-        with suppress(OSError):
-            writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        _reset(writer)
     writer.close()
+
+
+def _reset(writer):
+    with suppress(OSError):
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 if __name__ == "__main__":

@@ -35,6 +35,13 @@ def fail_over(drill, *options):
 
 def fail_back(drill):
     """Start or resume the remote cluster, restore its topics, and move the applications there."""
+    began = restore(drill)
+    drill.switch("remote")
+    print(f"The failback took {time.monotonic() - began:.1f} s.", flush=True)
+
+
+def restore(drill):
+    """Do all of a failback but the switchover, and return the time at which the remote cluster was back."""
     remote, names = drill.clusters["remote"], [each["name"] for each in _mirrors(drill)]
     for node in remote.nodes:
         node.resume()
@@ -51,8 +58,7 @@ def fail_back(drill):
     )
     cutover.wait_for_state(drill.engine, names, "ACTIVE")
     wait_until(lambda: drill.command("remote", "--dry-run"), 60, "the checks to pass", 1)
-    drill.switch("remote")
-    print(f"The failback took {time.monotonic() - began:.1f} s.", flush=True)
+    return began
 
 
 def _mirrors(drill):

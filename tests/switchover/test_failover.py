@@ -29,6 +29,7 @@ _ROLES = (
     roles.ASSIGN,
 )
 _PRODUCE = 9
+_READINESS = v1.GetLinkReadinessRequest(name=LINK)
 
 
 @pytest.fixture
@@ -51,6 +52,7 @@ def test_applications_survive_the_loss_of_their_cluster(new_doomed):
         disaster.strike(drill)
         assert "At most" in drill.engine.run("route", "failover", ROUTE, "--dry-run").stderr
         result = disaster.fail_over(drill)
+    assert "ROUTE_NOT_PROTECTED" in {each.code for each in drill.engine.links.GetLinkReadiness(_READINESS).findings}
     lost = disaster.finish(drill, "local")
     assert 0 < len(lost) <= int(result["loss"]["records"])
     assert not result["loss"]["unknown_reason"]
@@ -103,7 +105,7 @@ def test_a_failover_completes_if_a_process_is_killed(new_doomed, victim, phase):
         result = disaster.fail_over(drill)
     lost, loss = disaster.finish(drill, "local"), result["loss"]
     if (victim, phase) == ("gateway", "FENCING"):  # It has taken with it what the sleeping engine has not heard.
-        assert "started after the outage" in loss["unknown_reason"]
+        assert "started or ended after the outage" in loss["unknown_reason"]
     else:
         assert (0 < len(lost) <= int(loss["records"]), loss["unknown_reason"]) == (True, "")
 

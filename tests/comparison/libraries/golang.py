@@ -38,6 +38,7 @@ LIBRARIES = [
         ),
         producers=("default", "transactional"),
         consumers=("default", "read_committed", "marks"),
+        is_idempotent=True,
         copies=True,
     ),
     _sarama(_SARAMA, _adapter("sarama", f"github.com/IBM/sarama@v{_SARAMA}")),

@@ -16,7 +16,15 @@ def _command(version):
 
 
 def _java(version, producers=("default", "transactional"), consumers=_CONSUMERS):
-    return Library("Java", version, partial(_command, version), producers, consumers, copies=True)
+    return Library(
+        "Java",
+        version,
+        partial(_command, version),
+        producers,
+        consumers,
+        copies=True,
+        is_idempotent="idempotent" not in producers,
+    )
 
 
 LIBRARIES = [

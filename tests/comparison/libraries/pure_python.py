@@ -16,6 +16,7 @@ LIBRARIES = [
         producers=("default", "transactional"),
         consumers=("default", "read_committed"),
         copies=True,
+        is_idempotent=True,
     ),
     Library(
         "kafka-python",

@@ -27,6 +27,7 @@ _READ = {
     *("GetRoute", "ListRoutes", "ListRouteClients"),
     *("GetLink", "ListLinks", "CheckLink", "GetMirrorTopic", "ListMirrorTopics", "GetVerification"),
 }
+_OF_GATEWAYS = {"SyncGateway", "ReadRouteEnds"}
 _OPERATE = {
     *(
         "PauseLink",
@@ -66,8 +67,8 @@ def test_roles_are_as_they_are_documented() -> None:
     own = {name.rpartition("/")[2]: role for name, role in METHODS.items()}
     assert {name for name, role in own.items() if role is Role.VIEWER} == _READ
     assert {name for name, role in own.items() if role is Role.OPERATOR} == _OPERATE
-    assert {name for name, role in own.items() if role is Role.GATEWAY} == {"SyncGateway"}
-    assert {name for name, role in own.items() if role is Role.ADMIN} == own.keys() - _READ - _OPERATE - {"SyncGateway"}
+    assert {name for name, role in own.items() if role is Role.GATEWAY} == _OF_GATEWAYS
+    assert {name for name, role in own.items() if role is Role.ADMIN} == own.keys() - _READ - _OPERATE - _OF_GATEWAYS
     assert {name.split("/")[1] for name in PUBLIC_METHODS} == {
         "grpc.health.v1.Health",
         "grpc.reflection.v1alpha.ServerReflection",

@@ -85,7 +85,7 @@ def test_the_loss_is_what_any_gateway_has_seen_beyond_the_mirror(mirrored, reaso
 
 def test_the_loss_is_known_only_if_every_gateway_has_seen_the_cluster():
     assert not failovers.unknown_reason(_ROUTE, [], {"g": Witness(is_complete=True)})
-    assert "started after the outage" in failovers.unknown_reason(_ROUTE, [], {"g": Witness()})
+    assert "started or ended after the outage" in failovers.unknown_reason(_ROUTE, [], {"g": Witness()})
     assert "have not reported: g" in failovers.unknown_reason(_ROUTE, ["g"], {"g": Witness(is_complete=True)})
     assert "no gateway" in failovers.unknown_reason(_ROUTE.changed(gateways={}), [], {})
 

@@ -67,6 +67,7 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "CancelSwitchover": Role.OPERATOR,
         "FailoverRoute": Role.OPERATOR,
         "SyncGateway": Role.GATEWAY,
+        "ReadRouteEnds": Role.GATEWAY,
     },
 }
 

@@ -13,6 +13,7 @@ from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
+from clusterlink_engine.model.failovers import check_skip_offsets
 from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, silence_ms, total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
@@ -83,7 +84,7 @@ def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
         disposal=disposal(request.topic_disposal) if request.topic_disposal else None,
         validate_only=request.validate_only,
         direction=direction(request.direction),
-        options=stop_options(request.options),
+        options=stop_options(request.options, is_failover=request.action == v1.MIRROR_TOPIC_ACTION_FAILOVER),
         is_together=request.together,
         ignores_transactions=request.ignore_transactions,
         start=request.start_offset,
@@ -91,19 +92,28 @@ def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
     )
 
 
-def stop_options(options: v1.StopOptions) -> StopOptions:
-    """Convert the options of a promote or reverse.
+def stop_options(options: v1.StopOptions, *, is_failover: bool = False) -> StopOptions:
+    """Convert the options of a promote, reverse or failover.
 
     Raises:
-        InvalidArgumentError: The time is out of range.
+        InvalidArgumentError: One is out of range, or belongs to another operation.
     """
+    check_skip_offsets(options.skip_offsets)
+    if any((field.name == "skip_offsets") != is_failover for field, _ in options.ListFields()):
+        raise InvalidArgumentError(
+            "`skip_offsets` is only allowed for FAILOVER, and the other options only for a promote or reverse.",
+            field="options",
+        )
     if not 0 <= options.quiet_for_ms <= _MAX_QUIET_MS:
         raise InvalidArgumentError(
             f"The source cannot be required to be quiet for {options.quiet_for_ms:,} ms; use a time from 0 to one day.",
             field="options.quiet_for_ms",
         )
     return StopOptions(
-        quiet_ms=options.quiet_for_ms, blocks_producers=options.block_producers, ignores_groups=options.ignore_groups
+        quiet_ms=options.quiet_for_ms,
+        blocks_producers=options.block_producers,
+        ignores_groups=options.ignore_groups,
+        skip_offsets=options.skip_offsets,
     )
 
 
@@ -215,6 +225,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         message.stop_options.quiet_for_ms = chosen.quiet_ms
         message.stop_options.block_producers = chosen.blocks_producers
         message.stop_options.ignore_groups = chosen.ignores_groups
+        message.stop_options.skip_offsets = chosen.skip_offsets
     if now is not None:
         state = now.entered.state
         message.state = v1.MirrorTopicState.Value(f"MIRROR_TOPIC_STATE_{state}")
@@ -247,6 +258,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
                 milliseconds=source.lag_ms, source_is_mirror=now.source_is_mirror
             )
             message.missing_at_failover.CopyFrom(mirror_lag(found, source.failed_over_at))
+            message.cut_offsets.update(stored.end_offsets)
         if partitions:
             idle = state if state in _IDLE else "WAITING"
             message.partitions.extend(_partition(index, now, idle) for index in range(stored.partition_count))

@@ -1,6 +1,8 @@
 """Conversion between the messages of routes and gateways, and the engine's own types. No I/O."""
 
+from collections.abc import Mapping
 from dataclasses import asdict
+from hashlib import sha256
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -206,6 +208,17 @@ def desired_state(stored: Route, now_ms: int) -> v1.GatewayOrders:
             for name, (producer_id, epoch) in (stored.failover.transactional_ids if stored.failover else {}).items()
         ],
         abandoned_topics=failovers.abandoned(stored),
+        processes=sha256(repr(sorted(stored.gateways.items())).encode()).hexdigest(),
+    )
+
+
+def ends(found: Mapping[str, Mapping[int, int]]) -> v1.RouteEnds:
+    """Describe offsets by topic and partition."""
+    return v1.RouteEnds(
+        topics=[
+            v1.SeenEnds(topic=topic, ends=[some.get(index, 0) for index in range(max(some, default=-1) + 1)])
+            for topic, some in found.items()
+        ]
     )
 
 

@@ -246,7 +246,8 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         return done(outcome)
 
     async def failover(request: v1.FailoverMirrorTopicRequest) -> v1.MirrorTopic:
-        (outcome,) = await stops.failover([request.name], request.link, validate_only=request.validate_only)
+        skip = convert_mirrors.stop_options(request.options, is_failover=True).skip_offsets
+        (outcome,) = await stops.failover([request.name], request.link, skip, validate_only=request.validate_only)
         return done(outcome, partitions=True)
 
     async def unblock(request: v1.UnblockProducersRequest) -> v1.MirrorTopic:

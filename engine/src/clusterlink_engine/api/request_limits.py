@@ -70,7 +70,7 @@ _FILLED_BY_ENGINE = frozenset(
     {
         *("Link.tasks", "Link.error", "Link.error_message", "Link.validation_note"),
         *("MirrorTopic.partitions", "MirrorTopic.error", "MirrorTopic.error_message", "MirrorTopic.state_detail"),
-        "MirrorTopic.sealed_partitions",
+        *("MirrorTopic.sealed_partitions", "MirrorTopic.cut_offsets"),
         *("Route.broker_ports", "Route.gateways", "Route.switchover", "RouteClient.producer_ids"),
     }
 )

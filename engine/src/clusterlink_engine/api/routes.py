@@ -7,15 +7,16 @@ from clusterlink_engine.checks.facts.status import RouteNow, look
 from clusterlink_engine.checks.finding import MAX_TEXT
 from clusterlink_engine.checks.selection import refuses
 from clusterlink_engine.leader.launch import SwitchoverOptions
-from clusterlink_engine.leader.wiring import Leader
+from clusterlink_engine.leader.wiring import Leader, Routing
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.printable import printable
+from clusterlink_engine.routes import source_ends
 from clusterlink_proto import v1
 
 
 def route_methods(leader: Leader) -> dict[str, Method]:
     """Return the methods of RouteService by name."""
-    return {**_management_methods(leader), **_switchover_methods(leader)}
+    return {**_management_methods(leader), **_switchover_methods(leader), **gateway_methods(leader.routing)}
 
 
 def all_routes(leader: Leader) -> list[RouteNow]:
@@ -105,10 +106,19 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
             expected_loss=convert_routes.loss(launched.expected_loss),
         )
 
+    return {"Switchover": switch_over, "CancelSwitchover": cancel, "FailoverRoute": fail_over}
+
+
+def gateway_methods(routing: Routing) -> dict[str, Method]:
+    """Return the methods that gateways call."""
+
     async def sync(request: v1.GatewayReport) -> v1.GatewayOrders:
-        route = await leader.routing.enrollment.sync(convert_routes.report(request), request.wait_ms / 1000)
+        route = await routing.enrollment.sync(convert_routes.report(request), request.wait_ms / 1000)
         if route is None:
             return v1.GatewayOrders(revision=request.known_revision)
         return convert_routes.desired_state(route, now_ms())
 
-    return {"Switchover": switch_over, "CancelSwitchover": cancel, "FailoverRoute": fail_over, "SyncGateway": sync}
+    async def read_ends(request: v1.ReadRouteEndsRequest) -> v1.RouteEnds:
+        return convert_routes.ends(await source_ends.of_route(routing.parts, request.route, request.generation))
+
+    return {"SyncGateway": sync, "ReadRouteEnds": read_ends}

@@ -182,4 +182,5 @@ class Readiness:
             ],
             copied_groups=await copied_groups(state, self._local_worker, copying, lags),
             failback_needs=failback,
+            routes=[route for route in state.routes.values() if route.link == name and only is None],
         )

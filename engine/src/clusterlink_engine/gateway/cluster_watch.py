@@ -44,7 +44,6 @@ async def watch_clusters(
                 if target and target != route.target_problem:
                     log.warning("a switchover is not possible, because %s", target)
                 route.active_problem, route.target_problem, route.tried_attempt = active, target, attempt
-                route.witness.has_reached_cluster |= not active
                 progressed()
             tried, due = (endpoints, attempt), route.clock() + (_BAD_SECONDS if active or target else _GOOD_SECONDS)
         await wait_for(changed, _LOOK_SECONDS)

@@ -122,7 +122,7 @@ class Connection:
         self._opening: asyncio.Future[None] | None = None  # TLS handshake of the client, or the connecting.
         self._timer: asyncio.TimerHandle | None = None
         self._right_broker_until = -inf  # Time until which the broker is taken for the right one.
-        self._is_login_due = self._has_served = self._is_held = False
+        self._is_login_due = self._has_responded = self._has_served = self._is_held = False
 
     # Commands of the owner.
 
@@ -307,6 +307,8 @@ class Connection:
             needs_login = not self.is_logged_in and (self._is_login_due or is_large)
             if present < size and not needs_login:
                 return
+            if state is State.NEW and self._route.is_fenced:
+                return  # A closed connection would make the client back off, or give up.
             if state is State.NEW:
                 self._on(Event.FIRST_REQUEST)
             elif needs_login:
@@ -387,7 +389,7 @@ class Connection:
 
     def _to_client(self, data: Frame) -> None:
         self._owner.traffic.sent_bytes += len(data)
-        self._has_served = self.is_logged_in
+        self._has_responded, self._has_served = True, self.is_logged_in
         self._downstream.write(data)
 
     def _client_ended(self) -> None:
@@ -399,7 +401,7 @@ class Connection:
 
     async def _connect(self) -> None:
         try:
-            events = Events(self._from_broker, self._go_on, self.close)
+            events = Events(self._from_broker, self._go_on, self._broker_ended)
             self._upstream, self._address = await self._owner.connect(events, self.client.broker_id)
         except OSError as error:
             self._opening = None
@@ -409,6 +411,10 @@ class Connection:
             self._opening = None
             self._on(Event.CONNECTED)
             self._go_on()
+
+    def _broker_ended(self) -> None:
+        self._reset_if_unused(is_idle=not self._has_responded)
+        self.close()
 
     def _to_broker(self, data: Frame) -> None:
         if self._upstream is not None:

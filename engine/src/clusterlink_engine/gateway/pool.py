@@ -80,8 +80,6 @@ class Pool(Owner):
             # A flood makes its own kind the larger one. So silent sockets do not displace a client that is logging in.
             strangers = self._silent if len(self._silent) > len(self._logging_in) else self._logging_in
             next(iter(strangers)).evict(Fault.CONNECTION_LIMIT, reason)
-        if self.route.is_fenced:
-            connection.interrupt()
         if connection in self.open:
             connection.open(self._login_seconds)
 

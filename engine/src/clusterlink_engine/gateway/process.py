@@ -15,6 +15,7 @@ from google.rpc import error_details_pb2, status_pb2
 
 from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.errors import InvalidArgumentError, LimitExceededError
+from clusterlink_engine.gateway import engine_calls
 from clusterlink_engine.gateway.endpoints import endpoints
 from clusterlink_engine.gateway.metrics import describe
 from clusterlink_engine.gateway.server import Gateway
@@ -99,6 +100,7 @@ class _Process:
             self._incarnation = of_worker(worker.incarnation, self._incarnation)
         self._numbers = count(1)
         self._sync = rpc.Stub(channel, v1.DESCRIPTOR, "RouteService").SyncGateway
+        self._call_engine = engine_calls.caller(channel)
         self._gateway = Gateway(settings, reuse_port=worker is not None)
         self._claimed: set[int] = set()
         self._stopping = asyncio.Event()
@@ -123,7 +125,9 @@ class _Process:
 
     async def _serve(self) -> None:
         """Follow the engine until the connections are drained, because a switchover may hold or wait for their requests."""
-        tasks = asyncio.create_task(self._follow()), asyncio.create_task(self._drain_at_stop())
+        gateway = self._gateway
+        covering = engine_calls.cover_witness(self._settings.route, gateway.route, self._call_engine, gateway.news.set)
+        tasks = [asyncio.create_task(work) for work in (self._follow(), self._drain_at_stop(), covering)]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:

@@ -3,6 +3,7 @@
 from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
+from typing import Any
 from uuid import UUID
 
 from clusterlink_engine.address import parse_address
@@ -17,6 +18,12 @@ Address = tuple[str, int]
 _SHORT_HEARTBEATS_SECONDS = 8.0
 
 MAX_RECENT_NAMES = 50_000
+
+# A little below the default limit of the API.
+_REPORT_BYTES = 500 * 1024
+
+# A coordinator makes a member id of the client id and this much more.
+_MEMBER_SUFFIX = len(f"-{UUID(int=0)}")
 
 FENCED_PHASES = (v1.ROUTE_PHASE_FENCING, v1.ROUTE_PHASE_FAILING_OVER)
 
@@ -161,7 +168,8 @@ class RouteView:
         }
         self.active_ids = {virtual: active for active, virtual in self.virtual_ids.items()}
         self.sequences.follow(desired.sequences)
-        self.witness.follow(topic.name for topic in desired.topics if desired.active == v1.ROUTE_SIDE_REMOTE)
+        watched = (topic.name for topic in desired.topics if desired.active == v1.ROUTE_SIDE_REMOTE)
+        self.witness.follow(watched, desired.processes)
         self.abandoned_topics = frozenset(desired.abandoned_topics)
         self.lost_ids = {lost.name: lost for lost in desired.lost_transactional_ids}
         self.moved_ids = {moved.name: moved for moved in desired.transactional_ids}
@@ -184,7 +192,7 @@ class RouteView:
 
     @property
     def is_fenced(self) -> bool:
-        """Whether no client may be connected, because the active cluster is given up."""
+        """Whether no client may be connected to a broker, because the active cluster is given up."""
         return self.desired.phase in FENCED_PHASES
 
     @property
@@ -201,6 +209,23 @@ class RouteView:
         return (
             self.is_fenced or self.holds.is_complete
         )  # No client gets the response to a write that is still in flight.
+
+    def report(self, **connections: Any) -> v1.GatewayReport:
+        """Return the report to the engine, with these fields about the connections."""
+        report = v1.GatewayReport(
+            known_revision=self.desired.revision,
+            confirms=self.confirms,
+            abandoned_attempt=self.holds.abandoned_attempt,
+            arrived_guests=sorted(self.arrived_members),
+            pause_ms=round(self.holds.pause_seconds * 1000),
+            active_problem=self.active_problem or "",
+            target_problem=self.target_problem or "",
+            doubts=self.sequences.report(self.clock()),
+            **connections,
+        )
+        if self.witness.ends:
+            report.witness.CopyFrom(self.witness.report(self.generation, _REPORT_BYTES - report.ByteSize()))
+        return report
 
     def virtual_topic_id(self, active: bytes) -> bytes:
         """Return the id that clients see for a topic id of the active cluster."""
@@ -219,6 +244,11 @@ class RouteView:
         """Return the member id of the static migrating member that a new member replaces. Empty if there is none."""
         handover = self.handovers.get(group)
         return "" if handover is None or handover.is_complete else handover.instances.get(instance_id or "", "")
+
+    def former_member(self, group: str, client_id: str) -> str:
+        """Return the only migrating member of a group with this client id. Empty if there is none, or several."""
+        found = [member for member in self.handovers[group].members if member[:-_MEMBER_SUFFIX] == client_id]
+        return found[0] if len(found) == 1 else ""
 
     def is_handing_over(self, group: str) -> bool:
         """Return whether a group still waits for its migrating members."""

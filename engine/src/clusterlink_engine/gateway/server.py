@@ -32,8 +32,7 @@ _TIMER_SECONDS = 0.001
 
 _LOOK_SECONDS = 0.02
 
-# A little below the default limit of the API.
-_REPORT_BYTES = 500 * 1024
+_WITHOUT_BROKER = (State.HANDSHAKING, State.NEW)
 
 
 class Gateway:
@@ -90,15 +89,21 @@ class Gateway:
         Raises:
             InvalidArgumentError: The gateway cannot listen on a port. The state is applied nevertheless.
         """
+        waiting = []
         if self.route.is_switched_by(desired) or desired.phase in FENCED_PHASES:
             # Each client logs in at the new cluster by itself, and sends its held requests again.
             for connection in list(self._pool.open):
-                connection.interrupt()
+                if connection.state in _WITHOUT_BROKER:
+                    waiting.append(connection)
+                else:
+                    connection.interrupt()
         if (desired.phase, desired.active) != (self.route.desired.phase, self.route.desired.active):
             phase, side = v1.RoutePhase.Name(desired.phase), v1.RouteSide.Name(desired.active)
             log.info("%s, active is %s", phase.removeprefix("ROUTE_PHASE_"), side.removeprefix("ROUTE_SIDE_"))
         self.route.follow(desired)
         self._holds_changed()
+        for connection in waiting:
+            connection.wake()
         self._ordered.set()
         if not self._tasks:
             watch = watch_clusters(self.route, self._endpoints, self._pool.logged_in, self._ordered, self.progressed)
@@ -119,22 +124,7 @@ class Gateway:
         clients, has_more = described(self._pool.clients(), name, self._pool.memory)
         self.news.clear()
         self._reported = self.route.confirms, len(self.route.arrived_members)
-        report = v1.GatewayReport(
-            known_revision=self.route.desired.revision,
-            confirms=self._reported[0],
-            abandoned_attempt=self.route.holds.abandoned_attempt,
-            connections=len(self._pool.open),
-            clients=clients,
-            has_more_clients=has_more,
-            arrived_guests=sorted(self.route.arrived_members),
-            pause_ms=round(self.route.holds.pause_seconds * 1000),
-            active_problem=self.route.active_problem or "",
-            target_problem=self.route.target_problem or "",
-            doubts=self.route.sequences.report(monotonic()),
-        )
-        if self.route.witness.ends:
-            report.witness.CopyFrom(self.route.witness.report(self.route.generation, _REPORT_BYTES - report.ByteSize()))
-        return report
+        return self.route.report(connections=len(self._pool.open), clients=clients, has_more_clients=has_more)
 
     async def drain(self, seconds: float) -> None:
         """Stop listening, and close each connection once its requests in flight have their responses, for a time at most."""

@@ -24,25 +24,40 @@ class Witness:
 
     Attributes:
         ends: By topic of the route and by partition, the offset after the last record that a client could see.
-        has_reached_cluster: Whether the active cluster has responded to this process.
+        scope: Counter of the events after which `ends` may lack what clients have seen elsewhere, or before.
     """
 
     def __init__(self) -> None:
         self.ends: dict[str, list[int]] = {}
-        self.has_reached_cluster = False
+        self.scope = self._covered_scope = 0
+        self._processes = ""
         self._has_all = True
         self._members: dict[tuple[str, str], _Member] = {}  # By group and member id, the least recent first.
 
-    def follow(self, topics: Iterable[str]) -> None:
-        """Watch these topics from now on."""
-        self.ends = {topic: self.ends.get(topic, []) for topic in topics}
+    def follow(self, topics: Iterable[str], processes: str) -> None:
+        """Watch these topics from now on. See `v1.GatewayOrders` for `processes`."""
+        ends = {topic: self.ends.get(topic, []) for topic in topics}
+        if ends and (processes != self._processes or ends.keys() - self.ends.keys()):
+            self.scope += 1
+        self.ends, self._processes = ends, processes
+
+    @property
+    def needs_ends(self) -> bool:
+        """Whether `cover` is due."""
+        return bool(self.ends and self._processes) and self.scope != self._covered_scope
+
+    def cover(self, scope: int, found: v1.RouteEnds) -> None:
+        """Count the log ends of the cluster as seen. They were asked for when `scope` had this value."""
+        for topic in found.topics:
+            for index, end in enumerate(topic.ends):
+                self.saw(topic.topic, index, end)
+        self._covered_scope = max(self._covered_scope, scope)
 
     def saw(self, topic: str, index: int, end: int) -> None:
         """Register an offset that a broker has sent, before the client gets it."""
         ends = self.ends.get(topic)
         if ends is None:
             return
-        self.has_reached_cluster = True
         if not 0 <= index < MAX_SEEN_PARTITIONS:
             self._has_all = False
         elif index >= len(ends):
@@ -81,7 +96,7 @@ class Witness:
                 groups[name].instances[member.instance_id] = member_id
         found = v1.GatewayWitness(
             generation=generation,
-            is_complete=self.has_reached_cluster and self._has_all,
+            is_complete=self._has_all and self.scope == self._covered_scope,
             topics=[v1.SeenEnds(topic=topic, ends=ends) for topic, ends in self.ends.items() if ends],
             groups=groups.values(),
         )

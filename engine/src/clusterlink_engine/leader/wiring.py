@@ -102,16 +102,10 @@ class Routing:
         self.checks = RouteChecks(
             parts, self.gateways, status.lags, status.state_tracker, leader.settings.local_cluster
         )
-        self.switchovers = Switchovers(
-            RouteParts(
-                *parts,
-                self.gateways,
-                leader.reconciler.waits_for,
-                self.checks.newcomers,
-                leader.commands.stops.source_now,
-            ),
-            tasks,
+        self.parts = RouteParts(
+            *parts, self.gateways, leader.reconciler.waits_for, self.checks.newcomers, leader.commands.stops.source_now
         )
+        self.switchovers = Switchovers(self.parts, tasks)
         self.launch = Launch(state, self.enrollment, self._clusters, self.checks, self.switchovers, self.gateways)
 
     def start(self, tasks: Tasks) -> None:

@@ -7,10 +7,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import zip_longest
 
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, Side
-from clusterlink_engine.model import switchovers, transitions
+from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.gateway_reports import Witness
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, Stop, StopOptions
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, StopOptions
 from clusterlink_engine.model.producer_ids import virtual_id
 from clusterlink_engine.model.routes import (
     FENCED,
@@ -31,7 +31,8 @@ from clusterlink_engine.printable import command_line, counted, some_of
 # Each skipped offset is a marker, and clients wait while they are written.
 MAX_SKIP_OFFSETS = 1_000_000
 
-_BLOCKING = StopOptions(blocks_producers=True)
+BLOCKING = StopOptions(blocks_producers=True)
+"""Options of the mirror topics of a route. Their sources get a producer block when they respond again."""
 
 Ends = Mapping[str, Mapping[int, int]]
 """Offsets by topic and partition."""
@@ -123,15 +124,6 @@ def _last_producers(route: Route) -> dict[str, PreparedId]:
     return found
 
 
-def failed_over(mirror: MirrorTopic, source: SourceAtFailover) -> MirrorTopic | transitions.Unchanged:
-    """Fail a mirror topic of a route over, so that its source gets a producer block when it responds again."""
-    found = transitions.fail_over(mirror, source)
-    if not isinstance(found, MirrorTopic):
-        return found
-    options = found.stopping.options.plus(_BLOCKING)
-    return found.changed(stopping=found.stopping.model_copy(update={"options": options}))
-
-
 # Topics that are failed over without their route.
 
 
@@ -206,7 +198,9 @@ def unknown_reason(route: Route, silent: Collection[str], witnesses: Mapping[str
     if silent:
         return f"these gateways have not reported: {some_of(sorted(silent))}"
     if unaware := sorted(name for name in route.gateways if not witnesses.get(name, Witness()).is_complete):
-        return f"these gateways have started after the outage, or cannot list their offsets: {some_of(unaware)}"
+        return (
+            f"a gateway has started or ended after the outage, or these cannot list their offsets: {some_of(unaware)}"
+        )
     return "" if route.gateways else "the route has no gateway that could tell what its clients have seen"
 
 
@@ -243,10 +237,16 @@ def first_unused(route: Route, mirror: MirrorTopic) -> dict[int, int]:
     """Return the first offset that no client can have seen, for the partitions whose mirror ends below it."""
     failover = failover_of(route)
     seen = dict(enumerate(failover.seen_ends.get(mirror.name, ())))
-    skip = failover.skip_offsets if failover.unknown_reason else 0
-    if failover.unknown_reason and (source := mirror.stopping.source_at_failover) is not None:
-        seen |= {index: max(end, seen.get(index, 0)) for index, end in source.ends.items()}  # The engine may know more.
-    wanted = {index: max(seen.get(index, 0), end) + skip for index, end in mirror.end_offsets.items()}
+    if failover.unknown_reason:
+        return after_source(mirror, failover.skip_offsets, seen)
+    return {index: seen[index] for index, end in mirror.end_offsets.items() if seen.get(index, 0) > end}
+
+
+def after_source(mirror: MirrorTopic, skip: int, seen: Mapping[int, int]) -> dict[int, int]:
+    """Return the offsets that are `skip` beyond all that is known of a source, for the partitions that end below them."""
+    source = mirror.stopping.source_at_failover
+    known = (mirror.end_offsets, seen, source.ends if source is not None else {})
+    wanted = {index: max(ends.get(index, 0) for ends in known) + skip for index in mirror.end_offsets}
     return {index: offset for index, offset in wanted.items() if offset > mirror.end_offsets[index]}
 
 

@@ -133,7 +133,7 @@ class Seed(Stored):
 
 
 class StopOptions(Stored):
-    """Conditions of a promote or reverse that its user has chosen."""
+    """Options of a promote, reverse or failover that its user has chosen."""
 
     quiet_ms: int = 0
     """Time for which nothing may have been written to the source."""
@@ -144,11 +144,13 @@ class StopOptions(Stored):
     is_held: bool = False
     """Whether the gateways of a route hold the producers. Its switchover has synchronized the settings, and copies the
     offsets of groups itself."""
+    skip_offsets: int = 0
+    """Offsets that each partition skips after a failover, beyond those that its source is known to have had."""
 
     @model_serializer(mode="wrap")
     def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Leave out the hold unless there is one, because earlier engines reject the field."""
-        return {name: value for name, value in dump(self).items() if value or name != "is_held"}
+        """Leave out later fields unless they are used, because earlier engines reject them."""
+        return {name: value for name, value in dump(self).items() if value or name not in ("is_held", "skip_offsets")}
 
     def plus(self, more: "StopOptions") -> "StopOptions":
         """Return these options with all that are chosen in `more`."""

@@ -134,12 +134,15 @@ class MirrorWarning(StrEnum):
     """A consumer group had members and unprocessed records at the source when the promote stopped waiting for it."""
     FILLERS_MAY_REMAIN = "FILLERS_MAY_REMAIN"
     """The topic was failed over while it contained fillers, and the cluster has not deleted all of them."""
+    OFFSETS_NOT_SKIPPED = "OFFSETS_NOT_SKIPPED"
+    """A failover was to skip offsets, but the cluster has refused the markers."""
 
 
 ABOUT_RECORDS = frozenset(MirrorWarning) - {
     MirrorWarning.SETTINGS_REFUSED,
     MirrorWarning.OFFSETS_REFUSED,
     MirrorWarning.GROUPS_STILL_ACTIVE,
+    MirrorWarning.OFFSETS_NOT_SKIPPED,
 }
 """Warnings about differences between the records of two topics. They apply in both directions."""
 

@@ -475,14 +475,19 @@ def cancel(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     return _next(mirror, Command.CANCEL, paused=mirror.stopping.was_paused)
 
 
-def fail_over(mirror: MirrorTopic, source: SourceAtFailover) -> MirrorTopic | Unchanged:
+def fail_over(
+    mirror: MirrorTopic, source: SourceAtFailover, options: StopOptions | None = None
+) -> MirrorTopic | Unchanged:
     """Stop now. This replaces a promote, a reverse that is not complete, and a detach that waits."""
     if mirror.phase is DETACHING and _can_take_back(mirror):
         mirror = mirror.before or mirror
+    options = mirror.stopping.options.plus(options or StopOptions())
     return _next(
         mirror,
         Command.FAILOVER,
-        stopping=mirror.stopping.model_copy(update={"stop": Stop.FAILOVER, "source_at_failover": source}),
+        stopping=mirror.stopping.model_copy(
+            update={"stop": Stop.FAILOVER, "source_at_failover": source, "options": options}
+        ),
         joint_stop=None,
         end_offsets=mirror.end_offsets if mirror.phase in (SEALING, RELEASING) else {},
         # After the turn, the topic that blocks producers is the mirror itself, and gets its own settings anyway.
@@ -644,9 +649,9 @@ def sealed(
     )
 
 
-def released(mirror: MirrorTopic) -> MirrorTopic:
+def released(mirror: MirrorTopic, warnings: Mapping[MirrorWarning, str] | None = None) -> MirrorTopic:
     """Note that other clients can write to the topic."""
-    return _after(mirror, Result.RELEASED)
+    return _after(mirror, Result.RELEASED, warnings={**mirror.warnings, **(warnings or {})})
 
 
 def turned(

@@ -3,7 +3,7 @@
 None of them watches the time. `Switchovers` aborts at the deadline, and reports what the step was waiting for.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from uuid import uuid4
 
 from clusterlink_engine.admin.open_transactions import described
@@ -12,16 +12,14 @@ from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.model import switchovers
+from clusterlink_engine.model.failovers import Ends
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Placeholder, PreparedId, ProducerTables, Route, RoutePhase, source_side
-from clusterlink_engine.routes import groups, producers
+from clusterlink_engine.routes import groups, producers, source_ends
 from clusterlink_engine.routes.stage import Stage
 
 # Lag at which the write stall may begin.
 _LAG_SECONDS = 1.0
-
-_Ends = Mapping[str, Mapping[int, int]]
-"""Log ends of the sources, by mirror topic and partition."""
 
 
 async def prepare(stage: Stage) -> str | None:
@@ -100,10 +98,11 @@ async def _prepare_newcomers(stage: Stage) -> tuple[dict[str, Placeholder], dict
     return await both(_add_placeholders(stage), _prepare_ids(stage))
 
 
-async def _read_producers(stage: Stage) -> tuple[_Ends, ProducerTables]:
+async def _read_producers(stage: Stage) -> tuple[Ends, ProducerTables]:
     _, prepared = await stage.once(_prepare_newcomers)
     stage.doing = f"the producers are being read from the {stage.route.active} cluster"
-    ends = await _source_ends(stage)  # First, so that every write that the tables lack shows in the log ends.
+    # First, so that every write that the tables lack shows in the log ends.
+    ends = await source_ends.read(stage.flow, stage.mirrors)
     return ends, await producers.read_tables(stage.old, stage.route, stage.switchover.topics, prepared, now_ms())
 
 
@@ -205,27 +204,16 @@ async def _announce_transactions(stage: Stage) -> None:
 # Records.
 
 
-async def _source_ends(stage: Stage) -> _Ends:
-    topics, mirrors = stage.flow.source.topics, stage.mirrors
-
-    async def read(mirror: MirrorTopic) -> dict[int, int]:
-        if (topic := await topics.find(mirror.source_topic)) is None:
-            raise FailedPreconditionError(f'The source topic "{mirror.source_topic}" does not exist any more.')
-        return await topics.log_ends(topic)
-
-    return dict(zip((mirror.name for mirror in mirrors), await all_of(map(read, mirrors)), strict=True))
-
-
 async def _large_lag(stage: Stage) -> str | None:
     """Return what the mirrors lack after a second of what their sources have now, except behind open transactions."""
-    ends = {name: dict(some) for name, some in (await _source_ends(stage)).items()}
+    ends = {name: dict(some) for name, some in (await source_ends.read(stage.flow, stage.mirrors)).items()}
     for name, some in ends.items():
         statuses = stage.parts.coordinator.statuses(name)
         some.update({index: status.log_end for index, status in statuses.items() if status.waits_for_transaction})
     return await _missing_records(stage, ends)
 
 
-async def _missing_records(stage: Stage, ends: _Ends) -> str | None:
+async def _missing_records(stage: Stage, ends: Ends) -> str | None:
     """Wait for at most a second until the mirrors have reached these log ends, and return what they still lack."""
     coordinator = stage.parts.coordinator
 

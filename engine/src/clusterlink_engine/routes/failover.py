@@ -9,7 +9,7 @@ from clusterlink_engine.aio import all_of, now_ms
 from clusterlink_engine.errors import KafkaError, RequestError, Side, is_retriable
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
-from clusterlink_engine.model import failovers, route_tables, switchovers
+from clusterlink_engine.model import failovers, route_tables, switchovers, transitions
 from clusterlink_engine.model.doubts import FetchedBatch
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Loss, Route
@@ -50,8 +50,11 @@ def _unknown_reason(parts: RouteParts, route: Route, silent: Collection[str]) ->
 async def follow_topics(stage: Stage) -> None:
     """Begin the failover of a route whose topics were all failed over: a side step."""
     mirrors = stage.parts.state.mirrors
+    skip = max(mirror.stopping.options.skip_offsets for mirror in stage.route.mirrors_among(mirrors.values()))
     await stage.store(
-        lambda route: failovers.started(route, mirrors, 0, (), now_ms()) if failovers.is_due(route, mirrors) else None
+        lambda route: (
+            failovers.started(route, mirrors, skip, (), now_ms()) if failovers.is_due(route, mirrors) else None
+        )
     )
 
 
@@ -67,7 +70,7 @@ async def fence(stage: Stage) -> str | None:
         changed, warnings = [], []
         for mirror in stage.mirrors:
             try:
-                found = failovers.failed_over(mirror, parts.source_now(mirror))
+                found = transitions.fail_over(mirror, parts.source_now(mirror), failovers.BLOCKING)
             except RequestError as error:  # One topic must not keep the clients of all others waiting.
                 warnings += [] if mirror.phase is Phase.STOPPED else [str(error)]
             else:
@@ -123,15 +126,10 @@ async def _skip_offsets(stage: Stage) -> list[str]:
         wanted = failovers.first_unused(stage.route, mirror)
         if not wanted or mirror.phase is not Phase.STOPPED:
             return
-        try:
-            await advance_ends(stage.parts.of_mirrors, mirror, wanted)
-        except KafkaError as error:
-            if is_retriable(error) and time.monotonic() < give_up_at:
-                raise
-            warnings.append(
-                f'The topic "{mirror.name}" may use offsets again that clients have seen, so consumers may skip new '
-                f"records. {error}"
-            )
+        if problem := await advance_ends(
+            stage.parts.of_mirrors, mirror, wanted, may_retry=time.monotonic() < give_up_at
+        ):
+            warnings.append(problem)
         else:
             advanced.extend(
                 f"{mirror.name}-{index} ({mirror.end_offsets[index]} to {end - 1})" for index, end in wanted.items()

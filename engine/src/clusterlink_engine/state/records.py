@@ -63,6 +63,7 @@ _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "last_batches": (12, None),
     "failover": (12, None),
     "abandoned_topics": (12, []),
+    "skip_offsets": (12, 0),
 }
 _LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11}
 

@@ -11,7 +11,7 @@ from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.routes import other_side
+from clusterlink_engine.model.routes import Route, other_side
 
 Pairs = frozenset[tuple[str, str]]
 
@@ -166,6 +166,7 @@ class Failover:
         sync_errors: Names of the sync tasks that have errors.
         copied_groups: Groups whose offsets were copied.
         failback_needs: Permissions that a failback lacks.
+        routes: Routes of the link.
     """
 
     link: Link
@@ -176,3 +177,4 @@ class Failover:
     sync_errors: Sequence[str] = ()
     copied_groups: Sequence[AffectedGroup] = ()
     failback_needs: Known[Sequence[str]] = field(default_factory=Known)
+    routes: Sequence[Route] = ()

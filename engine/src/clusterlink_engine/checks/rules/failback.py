@@ -7,6 +7,7 @@ from clusterlink_engine.checks.facts.move import Failover
 from clusterlink_engine.checks.facts.preview import CutoverRequest
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -40,6 +41,18 @@ def failback_would_work(facts: Failover) -> Iterator[Finding]:
     else:
         text = "The link is BIDIRECTIONAL, and no permission is known to be missing."
         yield dated(Finding(code, Severity.OK, text), known)
+
+
+@rule(Failover, "ROUTE_NOT_PROTECTED")
+def routes_can_fail_over(facts: Failover) -> Iterator[Finding]:
+    """Check that the routes of the link lead to the remote cluster, because they fail over only to the local one."""
+    if names := sorted(route.name for route in facts.routes if route.active is Side.LOCAL):
+        text = (
+            f"These routes are not protected: {some_of(names)}. They lead to the local cluster, and cannot fail over "
+            "without it, because the engine's state is there."
+        )
+        remedy = command_line("switchover", names[:1], to="remote")
+        yield Finding("ROUTE_NOT_PROTECTED", Severity.WARNING, text, remedy, names)
 
 
 def _obstacles(link: Link, mirrors: Sequence[MirrorTopic | v1.MirrorTopic]) -> Iterator[Finding]:

@@ -202,10 +202,15 @@ def rows(results: Iterable[v1.MirrorTopicResult], *, is_preview: bool = False) -
             outcome,
             name_of(v1.MirrorTopicState, mirror.state) if mirror.state else "",
             short_lag(lag) if has_lag else "",
-            result.message or mirror.state_detail,
+            "; ".join(filter(None, (result.message or mirror.state_detail, _cut(mirror)))),
         )
         found.append((order, cells))
     return [cells for _, cells in sorted(found, key=lambda entry: entry[0])]
+
+
+def _cut(mirror: v1.MirrorTopic) -> str:
+    places = [f"{index}:{offset}" for index, offset in sorted(mirror.cut_offsets.items())]
+    return f"cut at partition:offset {' '.join(places)}" if places else ""
 
 
 def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping[str, v1.MirrorTopic]) -> str:

@@ -83,6 +83,7 @@ def add(mirror: Any) -> None:
         parser.set_defaults(
             quiet_for=0, block_producers=False, ignore_groups=False, together=False, ignore_transactions=False
         )
+        parser.set_defaults(skip_offsets=0)
         parser.add_names("names", "MIRROR_TOPIC")
         parser.add_argument("--link", default="", metavar="LINK", help="name of the link")
         parser.add_argument("--all", action="store_true", help="change all mirror topics of the link")
@@ -92,6 +93,14 @@ def add(mirror: Any) -> None:
         if what.stop and what is not change_report.FAILOVER:
             parser.add_argument("--cancel", action="store_true", help="cancel operations that are still waiting")
             _add_conditions(parser, what)
+        if what is change_report.FAILOVER:
+            parser.add_argument(
+                "--skip-offsets",
+                type=int,
+                metavar="COUNT",
+                help="let each partition go on this many offsets after the last one known of its source, so that "
+                "applications that store offsets skip no new record",
+            )
         if what is change_report.DELETE:
             parser.add_argument(
                 "--delete-topic",
@@ -212,7 +221,7 @@ def _call(
         )
     elif what is not change_report.CANCEL:
         request.together, request.ignore_transactions = options.together, options.ignore_transactions
-        request.options.quiet_for_ms = options.quiet_for
+        request.options.quiet_for_ms, request.options.skip_offsets = options.quiet_for, options.skip_offsets
         request.options.block_producers, request.options.ignore_groups = options.block_producers, options.ignore_groups
     response = v1.ChangeMirrorTopicsResponse()
     if options.all and validate_only:

@@ -70,9 +70,11 @@ def join(request: Request, route: RouteView, client: Client) -> Exchange:
     if route.holds_joins(message.group_id):
         if error := (yield from coordinator_error(message.group_id)):
             return request.response(JoinGroupResponse(error_code=error, protocol_name="", member_id=known_id))
-        if route.handover_of(message.group_id, migrating_id) is not None:
-            route.arrived_members.add(migrating_id)
         while route.holds_joins(message.group_id):
+            # Kafka Streams drops its id when its transaction is lost, and other clients do after a long outage.
+            arrived = migrating_id or route.former_member(message.group_id, request.client_id)
+            if route.handover_of(message.group_id, arrived) is not None:
+                route.arrived_members.add(arrived)
             yield WAIT
     joining: Frame = request.frame
     if route.handover_of(message.group_id, migrating_id) is not None:

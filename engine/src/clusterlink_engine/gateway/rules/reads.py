@@ -61,9 +61,13 @@ def fetch(request: Request, route: RouteView, client: Client) -> Exchange:
     return None
 
 
-def list_offsets(request: Request, _: RouteView, _client: Client) -> Exchange:
-    """Translate ListOffsets."""
+def list_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
+    """Translate ListOffsets. A consumer can take its position from it, so the witness gets the offsets."""
     patch_request(request, ListOffsetsRequest, {"current_leader_epoch": NO_EPOCH})
     rewrite = rewriter(ListOffsetsResponse, request.version, {"leader_epoch": NO_EPOCH})
-    yield Forward(request.frame, reply=Reply.RELAY, rewrite=rewrite)
-    return None
+    frame = yield Forward(request.frame, reply=Reply.READ if route.witness.ends else Reply.RELAY, rewrite=rewrite)
+    for topic in request.decode_response(ListOffsetsResponse, frame).topics if frame else ():
+        for part in topic.partitions:
+            if not part.error_code and request.version:
+                route.witness.saw(topic.name, part.partition_index, part.offset)
+    return frame or None

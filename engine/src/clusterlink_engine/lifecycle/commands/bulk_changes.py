@@ -61,7 +61,7 @@ class Change:
         disposal: What happens to the topics of deleted mirror topics. None for other actions.
         validate_only: Whether to only check the command.
         direction: Direction after a reversal. See `OrderlyStop`.
-        options: What a promote or reverse waits for.
+        options: Options of a promote, reverse or failover.
         is_together: Whether all mirror topics are promoted or reversed, or none.
         ignores_transactions: Whether a reverse or restore goes on although open transactions may be invisible.
         start: Where restored topics start. See `Restores.truncate_and_restore`.
@@ -149,7 +149,7 @@ class BulkChanges:
             )
         for field, is_set, actions in (
             ("direction", change.direction, _REVERSALS),
-            ("options", change.options != StopOptions(), _ORDERLY),
+            ("options", change.options != StopOptions(), (*_ORDERLY, Action.FAILOVER)),
             ("together", change.is_together, _ORDERLY),
             ("ignore_transactions", change.ignores_transactions, (*_REVERSALS, Action.TRUNCATE_AND_RESTORE)),
             ("start_offset", change.start, (Action.TRUNCATE_AND_RESTORE,)),
@@ -194,7 +194,7 @@ class BulkChanges:
                 )
                 return await stops.stop_when_equal(names, change.link, wanted, validate_only=only)
             case Action.FAILOVER:
-                return await stops.failover(names, change.link, validate_only=only)
+                return await stops.failover(names, change.link, change.options.skip_offsets, validate_only=only)
             case Action.CANCEL:
                 return await stops.cancel(names, change.link, validate_only=only)
         return [await self._single_command(change, name) for name in names]

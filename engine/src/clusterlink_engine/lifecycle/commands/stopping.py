@@ -132,15 +132,17 @@ class StopCommands:
 
         return await apply(self._state, names, link, cancel, validate_only=validate_only)
 
-    async def failover(self, names: Sequence[str], link: str, *, validate_only: bool) -> list[Outcome]:
+    async def failover(
+        self, names: Sequence[str], link: str, skip_offsets: int = 0, *, validate_only: bool
+    ) -> list[Outcome]:
         """Start to make mirror topics normal topics with the records that they have. The source need not respond."""
-        state = self._state
+        state, options = self._state, StopOptions(skip_offsets=skip_offsets)
         await self._lags.ask_sources([state.mirrors[name] for name in names if name in state.mirrors])
 
         def fail_over(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
             source = SourceAtFailover() if validate_only else self.source_now(mirror)
             is_routed = any(failovers.is_abandoning(route, mirror, state.mirrors) for route in state.routes.values())
-            return (failovers.failed_over if is_routed else transitions.fail_over)(mirror, source)
+            return transitions.fail_over(mirror, source, options.plus(failovers.BLOCKING) if is_routed else options)
 
         def fence_routes(mirrors: Sequence[MirrorTopic]) -> dict[str, Route]:
             """Let gateways stop the writes to these topics. A route follows by itself when that are all of its topics."""

@@ -20,10 +20,11 @@ from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.late_seals import FILLERS_REMAIN
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
 from clusterlink_engine.lifecycle.steps.side_change import note_side_change
+from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
 from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
 from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
-from clusterlink_engine.model import transitions
+from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorWarning
@@ -50,6 +51,7 @@ class Sealing:
 
     def __init__(self, parts: Parts, guard: WriteGuard, reversal: Reversal) -> None:
         self._state, self._local_worker, self._coordinator = parts
+        self._parts = parts
         self._guard = guard
         self._reversal = reversal
         self._timers = WaitTimers()
@@ -94,12 +96,23 @@ class Sealing:
         if is_reverse:
             await self._reversal.switch_direction(mirrors)
             return None
-        stopped = await store_steps(self._state, [(mirror, transitions.released) for mirror in mirrors])
+        changes = await all_of(map(self._skip_offsets, mirrors))
+        stopped = await store_steps(self._state, list(zip(mirrors, changes, strict=True)))
         for mirror in (self._state.mirrors[name] for name in sorted(stopped & self._state.mirrors.keys())):
             log.info("mirror topic %s is a normal topic now (%s)", mirror.name, mirror.stop)
             if obstacle := self._guard.obstacle(mirror):
                 log.warning("producers cannot write to the topic %s: %s", mirror.name, obstacle)
         return None
+
+    async def _skip_offsets(self, mirror: MirrorTopic) -> Change:
+        """Skip the offsets that the user of a failover has asked for, and return the last transition."""
+        problem = None
+        if skip := mirror.stopping.options.skip_offsets:
+            may_retry = not self._timers.has_expired(mirror.name, "skip", _SEAL_SECONDS)
+            wanted = failovers.after_source(mirror, skip, {})
+            problem = await advance_ends(self._parts, mirror, wanted, may_retry=may_retry)
+            self._timers.reset(mirror.name, "skip")
+        return partial(transitions.released, warnings={MirrorWarning.OFFSETS_NOT_SKIPPED: problem} if problem else {})
 
     async def _obstacle(self, mirror: MirrorTopic, unsealed: Sequence[int]) -> str | None:
         """Return what a mirror topic with these unsealed partitions waits for. None if it does not wait for them."""

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from clusterlink_engine.admin import own_producer, partitions
 from clusterlink_engine.admin.markers import write_marker
 from clusterlink_engine.aio import all_of
+from clusterlink_engine.errors import KafkaError, is_retriable
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.wire.error_codes import broker_error
@@ -13,12 +14,25 @@ from clusterlink_engine.wire.protocol.write_txn_markers import Marker
 _MARKERS_IN_A_REQUEST = 500
 
 
-async def advance_ends(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int]) -> None:
-    """Write markers to a STOPPED mirror topic until its partitions end at some offsets, or later. It can be repeated.
+async def advance_ends(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int], *, may_retry: bool) -> str | None:
+    """Write markers until the partitions of a sealed topic end at some offsets, or later. It can be repeated.
+
+    Returns:
+        A warning if that has failed for good.
 
     Raises:
-        KafkaError: A leader does not respond, or rejects a request.
+        KafkaError: It has failed for now, and the caller may retry.
     """
+    try:
+        await _advance(parts, mirror, wanted)
+    except KafkaError as error:
+        if may_retry and is_retriable(error):
+            raise
+        return f'The topic "{mirror.name}" may use offsets again, so consumers may skip new records. {error}'
+    return None
+
+
+async def _advance(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int]) -> None:
     end = parts.local_worker.flow(mirror).destination
     producer_id = parts.state.links[mirror.link].producer_id_of(mirror.direction)
     topic = await end.topics.visible(mirror.name)

@@ -5,8 +5,10 @@ from functools import partial
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import try_read
+from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object
-from clusterlink_provider.framework.schema import Schema
+from clusterlink_provider.framework.schema import Schema, optional
+from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.actions.bulk_change import TOPICS_TO_STOP, BulkAction, caution_of_stop
 from clusterlink_provider.resources.actions.mirror_changes import AT_ONCE, Progress
 from clusterlink_provider.resources.actions.running import LINK, timeout_attribute
@@ -29,6 +31,12 @@ class FailoverAction(BulkAction):
         attributes={
             "link": LINK,
             "mirror_topics": TOPICS_TO_STOP,
+            "skip_offsets": optional(
+                "Number of offsets that each partition skips after the last one known of its source, so that applications "
+                "that store offsets skip no new record. Default: none are skipped.",
+                cty.NUMBER,
+                validators.at_least(0),
+            ),
             "timeout": timeout_attribute(
                 default_timeout,
                 "Longest time to wait until all topics are normal topics. The engine continues afterwards.",
@@ -42,9 +50,11 @@ class FailoverAction(BulkAction):
             return Progress.DONE
         return Progress.RUNNING if topic.stop == v1.MIRROR_TOPIC_STOP_FAILOVER else Progress.TO_DO
 
-    def request(self, config: Object) -> v1.ChangeMirrorTopicsRequest:  # noqa: ARG002
+    def request(self, config: Object) -> v1.ChangeMirrorTopicsRequest:
         """Return the request of a failover."""
-        return v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_FAILOVER)
+        skip = config.get("skip_offsets")
+        options = v1.StopOptions(skip_offsets=int(skip)) if skip else None
+        return v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_FAILOVER, options=options)
 
     def outcome(self, session: Session, link: str, names: Sequence[str]) -> str:
         """Return the engine's sentences about the missing records, for as many mirror topics as fit into a request."""

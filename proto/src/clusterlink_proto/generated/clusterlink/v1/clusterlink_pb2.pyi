@@ -1702,6 +1702,22 @@ class MirrorTopic(google.protobuf.message.Message):
         ) -> None: ...
         def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
 
+    @typing.final
+    class CutOffsetsEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.int
+        value: builtins.int
+        def __init__(
+            self,
+            *,
+            key: builtins.int = ...,
+            value: builtins.int = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
     LINK_FIELD_NUMBER: builtins.int
     SOURCE_TOPIC_FIELD_NUMBER: builtins.int
     NAME_FIELD_NUMBER: builtins.int
@@ -1736,6 +1752,7 @@ class MirrorTopic(google.protobuf.message.Message):
     INCOMPLETE_FIELD_NUMBER: builtins.int
     KEPT_RETENTION_FIELD_NUMBER: builtins.int
     SEALED_PARTITIONS_FIELD_NUMBER: builtins.int
+    CUT_OFFSETS_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -1853,6 +1870,10 @@ class MirrorTopic(google.protobuf.message.Message):
         All others end exactly where the copy ended. Output only.
         """
 
+    @property
+    def cut_offsets(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
+        """Only after a failover: by partition, the offset at which it was cut. Later records of the source are missing. Output only."""
+
     def __init__(
         self,
         *,
@@ -1890,9 +1911,10 @@ class MirrorTopic(google.protobuf.message.Message):
         incomplete: builtins.bool | None = ...,
         kept_retention: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
         sealed_partitions: collections.abc.Iterable[builtins.int] | None = ...,
+        cut_offsets: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "cut_offsets", b"cut_offsets", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_incomplete", b"_incomplete"]) -> typing.Literal["incomplete"] | None: ...
 
 global___MirrorTopic = MirrorTopic
@@ -1925,13 +1947,14 @@ global___Consequence = Consequence
 
 @typing.final
 class StopOptions(google.protobuf.message.Message):
-    """Options of a promote or reverse. If it is repeated while it waits, the options that are set are added."""
+    """Options of a promote, reverse or failover. If it is repeated while it waits, the options that are set are added."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     QUIET_FOR_MS_FIELD_NUMBER: builtins.int
     BLOCK_PRODUCERS_FIELD_NUMBER: builtins.int
     IGNORE_GROUPS_FIELD_NUMBER: builtins.int
+    SKIP_OFFSETS_FIELD_NUMBER: builtins.int
     quiet_for_ms: builtins.int
     """Time in milliseconds for which nothing may be written to the source topic, counted from the
     request on. At most one day.
@@ -1944,14 +1967,19 @@ class StopOptions(google.protobuf.message.Message):
     """Whether to go on while synchronized consumer groups still work at the source. They process records
     again when they move.
     """
+    skip_offsets: builtins.int
+    """Only for a failover, which has no other option. If it is above 0, each partition goes on this many offsets after the last
+    one that its source is known to have had, so that no offset is used twice. Markers fill the gap. At most 1000000.
+    """
     def __init__(
         self,
         *,
         quiet_for_ms: builtins.int = ...,
         block_producers: builtins.bool = ...,
         ignore_groups: builtins.bool = ...,
+        skip_offsets: builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["block_producers", b"block_producers", "ignore_groups", b"ignore_groups", "quiet_for_ms", b"quiet_for_ms"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["block_producers", b"block_producers", "ignore_groups", b"ignore_groups", "quiet_for_ms", b"quiet_for_ms", "skip_offsets", b"skip_offsets"]) -> None: ...
 
 global___StopOptions = StopOptions
 
@@ -2405,20 +2433,25 @@ class FailoverMirrorTopicRequest(google.protobuf.message.Message):
     NAME_FIELD_NUMBER: builtins.int
     LINK_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    OPTIONS_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     validate_only: builtins.bool
     """Only validates the request, and returns the mirror topic with the lag of its partitions, which
     shows the missing records.
     """
+    @property
+    def options(self) -> global___StopOptions: ...
     def __init__(
         self,
         *,
         name: builtins.str = ...,
         link: builtins.str = ...,
         validate_only: builtins.bool = ...,
+        options: global___StopOptions | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "options", b"options", "validate_only", b"validate_only"]) -> None: ...
 
 global___FailoverMirrorTopicRequest = FailoverMirrorTopicRequest
 
@@ -2796,7 +2829,7 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
 
     @property
     def options(self) -> global___StopOptions:
-        """Only allowed for a promote or reverse."""
+        """Only allowed for a promote, reverse or failover."""
 
     def __init__(
         self,
@@ -4621,7 +4654,7 @@ class GatewayWitness(google.protobuf.message.Message):
     GROUPS_FIELD_NUMBER: builtins.int
     generation: builtins.int
     is_complete: builtins.bool
-    """Whether the process has reached that cluster, and lists all offsets. Otherwise it may have replaced one that knew more."""
+    """Whether it lists all offsets, also those that ended processes can have shown. See `GatewayOrders.processes`."""
     @property
     def topics(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SeenEnds]: ...
     @property
@@ -4660,6 +4693,41 @@ class SeenEnds(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["ends", b"ends", "topic", b"topic"]) -> None: ...
 
 global___SeenEnds = SeenEnds
+
+@typing.final
+class ReadRouteEndsRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ROUTE_FIELD_NUMBER: builtins.int
+    GENERATION_FIELD_NUMBER: builtins.int
+    route: builtins.str
+    generation: builtins.int
+    """It must be the current one."""
+    def __init__(
+        self,
+        *,
+        route: builtins.str = ...,
+        generation: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["generation", b"generation", "route", b"route"]) -> None: ...
+
+global___ReadRouteEndsRequest = ReadRouteEndsRequest
+
+@typing.final
+class RouteEnds(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPICS_FIELD_NUMBER: builtins.int
+    @property
+    def topics(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SeenEnds]: ...
+    def __init__(
+        self,
+        *,
+        topics: collections.abc.Iterable[global___SeenEnds] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["topics", b"topics"]) -> None: ...
+
+global___RouteEnds = RouteEnds
 
 @typing.final
 class BatchInDoubt(google.protobuf.message.Message):
@@ -4738,6 +4806,7 @@ class GatewayOrders(google.protobuf.message.Message):
     FAILOVER_GENERATION_FIELD_NUMBER: builtins.int
     LOST_TRANSACTIONAL_IDS_FIELD_NUMBER: builtins.int
     ABANDONED_TOPICS_FIELD_NUMBER: builtins.int
+    PROCESSES_FIELD_NUMBER: builtins.int
     revision: builtins.int
     """It grows with each change of the route."""
     phase: global___RoutePhase.ValueType
@@ -4754,6 +4823,10 @@ class GatewayOrders(google.protobuf.message.Message):
     target_cluster_id: builtins.str
     failover_generation: builtins.int
     """Generation that the last failover has begun, or 0. Transactions of earlier ones are lost."""
+    processes: builtins.str
+    """Digest of the route's gateway processes. One that has ended takes with it what its clients have seen. So after each
+    change, a gateway counts the result of ReadRouteEnds as seen. Empty if the engine lacks that method.
+    """
     @property
     def broker_ports(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]: ...
     @property
@@ -4808,8 +4881,9 @@ class GatewayOrders(google.protobuf.message.Message):
         failover_generation: builtins.int = ...,
         lost_transactional_ids: collections.abc.Iterable[global___MovedTransactionalId] | None = ...,
         abandoned_topics: collections.abc.Iterable[builtins.str] | None = ...,
+        processes: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_topics", b"abandoned_topics", "active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "failover_generation", b"failover_generation", "generation", b"generation", "handovers", b"handovers", "lost_transactional_ids", b"lost_transactional_ids", "phase", b"phase", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "target_bootstrap_servers", b"target_bootstrap_servers", "target_cluster_id", b"target_cluster_id", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_topics", b"abandoned_topics", "active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "failover_generation", b"failover_generation", "generation", b"generation", "handovers", b"handovers", "lost_transactional_ids", b"lost_transactional_ids", "phase", b"phase", "processes", b"processes", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "target_bootstrap_servers", b"target_bootstrap_servers", "target_cluster_id", b"target_cluster_id", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
 
 global___GatewayOrders = GatewayOrders
 

@@ -1,0 +1,42 @@
+"""Read where the source topics of a route end."""
+
+from collections.abc import Sequence
+
+from clusterlink_engine.aio import all_of
+from clusterlink_engine.errors import FailedPreconditionError, Side
+from clusterlink_engine.model.failovers import Ends
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.routes.stage import RouteParts
+from clusterlink_engine.runtime.flow import ReplicationFlow
+
+
+async def read(flow: ReplicationFlow, mirrors: Sequence[MirrorTopic]) -> Ends:
+    """Return the high watermarks of the sources of mirror topics.
+
+    Raises:
+        FailedPreconditionError: A source topic does not exist.
+        KafkaError: The cluster does not respond.
+    """
+
+    async def of_mirror(mirror: MirrorTopic) -> dict[int, int]:
+        if (topic := await flow.source.topics.find(mirror.source_topic)) is None:
+            raise FailedPreconditionError(f'The source topic "{mirror.source_topic}" does not exist any more.')
+        return await flow.source.topics.log_ends(topic)
+
+    return dict(zip((mirror.name for mirror in mirrors), await all_of(map(of_mirror, mirrors)), strict=True))
+
+
+async def of_route(parts: RouteParts, name: str, generation: int) -> Ends:
+    """Return the high watermarks of a route's topics on the remote cluster.
+
+    Raises:
+        RequestError: The route does not lead there in this generation, or see `read`.
+        KafkaError: The cluster does not respond.
+    """
+    route = parts.state.route(name, "route")
+    if (route.active, route.generation) != (Side.REMOTE, generation):
+        raise FailedPreconditionError(f'The route "{name}" has moved on from the generation {generation}.')
+    mirrors = route.mirrors_among(parts.state.mirrors.values())
+    inbound = [mirror for mirror in mirrors if mirror.direction is Direction.REMOTE_TO_LOCAL]
+    return await read(parts.flow_from(route, Side.REMOTE), inbound)

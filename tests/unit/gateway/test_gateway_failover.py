@@ -1,0 +1,102 @@
+"""What a gateway does for a failover: its witness, lost transactions, and held joins."""
+
+from uuid import uuid4
+
+import pytest
+from kafka.protocol.consumer.group import HeartbeatResponse, JoinGroupRequest
+from kafka.protocol.producer.produce import ProduceResponse
+from kafka.protocol.producer.transaction import (
+    EndTxnRequest,
+    EndTxnResponse,
+    InitProducerIdRequest,
+    InitProducerIdResponse,
+)
+
+from clusterlink_engine.gateway.clients import Client
+from clusterlink_engine.model.producer_ids import virtual_id
+from clusterlink_engine.wire.error_codes import Code
+from clusterlink_proto import v1
+from tests.support.gateway import Talk, batch, orders, produce, produced, route_with
+from tests.support.gateway_scene import WRITE, gateway_scene, read_frame, runs, soon
+
+_OLD = virtual_id(7, 1)
+_LAST = v1.MovedTransactionalId(name="tx", shown_id=_OLD, shown_epoch=3)
+_REMOTE = {"active": v1.ROUTE_SIDE_REMOTE, "generation": 1}
+
+
+def _failed_over(**fields):
+    return route_with(failover_generation=2, lost_transactional_ids=[_LAST], **fields)
+
+
+def _witness(route):
+    return route.report().witness
+
+
+def test_the_witness_has_the_offset_after_an_acknowledged_batch():
+    route, response = route_with(**_REMOTE), produced({0: Code.NONE, 1: Code.NOT_LEADER_OR_FOLLOWER})
+    response.responses[0].partition_responses[0].base_offset = 40
+    Talk(route, produce(batch(-1, count=3), batch(-1)), 9).respond(response)
+    assert [(seen.topic, list(seen.ends)) for seen in _witness(route).topics] == [("t", [43])]
+
+
+@pytest.mark.parametrize("change", [{"processes": "others"}, {"topics": [v1.RouteTopic(name=name) for name in "tu"]}])
+def test_the_witness_needs_the_log_ends_again_after_a_change(change):
+    route, ends = route_with(**_REMOTE, processes="some"), v1.RouteEnds(topics=[v1.SeenEnds(topic="t", ends=[5])])
+    asked_in = route.witness.scope
+    route.follow(orders(**_REMOTE | {"processes": "some"} | change))
+    route.witness.cover(asked_in, ends)
+    assert (_witness(route).is_complete, route.witness.needs_ends) == (False, True)
+    route.witness.cover(route.witness.scope, ends)
+    assert (_witness(route).is_complete, route.witness.needs_ends) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("client_id", "epoch", "commits", "error"),
+    [
+        ("app", 3, True, Code.UNKNOWN_PRODUCER_ID),
+        ("app", 3, False, Code.NONE),
+        ("app", 2, True, Code.PRODUCER_FENCED),
+        ("words-StreamThread-1-producer", 3, True, Code.PRODUCER_FENCED),
+    ],
+)
+def test_a_lost_transaction_can_only_be_aborted(client_id, epoch, commits, error):
+    client = Client("10.0.0.1")
+    client.client_id = client_id
+    request = EndTxnRequest(transactional_id="tx", producer_id=_OLD, producer_epoch=epoch, committed=commits)
+    talk = Talk(_failed_over(), request, 3, client)
+    assert talk.got(EndTxnResponse).error_code == error
+
+
+def test_no_batch_of_a_lost_transaction_reaches_the_cluster():
+    talk = Talk(_failed_over(), produce(batch(_OLD, epoch=3), name="tx"), 9)
+    assert talk.got(ProduceResponse).responses[0].partition_responses[0].error_code == Code.UNKNOWN_PRODUCER_ID
+
+
+def test_a_lost_producer_gets_a_new_id_unless_it_is_a_zombie():
+    def init(epoch):
+        return Talk(
+            _failed_over(), InitProducerIdRequest(transactional_id="tx", producer_id=_OLD, producer_epoch=epoch), 4
+        )
+
+    assert (init(3).sent.producer_id, init(3).sent.producer_epoch) == (-1, -1)
+    assert init(2).got(InitProducerIdResponse).error_code == Code.PRODUCER_FENCED
+
+
+@pytest.mark.parametrize(("other", "has_arrived"), [("other", True), ("app", False)])
+def test_a_member_without_its_id_arrives_if_its_client_id_is_unique(other, has_arrived):
+    members = [f"{name}-{uuid4()}" for name in ("app", other)]
+    route = _failed_over(handovers=[v1.GroupHandover(group="g", guests=members)])
+    talk = Talk(route, JoinGroupRequest(group_id="g", member_id="", protocol_type="consumer"), 5)
+    assert talk.respond(HeartbeatResponse(error_code=Code.UNKNOWN_MEMBER_ID)).is_held
+    assert route.arrived_members == set(members[:has_arrived])
+
+
+@runs
+async def test_a_client_that_connects_behind_the_fence_is_served_after_the_switch():
+    async with gateway_scene() as scene:
+        await scene.follow("FENCING")
+        reader, _ = await scene.client(WRITE)
+        await soon(lambda: scene.gateway.buffered_bytes == len(WRITE))
+        assert scene.keys == []
+        await scene.follow("SETTLING", generation=3)
+        assert await read_frame(reader)
