@@ -20,7 +20,7 @@ from benchmarks.cases.provider import provider
 from benchmarks.cases.proxies import proxies
 from benchmarks.cases.round_trip import far
 from benchmarks.cases.scale import scale
-from benchmarks.cases.switchover import switchover
+from benchmarks.cases.switchover import disaster, switchover
 from benchmarks.cases.syncs import syncs
 from benchmarks.cases.throughput import compressed, large, tiny
 from benchmarks.cases.tls import tls
@@ -48,6 +48,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "pipelining": pipelining,
     "proxies": proxies,
     "switchover": switchover,
+    "disaster": disaster,
     "provider": provider,
 }
 

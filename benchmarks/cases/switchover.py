@@ -5,13 +5,13 @@ import os
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, redirect_stdout
 from dataclasses import replace
 from functools import partial
 from unittest.mock import patch
 
-from benchmarks import builds
+from benchmarks import builds, sequence_table
 from benchmarks import clusters as pair
 from benchmarks.clusters import ClusterPair
 from benchmarks.results import Result
@@ -19,6 +19,7 @@ from benchmarks.running import Options, Rows, rounds
 from tests.support.engine import EngineProcess
 from tests.switchover import roles
 from tests.switchover.applications import PARTITIONS, Java
+from tests.switchover.disaster import fail_over
 from tests.switchover.drill import Drill
 from tests.switchover.history import longest_pause
 
@@ -54,8 +55,36 @@ def switchover(options: Options) -> Result:
     return result
 
 
+def disaster(options: Options) -> Result:
+    """Measure the failover of a route with 50 topics, and what the data path pays for it."""
+    what = (
+        f"an idempotent Java producer {_JAVA} with default settings behind one gateway, {_TOPICS[-1]} topics, and a "
+        f"failover {_QUIET_SECONDS:g} s after the broker was killed; then the CPU time of the table of sequences "
+        "alone, compared with that of a copy of as many batches of 16 KB"
+    )
+    result = options.result("disaster", "Failover of a route", what)
+    compiled = patch.dict(os.environ, PYTHONPATH=builds.python_path(compiled=True))
+    with compiled, pair.running(options.kafka) as clusters, redirect_stdout(sys.stderr):
+        rounds(result, options.runs, {"failover": partial(_fail_over, clusters)})
+        rounds(result, options.runs, {"table": sequence_table.job(clusters, options)}, warm_up=["table"])
+    return result
+
+
+def _fail_over(clusters: ClusterPair) -> Rows:
+    with _working(clusters, _TOPICS[-1], [_ROLES["idempotent producer"]]) as drill:
+        clusters.source.nodes[0].kill()
+        time.sleep(_QUIET_SECONDS)
+        with drill.measuring():
+            fail_over(drill)
+        began = drill.periods[-1][0]
+        ((_, _, seen),) = drill.histories()
+        first = min(at for at in seen.times if at > began)
+        clusters.source.nodes[0].start()
+    return {"seconds from the command until the producer writes again": {"figure": (first - began) / 1000}}
+
+
 @contextmanager
-def _working(clusters: ClusterPair, count: int) -> Iterator[Drill]:
+def _working(clusters: ClusterPair, count: int, played: Iterable[roles.Role] = _ROLES.values()) -> Iterator[Drill]:
     """Start an engine, a gateway and the applications."""
     directory = clusters.new_directory()
     with ExitStack() as later, ExitStack() as stack:
@@ -67,7 +96,7 @@ def _working(clusters: ClusterPair, count: int) -> Iterator[Drill]:
         stack.callback(drill.kill)
         drill.link(inputs=count)
         drill.serve(only=drill.inputs)
-        drill.start(Java(_JAVA, _ROLES.values(), directory))
+        drill.start(Java(_JAVA, played, directory))
         yield drill
 
 

@@ -41,3 +41,12 @@ def test_applications_move_there_and_back_and_ctrl_c_leaves_nothing(tmp_path: Pa
     assert int(written.replace(",", "")) >= 2 * 3 * 200
     assert [process for process in started if process.is_running()] == []
     assert list(scratch.glob("clusterlink-demo-*")) == []
+
+
+def test_applications_survive_a_disaster() -> None:
+    command = [sys.executable, "-P", "-m", "clusterlink_engine", "demo", "--disaster"]
+    demo = subprocess.run(command, capture_output=True, text=True, timeout=400, check=False)
+    assert demo.returncode == 0, demo.stdout + demo.stderr
+    assert 'The route "apps" leads to the local cluster.' in demo.stdout
+    assert "The route apps has moved to the remote cluster" in demo.stdout
+    assert "no record was doubled" in demo.stdout

@@ -16,6 +16,7 @@ _SELECTIONS = {
     "topics": (TOPIC_FILTERS, "auto.create.mirror.topics.enable"),
     "groups": (GROUP_FILTERS, "consumer.offset.sync.enable"),
 }
+_OF_ALL = ("switchover", "route failover", "link delete")
 # Parts of `Mirror.desired_state` that a command may change. A stop ends a pause.
 _MAY_CHANGE = {
     "mirror pause": {"paused"},
@@ -23,6 +24,7 @@ _MAY_CHANGE = {
     "mirror update": {"retention"},
     "mirror promote": {"stopped", "paused"},
     "mirror failover": {"stopped", "paused"},
+    "route failover": {"stopped", "paused"},
     "mirror reverse-and-start": {"direction", "paused", "config"},
     "mirror reverse-and-pause": {"direction", "paused", "config"},
     "mirror truncate-and-restore": {"direction", "stopped", "paused", "config"},
@@ -45,7 +47,7 @@ def missing(command, scene):
 def side_effects(command, before, scene):
     """Yield what a step has changed although it was not asked to. `command` is None for an outside event."""
     name = command.name if command and command.is_accepted else ""
-    meant = before.mirrors.values() if name in ("switchover", "link delete") else command.accepted if name else ()
+    meant = before.mirrors.values() if name in _OF_ALL else command.accepted if name else ()
     for mirror in before.mirrors.values():
         now = scene.mirrors.get(mirror.name)
         is_switching = before.route is not None and before.route.phase != v1.ROUTE_PHASE_READY
@@ -157,6 +159,17 @@ def _switchover(command, scene):
                 yield f"{mirror} has not moved"
 
 
+def _route_failover(command, scene):
+    route = scene.route
+    if route is None or command.before.route.active == v1.ROUTE_SIDE_LOCAL:
+        return
+    if (route.active, route.phase) != (v1.ROUTE_SIDE_LOCAL, v1.ROUTE_PHASE_READY):
+        yield f"the route is {v1.RoutePhase.Name(route.phase)} on {v1.RouteSide.Name(route.active)}"
+    for name, mirror in scene.mirrors.items():
+        if name in command.before.mirrors and name in (route.topics or scene.mirrors) and not mirror.is_stopped:
+            yield f"{mirror} is not STOPPED"
+
+
 def _pause(command, before, now, scene):
     if now.message.paused != (command.name == "mirror pause"):
         yield f"paused is {now.message.paused}"
@@ -193,6 +206,10 @@ def _stop(command, before, now, scene):
 def _failover(command, before, now, scene):
     if not now.is_stopped:
         yield "it is not STOPPED"
+    elif command.options.skip_offsets and not before.is_stopped and (log := scene.logs.get(now.place)):
+        cuts = now.message.cut_offsets.items()
+        if any(log.ends[index] < cut + command.options.skip_offsets for index, cut in cuts):
+            yield f"it ends at {log.ends}, and has not skipped offsets"
 
 
 def _restore(command, before, now, scene):
@@ -265,6 +282,7 @@ _OF_COMMANDS = {
     "link delete": _link_delete,
     "mirror create": _create,
     "switchover": _switchover,
+    "route failover": _route_failover,
 }
 _OF_MIRRORS = {
     **dict.fromkeys(("mirror pause", "mirror resume"), _pause),

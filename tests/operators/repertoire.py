@@ -58,6 +58,7 @@ FLAG_VALUES = {
     "--save-to": ("discarded",),
     "--start-offset": ("earliest", "latest"),
     "--max-pause": ("20s",),
+    "--skip-offsets": ("5",),
 }
 """Values of flags. A flag that has no value, or a list of choices, needs no entry."""
 
@@ -109,6 +110,7 @@ NEEDS = {
     "route update": "route",
     "route delete": "route",
     "switchover": "gateway",
+    "route failover": "gateway",
     TERRAFORM: "imported",
     **dict.fromkeys(("link update", "link configuration update", "link pause", "mirror delete"), "nothing"),
 }

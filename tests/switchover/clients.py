@@ -7,7 +7,7 @@ import threading
 import time
 from pathlib import Path
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 _ABORTS_EVERY = 5
 _BURSTS_IN_TRANSACTION = 3
@@ -172,7 +172,7 @@ class Member:
         return producer
 
     def _abort(self, producer, error):
-        if not error.args[0].txn_requires_abort():
+        if not error.args[0].txn_requires_abort() and error.args[0].code() != KafkaError._STATE:
             raise error
         self.say("error", error)
         _retried(producer.abort_transaction)

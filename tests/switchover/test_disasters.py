@@ -1,11 +1,10 @@
 """Thirty disasters with their failbacks: six brokers, two gateways, two engine processes, and 20 ms between the sites.
 
 The remote site has the first gateway. The engine and the second gateway reach its brokers over the line. A restore copies
-a topic from its start, so each series of six disasters has new topics. `-s` shows each.
+a topic from its start, so each series of three disasters has new topics. `-s` shows each.
 """
 # ruff: noqa: T201 - the figures are printed
 
-import itertools
 import time
 from contextlib import ExitStack
 from dataclasses import replace
@@ -22,14 +21,14 @@ from tests.switchover.word_count import WordCount
 
 pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.whole_machine, pytest.mark.timeout(1500)]
 
-_SERIES = 5
+_SERIES = 10
 _ROUND_TRIP_SECONDS, _REACTION_SECONDS = 0.02, 2
 _KINDS = ("killed", "frozen", "cut off")
 
 # Six brokers and four programs share two cores.
 _ROLES = (
     replace(roles.IDEMPOTENT, burst=2, pause_ms=50),
-    replace(roles.TRANSACTIONAL, pause_ms=600),
+    replace(roles.TRANSACTIONAL, pause_ms=1000),
     roles.EAGER,
     roles.COOPERATIVE,
     roles.STATIC,
@@ -84,7 +83,7 @@ def test_applications_survive_disasters(clusters, line, new_drill, series):
     results = []
     with WordCount(drill).running(is_exact=False) as words:
         drill.start(*applications)
-        for number, kind in zip(range(6), itertools.cycle(_KINDS)):
+        for number, kind in enumerate(_KINDS):
             has_gateway_died = bool((number + series) % 2)
             print(f"{time.strftime('%T')} The cluster is {kind}{', with a gateway' * has_gateway_died}.", flush=True)
             with drill.measuring():

@@ -29,7 +29,7 @@ _ROLES = (
     roles.ASSIGN,
 )
 _PRODUCE = 9
-_READINESS = v1.GetLinkReadinessRequest(name=LINK)
+_READINESS = v1.GetLinkReadinessRequest(link=LINK)
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from contextlib import contextmanager, suppress
-from types import SimpleNamespace
+from types import MappingProxyType, SimpleNamespace
 from unittest.mock import AsyncMock, Mock, patch
 
 from clusterlink_engine.aio import Tasks, now_ms
@@ -36,9 +36,11 @@ def without_kafka(world):
     def returning(**results):
         return {name: AsyncMock(return_value=result) for name, result in results.items()}
 
-    nothing = dict.fromkeys(("find_groups", "copy_offsets", "remove_placeholders", "empty_groups"), [])
+    nothing = dict.fromkeys(("find_groups", "copy_offsets", "remove_placeholders", "empty_groups"), ())
     tables = dict.fromkeys(("read_tables", "refreshed_tables"), ProducerTables())
-    ids = dict.fromkeys(("find_transactional_ids", "prepare_ids", "served_ids", "abort_transactions"), {})
+    ids = dict.fromkeys(
+        ("find_transactional_ids", "prepare_ids", "served_ids", "abort_transactions"), MappingProxyType({})
+    )
     with (
         patch.multiple(
             groups, **returning(add_placeholders={}, read_members=groups.Migration((), frozenset()), **nothing)

@@ -5,9 +5,9 @@ import struct
 import pytest
 
 from clusterlink_engine.errors import Side
-from clusterlink_engine.model import failovers, route_tables
+from clusterlink_engine.model import failovers, route_tables, transitions
 from clusterlink_engine.model.gateway_reports import Witness
-from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress
+from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress, Phase, SourceAtFailover
 from clusterlink_engine.model.producer_ids import generation_of, virtual_id, written_id
 from clusterlink_engine.model.routes import Loss, ProducerTables, Route
 from clusterlink_engine.replication.recent_batches import RecentBatches
@@ -111,3 +111,24 @@ def test_records_get_the_newer_format_only_if_they_use_it():
         data = records.encode(key, value)
         assert f'"version": {version}'.encode() in data
         assert records.decode(key, data) == value
+
+
+def test_the_loss_is_unknown_if_a_written_topic_is_not_copied():
+    assert "no working mirror in the route: u" in failovers.unknown_reason(
+        _ROUTE, [], {"g": Witness(is_complete=True)}, ["u"]
+    )
+
+
+def test_a_topic_is_not_abandoned_any_more_when_it_is_mirrored_again_or_leaves_the_route():
+    route, mirror = _ROUTE.changed(abandoned_topics=("t",)), _MIRROR.model_copy(update={"phase": Phase.ACTIVE})
+    stopped = {"t": transitions.fail_over(mirror, SourceAtFailover())}
+    assert (failovers.still_abandoned(route, stopped), failovers.is_due(route, stopped)) == (("t",), True)
+    assert (failovers.still_abandoned(route, {"t": mirror}), failovers.is_due(route, {"t": mirror})) == ((), False)
+    assert failovers.still_abandoned(route.changed(topics=("u",)), stopped) == ()
+
+
+def test_a_topic_that_is_still_a_mirror_after_the_failover_gets_no_records():
+    mirrors = {"t": _MIRROR}
+    route = failovers.fenced(failovers.started(_ROUTE, mirrors, 0, (), 1), [], "", [])
+    route = failovers.switched(route, mirrors, ProducerTables(), [], 2)
+    assert (failovers.still_abandoned(route, mirrors), failovers.still_abandoned(route, {})) == (("t",), ())

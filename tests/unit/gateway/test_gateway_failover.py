@@ -64,6 +64,7 @@ def test_a_lost_transaction_can_only_be_aborted(client_id, epoch, commits, error
     client.client_id = client_id
     request = EndTxnRequest(transactional_id="tx", producer_id=_OLD, producer_epoch=epoch, committed=commits)
     talk = Talk(_failed_over(), request, 3, client)
+    talk.respond(EndTxnResponse(error_code=Code.INVALID_PRODUCER_ID_MAPPING))
     assert talk.got(EndTxnResponse).error_code == error
 
 

@@ -207,7 +207,7 @@ def desired_state(stored: Route, now_ms: int) -> v1.GatewayOrders:
             v1.MovedTransactionalId(name=name, shown_id=producer_id, shown_epoch=epoch)
             for name, (producer_id, epoch) in (stored.failover.transactional_ids if stored.failover else {}).items()
         ],
-        abandoned_topics=failovers.abandoned(stored),
+        abandoned_topics=stored.abandoned_topics,
         processes=sha256(repr(sorted(stored.gateways.items())).encode()).hexdigest(),
     )
 

@@ -110,7 +110,13 @@ def _demo(parser: Parser) -> None:
     parser.add_argument(
         "--keep", action="store_true", help="keep everything running until Ctrl-C, and print the addresses"
     )
-    parser.add_argument(
+    kinds = parser.add_mutually_exclusive_group()
+    kinds.add_argument(
+        "--disaster",
+        action="store_true",
+        help="instead, kill a cluster under running applications, and fail them over and back",
+    )
+    kinds.add_argument(
         "--switchover",
         action="store_true",
         help="instead, move running applications to the other cluster and back, and compare their records; "
@@ -169,4 +175,4 @@ def _print_key(_: argparse.Namespace) -> int:
 def _run_demo(options: argparse.Namespace) -> int:
     from clusterlink_engine.devkit import demo
 
-    return demo.run(keep=options.keep, switchover=options.switchover)
+    return demo.run(keep=options.keep, switchover=options.switchover, disaster=options.disaster)

@@ -57,7 +57,8 @@ class _Application:
                     continue
                 _retried(producer.commit_transaction)
             except KafkaException as error:
-                if not error.args[0].txn_requires_abort():
+                # `produce` has only the error _STATE if the transaction has failed before it.
+                if not error.args[0].txn_requires_abort() and error.args[0].code() != KafkaError._STATE:  # noqa: SLF001
                     raise
                 _say(Kind.ERROR, str(error))
                 _retried(producer.abort_transaction)

@@ -7,6 +7,7 @@ from contextlib import ExitStack
 
 from clusterlink_engine.devkit import jars
 from clusterlink_engine.devkit.console import Console
+from clusterlink_engine.devkit.disaster_demo import DisasterDemo
 from clusterlink_engine.devkit.mirror_demo import MirrorDemo
 from clusterlink_engine.devkit.stage import Stage
 from clusterlink_engine.devkit.switchover_demo import SwitchoverDemo
@@ -14,12 +15,13 @@ from clusterlink_engine.devkit.switchover_demo import SwitchoverDemo
 _INTERRUPTED = 130
 
 
-def run(keep: bool, *, switchover: bool = False) -> int:
+def run(keep: bool, *, switchover: bool = False, disaster: bool = False) -> int:
     """Run the demo and return the exit code.
 
     Args:
         keep: Whether to keep everything running at the end, until Ctrl-C.
         switchover: Whether to show a switchover instead of a mirror topic.
+        disaster: Whether to show the failover of running applications instead.
     """
     if importlib.util.find_spec("jgo") is None:
         print(f"clusterlink: {jars.NOT_INSTALLED}", file=sys.stderr)
@@ -31,7 +33,9 @@ def run(keep: bool, *, switchover: bool = False) -> int:
         signal.signal(number, _interrupt)
     try:
         with ExitStack() as stack:
-            (SwitchoverDemo if switchover else MirrorDemo)(Stage(console, stack)).play(keep)
+            (DisasterDemo if disaster else SwitchoverDemo if switchover else MirrorDemo)(Stage(console, stack)).play(
+                keep
+            )
     except KeyboardInterrupt:
         print(f"\nStopped and cleaned up ({console.seconds:.0f} s).")
         return 0 if keep else _INTERRUPTED

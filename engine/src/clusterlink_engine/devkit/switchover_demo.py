@@ -1,7 +1,7 @@
 """Demo of a switchover: running applications move to the other cluster and back, and their records are compared."""
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import astuple, fields
 
 from clusterlink_engine.devkit import applications, journal, ports
@@ -9,7 +9,7 @@ from clusterlink_engine.devkit.applications import Work
 from clusterlink_engine.devkit.journal import Entry, Kind, Tally
 from clusterlink_engine.devkit.stage import LINK, TOPIC, Background, DemoError, Stage
 
-_ROUTE = "apps"
+ROUTE = "apps"
 
 # The bootstrap port, and one for the broker of each cluster.
 _PORTS = 3
@@ -29,9 +29,14 @@ _POLL_SECONDS = 0.1
 # Consumers get this much time after the last record, in which a repetition would arrive.
 _AFTERMATH_SECONDS = 1.0
 
+Period = tuple[float, float]
+"""Start and end, in seconds since 1970."""
+
 
 class SwitchoverDemo:
     """Steps of the demo in their order."""
+
+    _first_move = "switchover"
 
     def __init__(self, stage: Stage) -> None:
         self._stage = stage
@@ -39,6 +44,7 @@ class SwitchoverDemo:
         self._address = f"127.0.0.1:{ports.free_ports(_PORTS).start}"
         self._switch = stage.directory / "writing"
         self._applications: dict[str, Background] = {}
+        self._max_lost = 0
 
     def play(self, keep: bool) -> None:
         """Run all steps."""
@@ -46,26 +52,34 @@ class SwitchoverDemo:
         stage.start()
         with console.step("A link that works in both directions, a mirror topic, and a route"):
             stage.mirror("--mode", "BIDIRECTIONAL")
-            stage.run("route", "create", _ROUTE, "--link", LINK, "--advertise", self._address)
+            stage.run("route", "create", ROUTE, "--link", LINK, "--advertise", self._address)
         with console.step("A gateway, which leads to the source cluster for now"):
             self._start_gateway()
         with console.step("Applications that know only the address of the gateway"):
             self._start_applications()
-        with console.step("Switchover to the destination cluster, while the applications run"):
-            there = self._move("local")
-        with console.step("Failback to the source cluster"):
-            back = self._move("remote")
+        there, back = self._leave(), self._return()
         with console.step("Longest pause of each application"):
             self._show_pauses(there, back)
         with console.step("Comparison of what the producers wrote with what the group read"):
             self._compare()
         if keep:
             self._switch.touch()
-            commands = (f"route clients {_ROUTE}", f"switchover {_ROUTE} --to local", f"route describe {_ROUTE}")
+            commands = (f"route clients {ROUTE}", f"switchover {ROUTE} --to local", f"route describe {ROUTE}")
             stage.stay({"gateway": f"{self._address} (bootstrap.servers for your own clients)"}, commands)
 
+    def _leave(self) -> Period:
+        with self._console.step("Switchover to the destination cluster, while the applications run"):
+            return self._switch_over("local")
+
+    def _return(self) -> Period:
+        with self._console.step("Failback to the source cluster"):
+            return self._switch_over("remote")
+
+    def _switch_over(self, side: str) -> Period:
+        return self._move("switchover", ROUTE, "--to", side, "--max-pause", _MAX_PAUSE)
+
     def _start_gateway(self) -> None:
-        gateway = self._stage.serve("gateway", "gateway", "serve", "--route", _ROUTE, "--listen", self._address)
+        gateway = self._stage.serve("gateway", "gateway", "serve", "--route", ROUTE, "--listen", self._address)
         _wait(lambda: bool(gateway.lines()), "the gateway did not start")
         self._console.say(gateway.lines()[0])
 
@@ -82,12 +96,12 @@ class SwitchoverDemo:
         _wait(lambda: self._are_idle(self._applications), "the applications did not start")
         self._switch.touch()
         self._follow()
-        self._console.say(self._stage.run("route", "clients", _ROUTE))
+        self._console.say(self._stage.run("route", "clients", ROUTE))
 
-    def _move(self, side: str) -> tuple[float, float]:
+    def _move(self, *command: str) -> Period:
         """Move the applications, and return the period from the command until all of them work again."""
         start = time.time()
-        self._console.say(self._stage.run("switchover", _ROUTE, "--to", side, "--max-pause", _MAX_PAUSE))
+        self._console.say(self._stage.run(*command))
         self._follow()
         return start, time.time()
 
@@ -103,7 +117,7 @@ class SwitchoverDemo:
 
         _wait(have_worked, f"not every application handled {_RECORDS} records")
 
-    def _show_pauses(self, *periods: tuple[float, float]) -> None:
+    def _show_pauses(self, *periods: Period) -> None:
         rows, errors = [], []
         for name, process in self._applications.items():
             entries = self._journal(name)
@@ -111,14 +125,14 @@ class SwitchoverDemo:
             pauses = [f"{journal.longest_pause(entries, *period):.1f} s" for period in periods]
             rows.append([name, str(process.pid), *pauses, str(len(seen))])
             errors += seen
-        self._console.table(["application", "process", "switchover", "failback", "errors"], rows)
+        self._console.table(["application", "process", self._first_move, "failback", "errors"], rows)
         self._console.say("\n".join([*dict.fromkeys(errors), "no application was restarted or reconfigured"]))
 
     def _compare(self) -> None:
         self._switch.unlink()
         _wait(lambda: self._are_idle(_PRODUCERS), "the producers did not finish their writes")
         # If records are missing at the end of the time, the table shows them as lost.
-        _becomes_true(lambda: not Tally.of(self._values(_PRODUCERS), self._values(_CONSUMERS)).lost)
+        _becomes_true(lambda: Tally.of(self._values(_PRODUCERS), self._values(_CONSUMERS)).lost <= self._max_lost)
         time.sleep(_AFTERMATH_SECONDS)
         read = self._values(_CONSUMERS)
         tallies = {
@@ -128,6 +142,9 @@ class SwitchoverDemo:
         tallies["all"] = Tally.of(self._values(_PRODUCERS), read)
         rows = [[name, *(f"{number:,}" for number in astuple(tally))] for name, tally in tallies.items()]
         self._console.table(["producer", *(field.name for field in fields(Tally))], rows)
+        self._judge(tallies)
+
+    def _judge(self, tallies: Mapping[str, Tally]) -> None:
         if not all(tally.is_exact for tally in tallies.values()):
             raise DemoError("the consumers did not read exactly the records that the producers wrote")
         self._console.say("each record was read exactly once, and none of an aborted transaction")

@@ -86,6 +86,7 @@ class Launch:
             StateError: Nothing was started.
         """
         failovers.check_skip_offsets(skip_offsets)
+        await self.gateways.wait_for_late(self.state.route(name))
         route = self.state.route(name)
         if not failovers.is_needed(route):
             return Launched(route)

@@ -31,6 +31,8 @@ from clusterlink_engine.printable import command_line, counted, some_of
 # Each skipped offset is a marker, and clients wait while they are written.
 MAX_SKIP_OFFSETS = 1_000_000
 
+_AT_REST = (RoutePhase.READY, RoutePhase.ROLLING_BACK, RoutePhase.SETTLING)
+
 BLOCKING = StopOptions(blocks_producers=True)
 """Options of the mirror topics of a route. Their sources get a producer block when they respond again."""
 
@@ -134,17 +136,28 @@ def is_abandoning(route: Route, mirror: MirrorTopic, mirrors: Mirrors) -> bool:
     return route.covers(mirror) and is_on_source and not is_leaving
 
 
-def abandoned(route: Route) -> list[str]:
-    """Return the topics to which the gateways pass no records. A user can take them out of the route."""
-    return [name for name in route.abandoned_topics if not route.topics or name in route.topics]
+def still_abandoned(route: Route, mirrors: Mirrors) -> tuple[str, ...]:
+    """Return the abandoned topics that a user has neither taken out of the route nor repaired."""
+
+    def is_abandoned(name: str) -> bool:
+        mirror = mirrors.get(name)
+        if route.active is Side.REMOTE:
+            return mirror is None or mirror.stop is Stop.FAILOVER
+        return (
+            mirror is not None and mirror.phase is not Phase.STOPPED and mirror.direction is Direction.REMOTE_TO_LOCAL
+        )
+
+    return tuple(
+        name for name in route.abandoned_topics if (not route.topics or name in route.topics) and is_abandoned(name)
+    )
 
 
 def is_due(route: Route, mirrors: Mirrors) -> bool:
     """Return whether a user has failed all topics of a route over, so that the route follows by itself."""
-    if not route.abandoned_topics or route.phase not in (RoutePhase.READY, RoutePhase.ROLLING_BACK):
+    if not route.abandoned_topics or route.active is Side.LOCAL or route.phase not in _AT_REST:
         return False
     names = {mirror.name for mirror in route.mirrors_among(mirrors.values())}
-    return bool(names) and names.issubset(route.abandoned_topics)
+    return bool(names) and names.issubset(still_abandoned(route, mirrors))
 
 
 def left_behind(route: Route, mirrors: Mirrors) -> list[str]:
@@ -154,7 +167,7 @@ def left_behind(route: Route, mirrors: Mirrors) -> list[str]:
         for mirror in route.mirrors_among(mirrors.values())
         if mirror.stop is Stop.FAILOVER and source_side(mirror.direction) is route.active
     ]
-    return [] if route.is_switching else sorted({*stopped, *abandoned(route)})
+    return [] if route.is_switching else sorted({*stopped, *route.abandoned_topics})
 
 
 def check_not_active(mirror: MirrorTopic, routes: Iterable[Route]) -> None:
@@ -193,14 +206,18 @@ def handovers(witnesses: Iterable[Witness]) -> tuple[GroupHandover, ...]:
     return tuple(found[name] for name in sorted(found))
 
 
-def unknown_reason(route: Route, silent: Collection[str], witnesses: Mapping[str, Witness]) -> str:
-    """Return why clients may have seen more than the gateways have reported, as a clause. Empty if they have not."""
+def unknown_reason(
+    route: Route, silent: Collection[str], witnesses: Mapping[str, Witness], uncopied: Collection[str] = ()
+) -> str:
+    """Return why the offsets in the reports may not show the whole loss, as a clause. Empty if they do."""
     if silent:
         return f"these gateways have not reported: {some_of(sorted(silent))}"
     if unaware := sorted(name for name in route.gateways if not witnesses.get(name, Witness()).is_complete):
         return (
             f"a gateway has started or ended after the outage, or these cannot list their offsets: {some_of(unaware)}"
         )
+    if uncopied:
+        return f"these topics have no working mirror in the route: {some_of(sorted(uncopied))}"
     return "" if route.gateways else "the route has no gateway that could tell what its clients have seen"
 
 
@@ -255,7 +272,8 @@ def switched(route: Route, mirrors: Mirrors, tables: ProducerTables, warnings: S
     failover, moving = failover_of(route), switchovers.moving(route, mirrors)
     lost = loss(failover.seen_ends, {mirror.name: mirror.end_offsets for mirror in moving}, failover.unknown_reason)
     route = switchovers.updated(updated(route, seen_ends={}, loss=lost), pending=tables, groups_held_at=now)
-    return switchovers.switched(route, mirrors, route.handovers, warnings, now)
+    unstopped = tuple(mirror.name for mirror in moving if mirror.phase is not Phase.STOPPED)
+    return switchovers.switched(route, mirrors, route.handovers, warnings, now).changed(abandoned_topics=unstopped)
 
 
 def to_block(route: Route, mirrors: Mirrors) -> list[MirrorTopic]:

@@ -47,7 +47,7 @@ NEXT_PHASES: Mapping[RoutePhase, frozenset[RoutePhase]] = {
     RoutePhase.ROLLING_BACK: frozenset({RoutePhase.READY, RoutePhase.FENCING}),
     RoutePhase.REVERSING: frozenset({RoutePhase.COPYING_GROUPS}),
     RoutePhase.COPYING_GROUPS: frozenset({RoutePhase.SETTLING}),
-    RoutePhase.SETTLING: frozenset({RoutePhase.READY}),
+    RoutePhase.SETTLING: frozenset({RoutePhase.READY, RoutePhase.FENCING}),
     RoutePhase.FENCING: frozenset({RoutePhase.FAILING_OVER}),
     RoutePhase.FAILING_OVER: frozenset({RoutePhase.SETTLING}),
 }
@@ -304,7 +304,7 @@ class Route(RouteSpec):
     """Groups of the last switchover that has reached SETTLING, or of the last failover that has left FENCING."""
     failover: Failover | None = None
     abandoned_topics: tuple[str, ...] = ()
-    """Topics that were failed over while the remote cluster is active. Gateways pass no records to them."""
+    """Topics that were failed over without the route, or are still mirrors after its failover. They get no records."""
 
     @property
     def is_failover(self) -> bool:

@@ -24,8 +24,8 @@ _RESPONDING_MS = 1500
 # Longest wait for the last batches that the owners of the partitions store when they seal them.
 _BATCHES_SECONDS = 1.0
 
-# Longest wait for partitions that cannot take markers at the moment. All clients are waiting.
-_ADVANCE_SECONDS = 15.0
+# Longest time for the markers. All clients are waiting.
+_ADVANCE_SECONDS = 30.0
 
 
 def expected_loss(parts: RouteParts, route: Route) -> Loss:
@@ -44,7 +44,11 @@ def expected_loss(parts: RouteParts, route: Route) -> Loss:
 
 def _unknown_reason(parts: RouteParts, route: Route, silent: Collection[str]) -> str:
     witnesses = {name: report.witness for name, report in parts.gateways.reports(route).items()}
-    return failovers.unknown_reason(route, silent, witnesses)
+    mirrors = route.mirrors_among(parts.state.mirrors.values())
+    copied = {mirror.name for mirror in mirrors if not parts.state.failures(mirror)}
+    written = {topic for client in parts.gateways.clients(route) for topic in client.written_topics}
+    uncopied = written.union(mirror.name for mirror in mirrors) - copied
+    return failovers.unknown_reason(route, silent, witnesses, uncopied)
 
 
 async def follow_topics(stage: Stage) -> None:
@@ -56,6 +60,17 @@ async def follow_topics(stage: Stage) -> None:
             failovers.started(route, mirrors, skip, (), now_ms()) if failovers.is_due(route, mirrors) else None
         )
     )
+
+
+async def forget_topics(stage: Stage) -> None:
+    """Let the gateways pass records to topics again that are not abandoned any more: a side step."""
+    mirrors = stage.parts.state.mirrors
+    await stage.store(lambda route: route.changed(abandoned_topics=failovers.still_abandoned(route, mirrors)))
+
+
+def has_topics_to_forget(stage: Stage) -> bool:
+    """Return whether `forget_topics` is due."""
+    return failovers.still_abandoned(stage.route, stage.parts.state.mirrors) != stage.route.abandoned_topics
 
 
 async def fence(stage: Stage) -> str | None:
@@ -76,7 +91,8 @@ async def fence(stage: Stage) -> str | None:
             else:
                 changed += [found] if isinstance(found, MirrorTopic) else []
         reason = _unknown_reason(parts, route, parts.gateways.unconfirmed(route))
-        if reason and not failovers.failover_of(route).skip_offsets:
+        has_last_reports = route.gateways.keys() <= parts.gateways.reports(route).keys()
+        if reason and not (failovers.failover_of(route).skip_offsets and has_last_reports):
             warnings.append("Offsets that clients have seen may be used again, so consumers may skip new records.")
         return failovers.fenced(route, parts.gateways.witnesses(route), reason, warnings), changed
 
@@ -126,9 +142,8 @@ async def _skip_offsets(stage: Stage) -> list[str]:
         wanted = failovers.first_unused(stage.route, mirror)
         if not wanted or mirror.phase is not Phase.STOPPED:
             return
-        if problem := await advance_ends(
-            stage.parts.of_mirrors, mirror, wanted, may_retry=time.monotonic() < give_up_at
-        ):
+        may_retry = time.monotonic() < give_up_at
+        if problem := await advance_ends(stage.parts.of_mirrors, mirror, wanted, may_retry=may_retry, until=give_up_at):
             warnings.append(problem)
         else:
             advanced.extend(

@@ -87,6 +87,7 @@ _STEPS = (
     _phase(RoutePhase.SETTLING, arrival.hand_over),
     _phase(RoutePhase.SETTLING, arrival.settle),
     _step(lambda stage: failovers.is_due(stage.route, stage.parts.state.mirrors), failover.follow_topics),
+    _step(failover.has_topics_to_forget, failover.forget_topics),
     _step(failover.has_open_old_cluster, failover.fence_old_cluster, 1.0, 'blocking the old topics of the route "{}"'),
     _step(lambda stage: stage.phase in TABLES_SECONDS, keep_tables, activity='reading the producers of the route "{}"'),
     _step(lambda stage: stage.phase in TABLES_SECONDS, look_up_batches, 0.01, 'finding batches of the route "{}"'),
@@ -201,7 +202,7 @@ class Switchovers:
 
     def _wake_switching(self) -> None:
         for name, stage in self._stages.items():
-            if stage.phase is not RoutePhase.READY:
+            if stage.phase is not RoutePhase.READY or stage.route.abandoned_topics:
                 self.reconciler.wake(name)
 
     async def _watch(self, stage: Stage) -> None:

@@ -6,7 +6,7 @@ from clusterlink_engine.checks.facts.status import RouteNow
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.errors import Side
-from clusterlink_engine.model import failovers, switchovers
+from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.routes import HOLDING_WRITES, RoutePhase
 from clusterlink_engine.printable import command_line, counted, duration, some_of
 
@@ -57,11 +57,16 @@ def follows_its_topics(now: RouteNow) -> Iterator[Finding]:
         remedy = "A route cannot fail over to the remote cluster, so give its clients that address."
         if route.active is Side.REMOTE:
             remedy = f"Complete the failover with `{command_line('route failover', [route.name])}`."
-        effect = " The gateways pass no records to them." if failovers.abandoned(route) else ""
+        effect = " The gateways pass no records to them." if route.abandoned_topics else ""
         reason = (
             f"These topics were failed over, but its clients still use the {route.active} cluster: "
             f"{some_of(now.left_behind)}.{effect} {remedy}"
         )
+        if route.active is Side.LOCAL and route.abandoned_topics:
+            reason = (
+                f"These topics could not be failed over with it: {some_of(route.abandoned_topics)}.{effect} Fail them "
+                "over, or delete their mirror topics."
+            )
         yield Finding("ROUTE_LEFT_BEHIND", Severity.ERROR, reason, state="LEFT_BEHIND")
 
 

@@ -110,7 +110,12 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink convert source-connector.json checkpoint-connector.json > main.tf",
         "clusterlink convert terraform.tfstate > links.tf",
     ),
-    "demo": ("clusterlink demo", "clusterlink demo --keep", "clusterlink demo --switchover"),
+    "demo": (
+        "clusterlink demo",
+        "clusterlink demo --keep",
+        "clusterlink demo --switchover",
+        "clusterlink demo --disaster",
+    ),
     "completion": (
         "clusterlink completion bash > ~/.local/share/bash-completion/completions/clusterlink",
         'clusterlink completion zsh > "${fpath[1]}/_clusterlink"',

@@ -1,6 +1,8 @@
 """Advance the log ends of a topic after its failover, so that it does not use the offsets of lost records again."""
 
 from collections.abc import Mapping
+from math import inf
+from time import monotonic
 
 from clusterlink_engine.admin import own_producer, partitions
 from clusterlink_engine.admin.markers import write_marker
@@ -14,8 +16,12 @@ from clusterlink_engine.wire.protocol.write_txn_markers import Marker
 _MARKERS_IN_A_REQUEST = 500
 
 
-async def advance_ends(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int], *, may_retry: bool) -> str | None:
+async def advance_ends(
+    parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int], *, may_retry: bool, until: float = inf
+) -> str | None:
     """Write markers until the partitions of a sealed topic end at some offsets, or later. It can be repeated.
+
+    It gives up at the time `until`, on the monotonic clock.
 
     Returns:
         A warning if that has failed for good.
@@ -24,20 +30,22 @@ async def advance_ends(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, i
         KafkaError: It has failed for now, and the caller may retry.
     """
     try:
-        await _advance(parts, mirror, wanted)
+        if await _advance(parts, mirror, wanted, until):
+            return None
+        why = "Its markers have taken too long."
     except KafkaError as error:
         if may_retry and is_retriable(error):
             raise
-        return f'The topic "{mirror.name}" may use offsets again, so consumers may skip new records. {error}'
-    return None
+        why = str(error)
+    return f'The topic "{mirror.name}" may use offsets again, so consumers may skip new records. {why}'
 
 
-async def _advance(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int]) -> None:
+async def _advance(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int], until: float) -> bool:
     end = parts.local_worker.flow(mirror).destination
     producer_id = parts.state.links[mirror.link].producer_id_of(mirror.direction)
     topic = await end.topics.visible(mirror.name)
 
-    async def advance(index: int) -> None:
+    async def advance(index: int) -> bool:
         key, leader = (mirror.name, index), topic.partitions[index].leader
         known = (await own_producer.producer_states(end.cluster, leader, {key: producer_id}))[key]
         if isinstance(known, int):
@@ -49,8 +57,8 @@ async def _advance(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int])
             found = (await partitions.log_ends(end.cluster, leader, [key]))[key]
             if found.error:
                 raise broker_error(found.error, f"Reading the log end of {mirror.name}-{index}", end.cluster.side)
-            if found.offset >= wanted[index]:
-                return
+            if found.offset >= wanted[index] or monotonic() > until:
+                return found.offset >= wanted[index]
             await write_marker(end.cluster, leader, marker, min(wanted[index] - found.offset, _MARKERS_IN_A_REQUEST))
 
-    await all_of(map(advance, wanted))
+    return all(await all_of(map(advance, wanted)))

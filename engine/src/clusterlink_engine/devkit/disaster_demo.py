@@ -1,0 +1,41 @@
+"""Demo of a disaster: the source cluster is killed under running applications, which fail over and back."""
+
+import json
+from collections.abc import Mapping
+
+from clusterlink_engine.devkit.journal import Tally
+from clusterlink_engine.devkit.stage import LINK, DemoError
+from clusterlink_engine.devkit.switchover_demo import ROUTE, Period, SwitchoverDemo
+
+
+class DisasterDemo(SwitchoverDemo):
+    """The demo of a switchover, with other moves."""
+
+    _first_move = "failover"
+
+    def _leave(self) -> Period:
+        stage = self._stage
+        with self._console.step("Disaster: the source cluster is killed, while the applications run"):
+            stage.source.nodes[0].kill()
+            self._console.say(stage.run("route", "failover", ROUTE, "--dry-run"))
+        with self._console.step("Failover to the destination cluster"):
+            period = self._move("route", "failover", ROUTE, "--yes")
+            route = json.loads(stage.run("route", "describe", ROUTE, "-o", "json"))
+            self._max_lost = int(route["switchover"]["loss"]["records"])
+            return period
+
+    def _return(self) -> Period:
+        stage = self._stage
+        with self._console.step("The source cluster returns, and its topic becomes the mirror"):
+            stage.source.nodes[0].start()
+            self._console.say(stage.run("mirror", "truncate-and-restore", "--link", LINK, "--all", "--yes"))
+        return super()._return()
+
+    def _judge(self, tallies: Mapping[str, Tally]) -> None:
+        total = tallies["all"]
+        if total.doubled or total.lost > self._max_lost:
+            raise DemoError("records were doubled, or more were lost than the failover has said")
+        self._console.say(
+            f"no record was doubled, and the failover has said that at most {self._max_lost} are lost\n"
+            "a record is unexpected if the disaster came between the commit of its transaction and the response"
+        )
