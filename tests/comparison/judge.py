@@ -35,7 +35,8 @@ LIMITS = {
 # No limit excuses other kinds, because they harm records or committed offsets.
 _HARMLESS = ("errors ", "wrong results of ", "acknowledged without an offset")
 
-_NEEDS_RESTART = ("ended by ", "stalls", "stops of the commits", "hangs in the close")
+RESTARTED = "restarts"
+_NEEDS_RESTART = (RESTARTED, "ended by ", "stalls", "stops of the commits", "hangs in the close")
 
 # Chance decides how many records a fault hits. More than this factor, and more than this number, is no chance.
 _FACTOR, _MANY = 10, 100

@@ -28,6 +28,7 @@ class Library:
         kafka: Version of both clusters. An older one is for a library whose requests Kafka 4 refuses.
         limits: Its own entries like those of `judge.LIMITS`. The table of clients shows them.
         is_idempotent: Whether its producer is idempotent by default.
+        restarts_transactions: Whether its transactional clients need a restart after a failover.
         in_failover: By role, how it breaks `judge.broken_promises`. The table of clients shows that.
     """
 
@@ -41,6 +42,7 @@ class Library:
     kafka: str = DEFAULT_VERSION
     limits: Mapping[str, str] = field(default_factory=dict)
     is_idempotent: bool = False
+    restarts_transactions: bool = False
     in_failover: Mapping[str, str] = field(default_factory=dict)
 
     @property

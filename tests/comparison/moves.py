@@ -25,6 +25,9 @@ class Move:
         warnings: What the moves have reported afterwards.
     """
 
+    has_lost_transactions = False
+    """Whether the last move has lost the open transactions."""
+
     def __init__(self, name, drill, stack):
         self.name, self.drill, self.side = name, drill, "remote"
         self.relays, self.findings, self.warnings = None, [], []
@@ -133,6 +136,7 @@ class Failover(Switchover):
     """
 
     def move(self):
+        self.has_lost_transactions = self.side == "remote"
         if self.side == "local":
             disaster.restore(self.drill)
             super().move()

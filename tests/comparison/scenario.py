@@ -15,7 +15,7 @@ from tests.support.waiting import MAX_WAIT, wait_until
 from tests.switchover.judge import Record, fault
 
 USER, PASSWORD = "app", "comparison"
-LOSSY = "-lost-responses"
+LOSSY, RESTARTED = "-lost-responses", "restarted-"
 
 _TRANSACTIONAL = "transactional"
 _ADMIN_ATTEMPTS = 3
@@ -40,6 +40,10 @@ class Member:
     faults: list[str] = field(default_factory=list)
     records: int = 0
     is_closed: bool = False
+
+    @property
+    def is_transactional(self):
+        return self.work == "copy" or self.task.get("mode") == _TRANSACTIONAL
 
     @property
     def name(self):
@@ -115,11 +119,17 @@ class Scenario:
         self._move, self._stack = move, stack
         self._adapters = [Adapter(library, move.name) for library in libraries]
         self._members = [member for adapter in self._adapters for member in adapter.applications()]
-        self._producers = [member for member in self._members if member.work == "produce"]
-        self._consumers = [member for member in self._members if member.work != "produce"]
-        self._admins = []
+        self._admins, self._replaced = [], []
         self._given_up = set()
         self._began = time.monotonic()
+
+    @property
+    def _producers(self):
+        return [member for member in self._members if member.work == "produce"]
+
+    @property
+    def _consumers(self):
+        return [member for member in self._members if member.work != "produce"]
 
     def run(self, moves):
         """Play the scenario with that many moves, and return all members with their faults."""
@@ -128,6 +138,8 @@ class Scenario:
             self._lose_responses()
             self._move.move()
             self._tell(f"move {number + 1}")
+            if self._move.has_lost_transactions:
+                self._restart()
             self._go_on(number)
         self._close(self._producers)
         logs = self._logs()
@@ -135,7 +147,7 @@ class Scenario:
         self._close(self._consumers)
         self._tell("closed")
         self._judge(self._logs())
-        return [*self._members, *self._admins]
+        return [*self._members, *self._admins, *self._replaced]
 
     def _start(self):
         move = self._move
@@ -144,7 +156,7 @@ class Scenario:
             for member in self._members:
                 if member.work != "produce":
                     cluster.age_group(member.name, is_classic=member.task.get("mode") != "kip848")
-                if member.work == "copy" or member.task["mode"] == _TRANSACTIONAL:
+                if member.is_transactional:
                     cluster.age_producer(member.name)
         self._tell("prepared")
         for adapter in self._adapters:
@@ -163,6 +175,16 @@ class Scenario:
         lossy, losses = [each for each in self._producers if each.role.endswith(LOSSY)], self._move.relays.losses
         losses |= {each.name: Loss.CUT if each.task["mode"] == _TRANSACTIONAL else Loss.SILENCE for each in lossy}
         self._wait("stalls", lossy, lambda member: member.name not in losses)
+
+    def _restart(self):
+        """Replace the members that their library cannot recover, as their operator would."""
+        for index, old in enumerate(self._members):
+            if old.is_transactional and old.adapter.library.restarts_transactions:
+                old.adapter.tell("close", old.name)
+                old.faults += fault(judge.RESTARTED, [old.name])
+                self._replaced.append(old)
+                self._members[index] = Member(old.adapter, f"{RESTARTED}{old.role}", old.work, old.task)
+                old.adapter.start(self._members[index])
 
     def _go_on(self, number):
         """Require progress and commits after a move, and make the admin calls."""
@@ -223,7 +245,7 @@ class Scenario:
             adapter.collect()
 
     def _committed(self, member):
-        found = groups.offsets(self._move.cluster.bootstrap_servers, member.name)
+        found = groups.offsets(self._move.cluster.bootstrap_servers, member.task["group"])
         return {partition: offset for (_, partition), offset in found.items()}
 
     def _logs(self):

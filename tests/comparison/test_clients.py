@@ -13,7 +13,7 @@ from tests.comparison import judge
 from tests.comparison.libraries.librdkafka import CURRENT
 from tests.comparison.library import registered
 from tests.comparison.moves import Failover, LeaderChange, Switchover
-from tests.comparison.scenario import LOSSY, PASSWORD, USER, Scenario
+from tests.comparison.scenario import LOSSY, PASSWORD, RESTARTED, USER, Scenario
 from tests.support import clusters, programs, tried
 from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 
@@ -21,6 +21,7 @@ from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 pytestmark = [pytest.mark.kafka, pytest.mark.empty_topics]
 
 _SIDE_BY_SIDE = 6  # Libraries that share clusters and moves.
+_RESTART = "It needs a restart, because it gets no new producer id after its transaction has failed."
 _SETTINGS = {
     "super.users": f"User:ANONYMOUS;User:{USER}",
     # Only the scenario moves leaders, also on a busy machine.
@@ -28,6 +29,8 @@ _SETTINGS = {
     "broker.session.timeout.ms": 60_000,
     "controller.quorum.fetch.timeout.ms": 60_000,
 }
+# A killed broker returns only after these times.
+_FOR_RESTARTS = {"broker.session.timeout.ms": 12_000, "controller.quorum.fetch.timeout.ms": 8000}
 
 
 @pytest.fixture
@@ -35,10 +38,10 @@ def new_clusters(log_directory):
     """Provide a function that starts a source of two brokers, and a destination of one."""
     with ExitStack() as stack:
 
-        def start(version, name):
+        def start(version, name, settings):
             options = {"users": {USER: PASSWORD}, "log_directory": log_directory}
             both = [
-                clusters.AgedCluster(version, nodes, _SETTINGS, past=past, name=f"{name}-{role}", **options)
+                clusters.AgedCluster(version, nodes, settings, past=past, name=f"{name}-{role}", **options)
                 for role, nodes, past in (("source", 2, clusters.SOURCE), ("destination", 1, clusters.DESTINATION))
             ]
             stack.enter_context(kafka.running(*both))
@@ -52,7 +55,8 @@ def compare(new_clusters, new_drill):  # noqa: F811
     """Provide a function that runs the scenario twice, and returns the rows of each library by its id."""
 
     def run(libraries, kind, moves):
-        drill = new_drill(*new_clusters(libraries[0].kafka, libraries[0].id))
+        settings = _SETTINGS | (_FOR_RESTARTS if kind is Failover else {})
+        drill = new_drill(*new_clusters(libraries[0].kafka, libraries[0].id, settings))
         if kind is not Failover:  # Without a gateway, no application survives its cluster.
             with ExitStack() as stack:
                 direct = Scenario(libraries, LeaderChange("direct", drill, stack), stack).run(moves)
@@ -98,10 +102,12 @@ def _rows_of_failover(members, loss):
         for fault in member.faults:
             print(f"{library.id} {member.role}: {fault[:400]}")
         is_idempotent = mode in ("idempotent", "transactional") or library.is_idempotent
-        role = re.sub(r"(-\d+)+$", "", member.role).removesuffix(LOSSY)
+        role = re.sub(r"(-\d+)+$", "", member.role).removesuffix(LOSSY).removeprefix(RESTARTED)
         broken = judge.broken_promises(member.faults, member.work, is_idempotent=is_idempotent)
         row = rows[library.id].setdefault(role, {"worse": {}})
-        row["worse"] |= dict.fromkeys(broken, library.in_failover.get(role))
+        row["worse"] |= {
+            kind: _RESTART if kind == judge.RESTARTED else library.in_failover.get(role) for kind in broken
+        }
         if member.work == "produce" and is_idempotent and role not in library.in_failover:
             lost += judge.kinds(member.faults)["lost"]
     assert not loss["unknown_reason"]
@@ -152,6 +158,6 @@ def test_matrix(library, kind, compare, results, request, record_property):
         results |= {(kind, name): rows for name, rows in found.items()}
     rows = results[kind, library.id]
     assert rows, "the run that it shares with an earlier library has failed"
-    _assert_equal_or_better(rows)
     result = {"name": library.name, "version": library.version, "kafka": library.kafka, "move": kind.__name__.lower()}
     record_property(tried.CLIENT, json.dumps(result | {"roles": rows}))
+    _assert_equal_or_better(rows)

@@ -45,9 +45,9 @@ def route_with(phase: str = "READY", clock: Callable[[], float] = lambda: 100.0,
     return route
 
 
-def frame_of(message: Any, version: int) -> bytearray:
+def frame_of(message: Any, version: int, client_id: str = "app") -> bytearray:
     message.API_VERSION = version
-    message.with_header(7, "app") if message.is_request() else message.with_header(7)
+    message.with_header(7, client_id) if message.is_request() else message.with_header(7)
     return bytearray(message.encode(header=True, framed=True))
 
 
@@ -88,10 +88,12 @@ class Talk:
     step: Any
     is_held: bool
 
-    def __init__(self, route: RouteView, message: Any, version: int, client: Client | None = None) -> None:
+    def __init__(
+        self, route: RouteView, message: Any, version: int, client: Client | None = None, client_id: str = "app"
+    ) -> None:
         self.client = client or Client("10.0.0.1")
         self._kind, self._version = type(message), version
-        self._exchange = exchange_of(Request(frame_of(message, version), MAX_PARTITIONS), route, self.client)
+        self._exchange = exchange_of(Request(frame_of(message, version, client_id), MAX_PARTITIONS), route, self.client)
         self._go_on(None)
 
     def wake(self) -> Self:

@@ -39,6 +39,9 @@ LIBRARIES = [
         producers=("default", "transactional"),
         consumers=("default", "read_committed", "marks"),
         is_idempotent=True,
+        in_failover={
+            "producer-transactional": "It needs a restart if the second batch of its new producer id overtakes the first."
+        },
         copies=True,
     ),
     _sarama(_SARAMA, _adapter("sarama", f"github.com/IBM/sarama@v{_SARAMA}")),
@@ -50,6 +53,7 @@ LIBRARIES = [
             replace=f"github.com/IBM/sarama=github.com/Shopify/sarama@v{_OLD_SARAMA}",
         ),
         kafka="3.9.2",  # Kafka 4 refuses its commits.
+        restarts_transactions=True,
     ),
     _library(
         "kafka-go",

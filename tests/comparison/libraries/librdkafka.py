@@ -21,6 +21,15 @@ CURRENT = Library(
 )
 _old_command = partial(python, _ADAPTER, "confluent-kafka==1.9.2", interpreter=_OLD_PYTHON)
 LIBRARIES = [
-    Library("librdkafka", "1.9.2", _old_command, _PRODUCERS, _CONSUMERS, copies=True, needs=(_OLD_PYTHON,)),
+    Library(
+        "librdkafka",
+        "1.9.2",
+        _old_command,
+        _PRODUCERS,
+        _CONSUMERS,
+        copies=True,
+        needs=(_OLD_PYTHON,),
+        restarts_transactions=True,
+    ),
     CURRENT,
 ]

@@ -17,6 +17,7 @@ LIBRARIES = [
         consumers=("default", "read_committed"),
         copies=True,
         is_idempotent=True,
+        restarts_transactions=True,
     ),
     Library(
         "kafka-python",
@@ -30,5 +31,6 @@ LIBRARIES = [
         producers=("default", "idempotent", "transactional"),
         consumers=("default", "read_committed"),
         copies=True,
+        restarts_transactions=True,
     ),
 ]

@@ -12,7 +12,6 @@ from kafka.protocol.producer.transaction import (
     InitProducerIdResponse,
 )
 
-from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.model.producer_ids import virtual_id
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
@@ -60,10 +59,8 @@ def test_the_witness_needs_the_log_ends_again_after_a_change(change):
     ],
 )
 def test_a_lost_transaction_can_only_be_aborted(client_id, epoch, commits, error):
-    client = Client("10.0.0.1")
-    client.client_id = client_id
     request = EndTxnRequest(transactional_id="tx", producer_id=_OLD, producer_epoch=epoch, committed=commits)
-    talk = Talk(_failed_over(), request, 3, client)
+    talk = Talk(_failed_over(), request, 3, client_id=client_id)
     talk.respond(EndTxnResponse(error_code=Code.INVALID_PRODUCER_ID_MAPPING))
     assert talk.got(EndTxnResponse).error_code == error
 

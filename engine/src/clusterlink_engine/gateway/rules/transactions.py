@@ -131,7 +131,9 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     that it has given up (its issue 5511). It looks for the new one only when a connection changes, at least a second later.
     """
     if error := _lost(request, route, client, AddOffsetsToTxnRequest):
-        return (yield from _refuse(request, AddOffsetsToTxnResponse, error))
+        # A session of franz-go ends at this error here. It aborts when `commit_offsets` refuses the offsets.
+        is_deferred = error == Code.UNKNOWN_PRODUCER_ID and client.may_be_franz_go
+        return (yield from _refuse(request, AddOffsetsToTxnResponse, Code.NONE if is_deferred else error))
     message = _translated(request, route, AddOffsetsToTxnRequest)
     kind = _hold_of(route, message.transactional_id)
     yield from route.holds.wait(kind)
