@@ -2,9 +2,11 @@
 
 import json
 import time
+from datetime import timedelta
 
 from kio.schema.alter_partition_reassignments.v0 import request as reassignment
 from kio.schema.elect_leaders.v1.request import ElectLeadersRequest
+from kio.schema.init_producer_id.v1.request import InitProducerIdRequest
 from kio.schema.metadata.v7.request import MetadataRequest
 
 from clusterlink_engine.devkit.settings import SASL
@@ -134,6 +136,12 @@ class Failover(Switchover):
     Attributes:
         loss: What the failover has reported.
     """
+
+    def prepare(self, topics):
+        super().prepare(topics)
+        for node in self.cluster.nodes:  # A broker gets its block of producer ids at the first request, which fails.
+            request = InitProducerIdRequest(transactional_id=None, transaction_timeout=timedelta(minutes=1))
+            calls.call(("127.0.0.1", node.port), request)
 
     def move(self):
         self.has_lost_transactions = self.side == "remote"

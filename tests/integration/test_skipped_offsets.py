@@ -9,7 +9,8 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.kafka
 
 
-def test_a_stored_offset_is_below_all_new_records(source_cluster, destination_cluster, engine, topic_name):
+def test_a_stored_offset_is_below_all_new_records(source_cluster, destination_cluster, start_engine, topic_name):
+    engine = start_engine()
     with Proxy(source_cluster.nodes[0].port, 1) as line:
         cutover.linked(source_cluster, engine, topic_name, [topic_name], bootstrap=line.bootstrap_servers)
         line.stall(frozenset({FETCH, LIST_OFFSETS}))

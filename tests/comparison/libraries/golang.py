@@ -40,7 +40,7 @@ LIBRARIES = [
         consumers=("default", "read_committed", "marks"),
         is_idempotent=True,
         in_failover={
-            "producer-transactional": "It needs a restart if the second batch of its new producer id overtakes the first."
+            "producer-transactional": "It can need a restart, because the second batch of its new producer id can overtake the first."
         },
         copies=True,
     ),

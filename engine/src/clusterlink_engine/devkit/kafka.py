@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
+from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 
 from clusterlink_engine.devkit import guard, ports, prepared
@@ -155,7 +156,10 @@ class KafkaCluster:
         for node in self.nodes:
             node.wait_ready(brokers=len(self._ids))
         for user, password in self._users.items():
-            self.set_password(user, password)
+            try:
+                self.set_password(user, password)
+            except KafkaException:  # librdkafka drops a request to a bootstrap server when it learns of the brokers.
+                self.set_password(user, password)
 
     def set_password(self, user: str, password: str) -> None:
         """Set the SCRAM password of a user. The password for PLAIN does not change."""
