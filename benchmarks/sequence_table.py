@@ -1,6 +1,8 @@
 """CPU time that the data path pays for the table of sequences. It is below the noise of two copies, so it is timed alone."""
 
 import struct
+import subprocess
+import sys
 import time
 
 from benchmarks.backlog import SourceTopic
@@ -22,7 +24,9 @@ def job(clusters: ClusterPair, options: Options) -> Job:
 
     def measure() -> Rows:
         whole = topic.copy(engine).values()["copier_cpu_gb"]
-        return {"CPU-ms/GB of the table": compared(1000 * _seconds(topic.batches) / (topic.size / 1e9), 1000 * whole)}
+        # Only another process can import the compiled module.
+        seconds = float(subprocess.check_output([sys.executable, "-m", __name__, str(topic.batches)]))
+        return {"CPU-ms/GB of the table": compared(1000 * seconds / (topic.size / 1e9), 1000 * whole)}
 
     return measure
 
@@ -37,3 +41,7 @@ def _seconds(batches: int) -> float:
     for _ in range(batches // _FETCHED):
         recent.note(memoryview(records), 1)
     return time.thread_time() - began
+
+
+if __name__ == "__main__":
+    print(_seconds(int(sys.argv[1])))

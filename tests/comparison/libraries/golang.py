@@ -39,9 +39,7 @@ LIBRARIES = [
         producers=("default", "transactional"),
         consumers=("default", "read_committed", "marks"),
         is_idempotent=True,
-        in_failover={
-            "producer-transactional": "It can need a restart, because the second batch of its new producer id can overtake the first."
-        },
+        in_failover={"producer-transactional": "It can need a restart, because its first batches can change places."},
         copies=True,
     ),
     _sarama(_SARAMA, _adapter("sarama", f"github.com/IBM/sarama@v{_SARAMA}")),

@@ -1,11 +1,15 @@
 """Demo of a disaster: the source cluster is killed under running applications, which fail over and back."""
 
 import json
+import time
 from collections.abc import Mapping
 
 from clusterlink_engine.devkit.journal import Tally
 from clusterlink_engine.devkit.stage import LINK, DemoError
 from clusterlink_engine.devkit.switchover_demo import ROUTE, Period, SwitchoverDemo
+
+# In this time the engine finds the old cluster, and removes the members of its groups.
+_TIDY_SECONDS = 10
 
 
 class DisasterDemo(SwitchoverDemo):
@@ -28,6 +32,7 @@ class DisasterDemo(SwitchoverDemo):
         stage = self._stage
         with self._console.step("The source cluster returns, and its topic becomes the mirror"):
             stage.source.nodes[0].start()
+            time.sleep(_TIDY_SECONDS)
             self._console.say(stage.run("mirror", "truncate-and-restore", "--link", LINK, "--all", "--yes"))
         return super()._return()
 
