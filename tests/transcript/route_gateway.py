@@ -34,7 +34,7 @@ class Gateway:
         self.name, self.is_cut = name, False
         self.route = RouteView(time.monotonic)
         self._world, self._incarnation = world, incarnation
-        self._requests = set()
+        self._requests = []
         covering = engine_calls.cover_witness("apps", self.route, self._call, lambda: None)
         self._tasks = [world.start(work) for work in (self._follow(), self._watch_time(), covering)]
 
@@ -67,7 +67,7 @@ class Gateway:
         pipeline = Pipeline(
             self.route.holds, Traffic(), lambda frame: self._world.start(pass_on(bytes(frame))), response.extend
         )
-        self._requests.add(task)
+        self._requests.append(task)
         try:
             frame = frame_of(message, version)
             pipeline.start(exchange_of(Request(frame, MAX_PARTITIONS), self.route, Client("app")), len(frame))
@@ -75,7 +75,7 @@ class Gateway:
                 await asyncio.sleep(_WAY_SECONDS if pipeline.awaits_broker else _STEP_SECONDS)
                 pipeline.wake()
         finally:
-            self._requests.discard(task)
+            self._requests.remove(task)
             pipeline.cancel()
         return side, bytes(response)
 
@@ -115,4 +115,3 @@ class Gateway:
             await asyncio.sleep(_STEP_SECONDS)
             if time.monotonic() >= self.route.holds.release_at:
                 self.route.holds.release()
-                self._world.tell(f"{self.name}: releases the writes by itself")

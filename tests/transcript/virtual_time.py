@@ -1,6 +1,7 @@
 """An event loop whose clocks jump to its next timer, so that minutes pass at once, and always in the same way."""
 
 import asyncio
+import random
 import selectors
 import time
 from unittest.mock import patch
@@ -27,6 +28,9 @@ def run(main):
     }
     with (
         patch.multiple(time, **clocks),
+        patch.multiple(
+            random, random=lambda: 0.5, uniform=lambda low, high: (low + high) / 2
+        ),  # The jitter of retries.
         asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(selector)) as runner,
     ):
         return runner.run(main)
