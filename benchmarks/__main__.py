@@ -15,6 +15,7 @@ from benchmarks.cases.gaps import gaps
 from benchmarks.cases.gateway import gateway
 from benchmarks.cases.headline import headline
 from benchmarks.cases.live import commits, latency, many
+from benchmarks.cases.peer import peer
 from benchmarks.cases.pipelining import pipelining
 from benchmarks.cases.provider import provider
 from benchmarks.cases.proxies import proxies
@@ -37,6 +38,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "w6": many,
     "w7": far,
     "w8": tls,
+    "peer": peer,
     "alone": alone,
     "clients": clients,
     "gaps": gaps,

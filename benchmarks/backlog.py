@@ -77,7 +77,9 @@ class SourceTopic:
         """Delete the topic."""
         self.pair.delete(self.pair.source, self.topics)
 
-    def copy(self, copier: Copier, endpoints: Endpoints | None = None) -> Copy:
+    def copy(
+        self, copier: Copier, endpoints: Endpoints | None = None, *, is_whole: bool = False, running: int | None = None
+    ) -> Copy:
         """Let a copier copy the topic, measure it, and check that all records arrived.
 
         The measurement begins at the last poll with less than a fifth of the records. If there was
@@ -87,24 +89,26 @@ class SourceTopic:
         Args:
             copier: Copier to start.
             endpoints: Addresses of the clusters for the copier; None for the clusters themselves.
+            is_whole: Whether the measurement begins at once, and so includes the creation of the topic.
+            running: Pid of the copier, if it runs already.
 
         Raises:
             Unfinished: The copy took too long, or the result is wrong.
         """
-        pair, began, used = self.pair, time.monotonic(), measuring.usage(self.pair)
+        pair, began, used = self.pair, time.monotonic(), measuring.usage(self.pair, running)
         try:
             with copier(endpoints or pair.endpoints, self.topics, pair.new_directory()) as pid:
-                return self._watch(pid, began, used)
+                return self._watch(pid, began, used, is_whole=is_whole)
         finally:
             if TOPIC in pair.admin(pair.destination).list_topics(timeout=_START_SECONDS).topics:
                 pair.delete(pair.destination, self.topics)
 
-    def _watch(self, pid: int, began: float, used: Usage) -> Copy:
+    def _watch(self, pid: int, began: float, used: Usage, *, is_whole: bool) -> Copy:
         pair, first = self.pair, None
         begun, before = began, 0  # only if the topic is so small that everything is there
         while (arrived := self._arrived()) < self.records:
             now = time.monotonic()
-            if first is None or arrived <= _RUN_IN * self.records:
+            if not is_whole and (first is None or arrived <= _RUN_IN * self.records):
                 begun, used, before = now, measuring.usage(pair, pid), arrived
             if arrived and first is None:
                 first = now - began

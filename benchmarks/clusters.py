@@ -81,13 +81,15 @@ class ClusterPair:
         directory.mkdir()
         return directory
 
-    def create(self, cluster: kafka.KafkaCluster, topics: Topics, config: Mapping[str, str] | None = None) -> None:
+    def create(
+        self, cluster: kafka.KafkaCluster, topics: Topics, config: Mapping[str, str] | None = None, replicas: int = 1
+    ) -> None:
         """Create topics and wait for them.
 
         They are created one by one, because a controller refuses 10,000 partitions at once.
         """
         for name, partitions in topics.items():
-            new = NewTopic(name, num_partitions=partitions, replication_factor=1, config=dict(config or {}))
+            new = NewTopic(name, num_partitions=partitions, replication_factor=replicas, config=dict(config or {}))
             self.admin(cluster).create_topics([new], operation_timeout=TIMEOUT)[name].result(TIMEOUT)
         for name, partitions in topics.items():
             self._wait_until_usable(cluster, name, partitions)

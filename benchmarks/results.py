@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 MM2_DEFAULT, MM2_TUNED = "MirrorMaker 2, defaults", "MirrorMaker 2, tuned"
 ENGINE, CLIENT_LOOP = "engine", "confluent-kafka loop"
+FRANZ_GO = "franz-go copier"
 ENGINE_IN_PYTHON = "engine, Python modules"
 ENGINE_WITHOUT_C = "engine, without the C splitter"
 ENGINE_NEARBY = "engine, no delay"

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from benchmarks import builds
+from benchmarks.backlog import Copy, SourceTopic
 from benchmarks.clusters import SCRAM, TIMEOUT, Endpoints, Topics
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_engine.state.keyring import new_key
@@ -67,8 +68,30 @@ def describe(
     return MeasuredEngine(endpoints.destination, directory, settings=sections)
 
 
-def mirror(api: EngineApi, endpoints: Endpoints, topics: Topics) -> None:
-    """Create a link to the source, and mirror topics."""
+def first_copy(source: SourceTopic, endpoints: Endpoints, config: Mapping[str, str] | None = None) -> Copy:
+    """Measure a running engine from the creation of the mirror topic on. Its link has the properties `config`."""
+    with linked(endpoints, source.pair.new_directory(), config) as (api, pid):
+
+        @contextmanager
+        def copier(_: Endpoints, topics: Topics, __: Path) -> Iterator[int]:
+            create_mirrors(api, topics)
+            yield pid
+
+        return source.copy(copier, endpoints, is_whole=True, running=pid)
+
+
+@contextmanager
+def linked(
+    endpoints: Endpoints, directory: Path, config: Mapping[str, str] | None = None
+) -> Iterator[tuple[EngineApi, int]]:
+    """Run an engine with a link that has these properties, and yield its API and its pid."""
+    with describe(endpoints, directory) as process, process.api() as api:
+        mirror(api, endpoints, {}, config)
+        yield api, process.pid
+
+
+def mirror(api: EngineApi, endpoints: Endpoints, topics: Topics, config: Mapping[str, str] | None = None) -> None:
+    """Create a link to the source with these properties, and mirror topics."""
     remote = v1.RemoteCluster(bootstrap_servers=endpoints.source.split(","))
     if endpoints.ca_pem:
         remote.security_protocol = endpoints.protocol
@@ -76,8 +99,13 @@ def mirror(api: EngineApi, endpoints: Endpoints, topics: Topics) -> None:
     if endpoints.scram:
         remote.sasl.mechanism = SCRAM
         remote.sasl.username, remote.sasl.password = endpoints.scram
-    link = v1.Link(name=LINK, mode=v1.LINK_MODE_DESTINATION, remote_cluster=remote)
+    link = v1.Link(name=LINK, mode=v1.LINK_MODE_DESTINATION, remote_cluster=remote, config=config)
     api.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=TIMEOUT)
+    create_mirrors(api, topics)
+
+
+def create_mirrors(api: EngineApi, topics: Topics) -> None:
+    """Mirror topics on the link."""
     for topic in topics:
         wanted = v1.MirrorTopic(link=LINK, source_topic=topic)
         api.mirror_topics.CreateMirrorTopic(v1.CreateMirrorTopicRequest(mirror_topic=wanted), timeout=TIMEOUT)

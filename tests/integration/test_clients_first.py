@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.model.properties import CLIENTS_FIRST, MAX_BYTES_PER_SECOND
+from clusterlink_engine.model.properties import CLIENT_BUDGET_MS, CLIENTS_FIRST, MAX_BYTES_PER_SECOND
 from clusterlink_proto import v1
 from tests.support import aging, produce, topics
 from tests.support.engine import EngineProcess
@@ -17,9 +17,11 @@ from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
 _PARTITIONS = 4
-_RECORDS = 250_000
+_RECORDS = 400_000
 # With this limit, the backlog lasts long enough on any machine. It is above the minimum rate of a backlog.
 _RATE = 8_000_000
+# No broker keeps the first budget, and each keeps the second.
+_TIGHT, _GENEROUS = ({CLIENT_BUDGET_MS: value} for value in ("1", "60000"))
 
 
 @contextmanager
@@ -54,7 +56,9 @@ def _slowed_partitions(engine: EngineProcess) -> int:
 
 
 def _configure(engine: EngineProcess, config: dict[str, str]) -> None:
-    request = v1.UpdateLinkRequest(link=v1.Link(name="link", config={MAX_BYTES_PER_SECOND: str(_RATE), **config}))
+    request = v1.UpdateLinkRequest(
+        link=v1.Link(name="link", config={MAX_BYTES_PER_SECOND: str(_RATE), **_TIGHT, **config})
+    )
     request.update_mask.paths.append("config")
     engine.links.UpdateLink(request, timeout=60)
 
@@ -80,7 +84,7 @@ def test_a_backlog_is_throttled_for_a_client_until_a_promote_waits(
     topics.create(source, topic_name, partitions=_PARTITIONS)
     produce.write(source, topic_name, produce.random_bytes(_RECORDS, 1000, partitions=_PARTITIONS, seed=1))
     engine = start_engine()
-    engine.create_link("link", source, config={MAX_BYTES_PER_SECOND: str(_RATE)})
+    engine.create_link("link", source, config={MAX_BYTES_PER_SECOND: str(_RATE), **_TIGHT})
     engine.create_mirror("link", live)
 
     def copied() -> int:
@@ -102,8 +106,13 @@ def test_a_backlog_is_throttled_for_a_client_until_a_promote_waits(
         wait_until(lambda: not _slowed_partitions(engine), 30, "the property to take effect")
         _assert_not_slowed(engine, copied)
 
-        # The base delay is measured at the minimum rate twice a minute, so the backlog waits even on an idle broker.
-        _configure(engine, {MAX_BYTES_PER_SECOND: "5000000"})
+        _configure(engine, {})
+        wait_until(lambda: _slowed_partitions(engine) > 0, 40, "the backlog to be slowed again")
+        _configure(engine, _GENEROUS)
+        wait_until(lambda: not _slowed_partitions(engine), 30, "the larger budget to take effect")
+        _assert_not_slowed(engine, copied)
+
+        _configure(engine, {})
         wait_until(lambda: _slowed_partitions(engine) > 0, 40, "the backlog to be slowed again")
         engine.promote(topic_name)
         wait_until(lambda: not _slowed_partitions(engine), 30, "the promote to take effect")

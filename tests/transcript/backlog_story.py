@@ -6,7 +6,8 @@ A story has commands that begin with `>`, each followed by its indented outcome.
 * `clients on` and `clients off`: whether other clients write to the broker.
 * `partition a lag=500 live=20`: a backlog of 500 MiB, whose source receives 20 MiB per second.
 * `run 10`: copy for ten seconds. At most 400 MiB per second can be copied.
-* `clock -3600`: set the time of day back by an hour.
+
+The budget of the clients is 50 ms.
 """
 
 from math import inf
@@ -23,7 +24,7 @@ _TICK_BYTES = 400 * _MIB // _TICKS
 class _World:
     def __init__(self) -> None:
         self._rate, self._turns = BacklogRate(), BacklogTurns()
-        self._ticks, self._time_of_day = 0, 90_000.0
+        self._rate.budget, self._ticks = 0.05, 0
         self._idle_ms = self._each_ms = 0.0
         self._has_clients = False
         self._lags: dict[str, int] = {}
@@ -40,19 +41,15 @@ class _World:
         self._lags[name] = int(lag) * _MIB // _RECORD_BYTES
         self._live[name] = int(live) * _MIB // _RECORD_BYTES // _TICKS
 
-    def clock(self, seconds: str) -> None:
-        self._time_of_day += float(seconds)
-
     def run(self, seconds: str) -> str:
         copied = sum(self._tick() for _ in range(round(float(seconds) * _TICKS))) / _MIB / float(seconds)
-        rate, base = self._rate.at(self._now), self._rate.base_delay
-        limit = "no limit" if rate == inf else f"limit {rate / _MIB:.0f}, base delay {base * 1000:.1f} ms"
+        limit = "no limit" if self._rate.limit == inf else f"limit {self._rate.limit / _MIB:.0f}"
         lags = ", ".join(f"{name} {lag * _RECORD_BYTES / _MIB:.0f}" for name, lag in self._lags.items())
         return f"at {self._ticks / _TICKS:g} s: copied {copied:.0f} per second, {limit}; lags {lags}"
 
     @property
     def _now(self) -> float:
-        return self._time_of_day + self._ticks / _TICKS
+        return self._ticks / _TICKS
 
     def _tick(self) -> int:
         if self._ticks % _TICKS == 0:
@@ -61,16 +58,16 @@ class _World:
         self._recent = [*self._recent[1:], size]
         if size:
             load = sum(self._recent) / len(self._recent) * _TICKS / _MIB
-            self._rate.responded(self._now, (self._idle_ms + self._each_ms * load) / 1000)
+            self._rate.responded(self._now, (self._idle_ms + self._each_ms * load) / 1000, size)
         self._ticks += 1
         return size
 
     def _fetch(self, name: str) -> int:
         size = _TICK_BYTES // len(self._lags)
-        if self._rate.has_clients:
-            size = self._turns.allowance(name, self._lags[name], size, self._rate.at(self._now), self._ticks / _TICKS)
-            if self._turns.is_used_up:
-                self._rate.reached()
+        if self._rate.limit == inf:
+            self._turns.forget(name)
+        else:
+            size = min(self._turns.allowance(name, self._lags[name], size, self._rate.limit, self._now), size)
         self._lags[name] += self._live[name]
         offsets = min(size // _RECORD_BYTES, self._lags[name])
         self._lags[name] -= offsets

@@ -1,18 +1,10 @@
-"""Choose the rate at which backlogs are written to one broker, so that they are throttled for its other clients.
+"""Choose the rate at which backlogs are written to one broker, so that its other clients stay within a budget.
 
-The rule follows LEDBAT (RFC 6817). The base delay is the broker's response time without backlogs. The rate grows
-while the response time is below a target a little above the base delay, and shrinks while it is above.
-
-Response times alone cannot show whether a client suffers, because a copy at full speed raises them by itself. So
-there is a limit only while other clients write to the broker.
-
-The base delay is measured again and again at the minimum rate, as in LEDBAT++. So it never includes the backlog's own
-load for long, and it follows a lasting change in either direction. All processes measure at the same time of day, so
-that none takes the load of the others for the base delay.
+There is no limit while the broker responds within the budget, or while no other client writes to it. Above the budget,
+the rate falls below what was written. Within it, the rate grows until it no longer limits anything.
 """
 
 from math import inf
-from statistics import median_low
 from typing import Final
 
 # Bytes per second that backlogs always get.
@@ -22,85 +14,59 @@ MIN_RATE: Final = 4 * 1024 * 1024.0
 # broker, which make up the p99 of its clients.
 _INTERVAL_SECONDS: Final = 0.25
 
-# Period and duration of the measurements of the base delay. Records that were fetched before are still written at
-# the beginning of a measurement, and single intervals are noisy, so the median of its intervals counts.
-_PERIOD_SECONDS: Final = 30.0
-_MEASURING_SECONDS: Final = 1.5
+# Factors of the rate in one interval: its growth, and the range of its reduction.
+_GROWTH: Final = 1.3
+_MILDEST, _HARDEST = 0.8, 0.5
 
-# The target is above the base delay by this share of it, but at least by this time, because shorter delays are jitter.
-_TOLERATED_SHARE: Final = 0.5
-_MIN_TOLERATED_SECONDS: Final = 0.004
+# A limit ends at this multiple of what is written.
+_UNUSED: Final = 2.0
 
-# Growth of the rate in an interval without any added delay, and the largest reduction in an interval.
-_GAIN: Final = 0.3
-_MAX_REDUCTION: Final = 0.5
-
-# Clients count for this time after their last write.
-_CLIENT_SECONDS: Final = 30.0
+# Clients count for this time after their last write was seen.
+_CLIENT_SECONDS: Final = 3.0
 
 
 class BacklogRate:
-    """Rate of the backlogs of one process for one broker. Callers pass the time in seconds since 1970.
+    """Rate of the backlogs of one process for one broker. Times are in seconds.
 
     Attributes:
-        has_clients: Whether other clients write to the broker. Otherwise there is no limit.
-        base_delay: Response time without backlogs in seconds. Infinite while it is unknown.
+        has_clients: Whether other clients write to the broker.
+        limit: Allowed bytes per second. Infinite if there is no limit.
+        budget: Longest response time that the clients accept.
     """
 
     def __init__(self) -> None:
         self.has_clients = False
-        self.base_delay = inf
-        self._rate = MIN_RATE
-        self._first_write_at = self._last_write_at = 0.0
-        # Current interval: its start, its longest response time, and whether the rate was used up in it.
-        self._began_at = 0.0
-        self._longest = 0.0
-        self._was_reached = False
-        self._measured: list[float] = []  # Intervals of the current measurement.
-
-    def at(self, now: float) -> float:
-        """Return the allowed bytes per second."""
-        if not self.has_clients:
-            return inf
-        return MIN_RATE if self._measures(now) else self._rate
+        self.limit = self.budget = inf
+        self._last_write_at = -inf
+        # Current interval: its start, its longest response time, and its bytes.
+        self._began_at = self._longest = 0.0
+        self._written = 0
 
     def looked(self, now: float, *, clients_wrote: bool) -> None:
         """Register whether other clients have written to the broker since the last look."""
         if clients_wrote:
             if not self.has_clients:
-                self.has_clients, self._first_write_at = True, now
-                self.base_delay, self._rate, self._measured = inf, MIN_RATE, []
                 self._begin_interval(now)
             self._last_write_at = now
-        elif not 0 <= now - self._last_write_at < _CLIENT_SECONDS:
-            self.has_clients = False
+        self.has_clients = now - self._last_write_at < _CLIENT_SECONDS
+        if not self.has_clients:
+            self.limit = inf
 
-    def reached(self) -> None:
-        """Register that the rate is used up. Otherwise it does not grow."""
-        self._was_reached = True
-
-    def responded(self, now: float, seconds: float) -> None:
-        """Register the time from sending a write to its response."""
-        if not 0 <= now - self._began_at < _INTERVAL_SECONDS:
-            if self._longest:
-                self._adapt(self._longest)
+    def responded(self, now: float, seconds: float, size: int) -> None:
+        """Register the time that the broker has taken for a write of `size` bytes."""
+        self._longest, self._written = max(self._longest, seconds), self._written + size
+        if self.has_clients and now - self._began_at >= _INTERVAL_SECONDS:
+            self._adapt(self._written / (now - self._began_at))
             self._begin_interval(now)
-        self._longest = max(self._longest, seconds)
-
-    def _measures(self, now: float) -> bool:
-        return now % _PERIOD_SECONDS < _MEASURING_SECONDS or 0 <= now - self._first_write_at < _MEASURING_SECONDS
 
     def _begin_interval(self, now: float) -> None:
-        self._began_at, self._longest, self._was_reached = now, 0.0, False
+        self._began_at, self._longest, self._written = now, 0.0, 0
 
-    def _adapt(self, delay: float) -> None:
-        """Adapt the base delay or the rate to the longest response time of the interval that has ended."""
-        if self._measures(self._began_at) or self.base_delay == inf:
-            self._measured.append(delay)
-            self.base_delay = median_low(self._measured)
-            return
-        self._measured.clear()
-        tolerated = max(self.base_delay * _TOLERATED_SHARE, _MIN_TOLERATED_SECONDS)
-        off_target = min(1 - (delay - self.base_delay) / tolerated, 1.0)
-        if off_target < 0 or self._was_reached:
-            self._rate = max(self._rate * (1 + max(_GAIN * off_target, -_MAX_REDUCTION)), MIN_RATE)
+    def _adapt(self, rate: float) -> None:
+        if self._longest > self.budget:
+            factor = max(min(self.budget / self._longest, _MILDEST), _HARDEST)
+            self.limit = max(min(self.limit, rate) * factor, MIN_RATE)
+        elif self.limit > _UNUSED * max(rate, MIN_RATE):
+            self.limit = inf
+        else:
+            self.limit *= _GROWTH

@@ -33,6 +33,7 @@ class Property:
 # Cluster Linking does not have these properties.
 MAX_BYTES_PER_SECOND = "cluster.link.io.max.bytes.per.second"
 CLIENTS_FIRST = "destination.clients.first"
+CLIENT_BUDGET_MS = "destination.clients.max.response.ms"
 GROUP_WAIT_MS = "promote.group.wait.ms"
 OFFSET_WAIT_MS = "consumer.offset.sync.max.wait.ms"
 REPLICATION_FACTOR = "mirror.topic.replication.factor"
@@ -102,10 +103,19 @@ PROPERTIES: Mapping[str, Property] = {
             1,
             0,
             1,
-            "1 slows a backlog down while other clients write to a destination broker and its response times rise; "
+            "1 slows a backlog down while other clients write to a destination broker and it responds too slowly; "
             "0 always copies at full speed",
             is_live=True,
             since=10,
+        ),
+        Property(
+            CLIENT_BUDGET_MS,
+            50,
+            1,
+            60_000,
+            "milliseconds that a destination broker may take for a write before a backlog is slowed down for its clients",
+            is_live=True,
+            since=12,
         ),
         Property(
             REPLICATION_FACTOR,

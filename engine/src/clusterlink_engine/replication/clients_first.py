@@ -8,7 +8,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from math import inf
-from time import monotonic, time
+from time import monotonic
 
 from clusterlink_engine.admin.log_dirs import topic_sizes
 from clusterlink_engine.core.backlog_rate import BacklogRate
@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 # The pause between two looks at the broker's logs doubles from the first value to the second. It is at least a
 # multiple of the time that a look takes, because a broker can have thousands of logs.
-_FIRST_PAUSE_SECONDS, _PAUSE_SECONDS = 0.25, 4.0
+_FIRST_PAUSE_SECONDS, _PAUSE_SECONDS = 0.25, 1.0
 _PAUSE_FACTOR = 10
 
 # Pause after the broker has refused to describe its logs. It may log each refusal.
@@ -37,7 +37,7 @@ class ClientsFirst:
     """Limit for the backlogs of one broker.
 
     Attributes:
-        rate: Rate of the backlogs. The writers pass their response times to it.
+        rate: Rate of the backlogs.
         turns: Turns of the partitions. The fetch loops pass their progress to it.
     """
 
@@ -50,19 +50,25 @@ class ClientsFirst:
         self._is_own = is_own
         self._has_backlog = asyncio.Event()
         self._backlog_at = self._used_up_at = -inf
+        self._budgets: dict[float, float] = {}  # Time at which a backlog last had each. Links share a broker.
+        self._round_trip = inf  # Time of the fastest look. Clients near the broker do not wait for the network.
 
-    def allowance(self, partition: object, lag: int, most: int, now: float) -> int:
-        """Return how many bytes of a backlog may be fetched now, or 0. See `BacklogTurns.allowance`."""
-        self._backlog_at = now
+    def allowance(self, partition: object, lag: int, most: int, budget: float, now: float) -> int:
+        """Return how many bytes of a backlog may be fetched now, or 0. See `BacklogTurns.allowance` and `BacklogRate`."""
+        self._backlog_at, self._budgets[budget] = now, now
         self._has_backlog.set()
-        if not self.rate.has_clients:
+        if self.rate.limit == inf:
             self.turns.forget(partition)
             return most
-        allowed = self.turns.allowance(partition, lag, most, self.rate.at(time()), now)
+        allowed = self.turns.allowance(partition, lag, most, self.rate.limit, now)
         if self.turns.is_used_up:
             self._used_up_at = now
-            self.rate.reached()
         return allowed
+
+    def responded(self, now: float, seconds: float, size: int) -> None:
+        """Register the time from when the broker could begin with a write until its response."""
+        if self.rate.has_clients:
+            self.rate.responded(now, seconds - self._round_trip, size)
 
     def slows(self, partition: object) -> bool:
         """Return whether the backlog of a partition is being slowed down, and does not wait for another reason."""
@@ -100,7 +106,14 @@ class ClientsFirst:
                 return
             # By convention, the names of internal topics begin with an underscore.
             others = {name: size for name, size in sizes.items() if not name.startswith("_") and not self._is_own(name)}
-            self.rate.looked(time(), clients_wrote=any(size > before.get(name, size) for name, size in others.items()))
+            self._round_trip = min(self._round_trip, monotonic() - began)
+            self._budgets = {
+                budget: at for budget, at in self._budgets.items() if at >= self._backlog_at - _SLOWED_SECONDS
+            }
+            self.rate.budget = min(self._budgets, default=inf)
+            self.rate.looked(
+                monotonic(), clients_wrote=any(size > before.get(name, size) for name, size in others.items())
+            )
             before = others
             await asyncio.sleep(max(pause, _PAUSE_FACTOR * (monotonic() - began)))
             pause = min(2 * pause, _PAUSE_SECONDS)

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial
-from time import monotonic, time
+from time import monotonic
 from zlib import crc32
 
 from clusterlink_engine.aio import run_all
@@ -141,6 +141,7 @@ class _ProduceLoop(BrokerWriter):
         super().__init__(cluster, node, timeout, on_moved)
         self._sink_cursors = sink_cursors
         self._clients = clients
+        self._responded_at = 0.0
 
     def _possible_cursors(self) -> Iterable[Cursor]:
         return self._sink_cursors
@@ -185,13 +186,19 @@ class _ProduceLoop(BrokerWriter):
         future = connection.send(
             produce.API_KEY, version, body, flexible=True, most=_MAX_RESPONSE_BYTES, timeout=timeout, flush=False
         )
-        future.add_done_callback(partial(self._responded, connection, version, sent, monotonic()))
+        future.add_done_callback(partial(self._responded, connection, version, sent, size, monotonic()))
         for cursor, _ in sent:
             cursor.offer()
         return size
 
     def _responded(
-        self, connection: Connection, version: int, sent: Sent, sent_at: float, future: "asyncio.Future[memoryview]"
+        self,
+        connection: Connection,
+        version: int,
+        sent: Sent,
+        size: int,
+        sent_at: float,
+        future: "asyncio.Future[memoryview]",
     ) -> None:
         """Pass the results in a response to the cursors."""
         self._wake_if_needed()
@@ -211,9 +218,10 @@ class _ProduceLoop(BrokerWriter):
             self._lose(sent)
             return
         self._pause(pause(throttle_ms))
-        rate = self._clients.rate
-        if rate.has_clients and sent_at >= self._paused_until:  # A delay by a quota says nothing about the load.
-            rate.responded(time(), monotonic() - sent_at)
+        # Other clients do not wait behind the earlier requests of this connection, or for its quota.
+        began_at, self._responded_at = max(sent_at, self._responded_at), monotonic()
+        if sent_at >= self._paused_until:
+            self._clients.responded(self._responded_at, self._responded_at - began_at, size)
         missing = [(cursor, generation) for cursor, generation, response in matched if response is None]
         if missing:
             log.warning(

@@ -253,25 +253,23 @@ class Source:
         if not cursor.has_room(self._budget) or cursor.has_read_ahead(self._sizes.read_ahead_bytes):
             return 0
         most, sink = self._sizes.partition_bytes, cursor.sink
-        if sink is None or cursor not in self._behind or not self._is_throttled_for_clients(cursor):
+        budget = self._client_budget(cursor) if cursor in self._behind else None
+        if sink is None or budget is None:
             self._end_backlog(cursor)
             return most
         self._backlogs.add(cursor)
-        allowed = sink.clients.allowance(cursor, _unfetched(cursor), most, now)
+        allowed = sink.clients.allowance(cursor, _unfetched(cursor), most, budget, now)
         if sink.clients.slows(cursor):
             self._throttle.slowed(now)
         return allowed
 
-    def _is_throttled_for_clients(self, cursor: Cursor) -> bool:
-        """Return whether a partition that is behind has a backlog that is throttled for clients of the destination."""
+    def _client_budget(self, cursor: Cursor) -> float | None:
+        """Return the budget of the destination's clients if a partition that is behind has a backlog that must keep it."""
         since = cursor.lag.since(cursor.core.log_end)
         is_old = 0 < since <= time_ns() // 1_000_000 - _BACKLOG_MS
         # Records that arrive while a backlog waits are seen late, so they would seem new, and end the backlog early.
-        return (
-            (is_old or cursor in self._backlogs)
-            and _unfetched(cursor) > 0
-            and self._throttle.is_throttled_for_clients(cursor.topic)
-        )
+        is_backlog = (is_old or cursor in self._backlogs) and _unfetched(cursor) > 0
+        return self._throttle.client_budget(cursor.topic) if is_backlog else None
 
     def _end_backlog(self, cursor: Cursor) -> None:
         if cursor in self._backlogs:

@@ -86,18 +86,18 @@ class Throttle:
         waited_seconds: Seconds that fetches were delayed by the limits, summed over the brokers.
         paused_seconds: Seconds that fetches were throttled by quotas of the source brokers, summed over
             the brokers.
-        is_throttled_for_clients: Function that returns whether a backlog of a mirror topic is throttled for clients of
-            the destination.
+        client_budget: Function that returns the response time in seconds above which a backlog of a mirror topic is
+            throttled for clients of the destination, or None if it never is.
         slowed_seconds: Seconds in which a backlog was slowed down for this reason.
     """
 
-    def __init__(self, process: Bucket, is_throttled_for_clients: Callable[[str], bool] = lambda _: False) -> None:
+    def __init__(self, process: Bucket, client_budget: Callable[[str], float | None] = lambda _: None) -> None:
         """Start without a limit of the link. All links share the bucket `process`."""
         self.limit = Bucket()
         self.fetched_bytes = 0
         self.waited_seconds = 0.0
         self.paused_seconds = 0.0
-        self.is_throttled_for_clients = is_throttled_for_clients
+        self.client_budget = client_budget
         self.slowed_seconds = 0.0
         self._slowed_at = -inf
         self._buckets = (process, self.limit)

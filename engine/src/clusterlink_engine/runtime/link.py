@@ -14,7 +14,13 @@ from clusterlink_engine.errors import KafkaError, Side, WrongClusterError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Stop
-from clusterlink_engine.model.properties import CLIENTS_FIRST, MAX_BYTES_PER_SECOND, value_of, without_live
+from clusterlink_engine.model.properties import (
+    CLIENT_BUDGET_MS,
+    CLIENTS_FIRST,
+    MAX_BYTES_PER_SECOND,
+    value_of,
+    without_live,
+)
 from clusterlink_engine.model.states import LinkState, link_state
 from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.replication.cursor import Cursor
@@ -116,7 +122,7 @@ class LinkRuntime:
         self._listeners = listeners
         self._tasks = Tasks(lambda _: on_failure(self), link.name)
         self._leads = False
-        self.throttle = Throttle(local.limit, self._is_throttled_for_clients)
+        self.throttle = Throttle(local.limit, self._client_budget)
         cluster = open_remote(link.remote, link.config)
         admin = TopicAdmin(cluster)
         self._remote = ClusterHandle(cluster, admin, Topics(cluster, admin))
@@ -247,11 +253,11 @@ class LinkRuntime:
         rate = value_of(self._now().config, MAX_BYTES_PER_SECOND)
         self.throttle.limit.set_rate(rate * share, asyncio.get_running_loop().time())
 
-    def _is_throttled_for_clients(self, topic: str) -> bool:
-        """Return whether a backlog of a mirror topic is throttled for clients. Applications wait for a promote or reverse."""
-        mirror = self._view().mirrors.get(topic)
+    def _client_budget(self, topic: str) -> float | None:
+        """Return the budget that a backlog of a mirror topic must keep, if any. Applications wait for a promote or reverse."""
+        mirror, config = self._view().mirrors.get(topic), self._now().config
         is_awaited = mirror is not None and mirror.phase is Phase.PROMOTING
-        return not is_awaited and bool(value_of(self._now().config, CLIENTS_FIRST))
+        return value_of(config, CLIENT_BUDGET_MS) / 1000 if value_of(config, CLIENTS_FIRST) and not is_awaited else None
 
     def start(self) -> None:
         """Start the flow to the local cluster. The other one starts when it has partitions."""
