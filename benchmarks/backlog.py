@@ -25,6 +25,7 @@ class Copy:
     Attributes:
         size: Size of the record batches at the source, in bytes.
         start_seconds: Time from the start of the copier to the first record at the destination.
+        ended_at: End of the copy, on the monotonic clock.
     """
 
     size: float
@@ -33,6 +34,7 @@ class Copy:
     used: Usage
     peak_mb: float | None = None
     start_seconds: float | None = None
+    ended_at: float = 0.0
 
     def values(self) -> dict[str, float]:
         """Return the figures by column; see `results.COLUMNS`."""
@@ -125,7 +127,7 @@ class SourceTopic:
             raise Unfinished(f"the log ends are {arrived_ends} and should be {self.ends}")
         records = self.records - before
         size = self.size * records / self.records
-        return Copy(size, records, now - begun, used, measuring.peak_mb(pid), first)
+        return Copy(size, records, now - begun, used, measuring.peak_mb(pid), first, now)
 
     def _arrived(self) -> int:
         return sum((self.pair.ends(self.pair.destination, self.topics) or {}).values())

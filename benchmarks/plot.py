@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from html import escape
 
-from benchmarks.results import CLIENT_LOOP, COLUMNS, ENGINE, HEADLINE, MM2_DEFAULT, MM2_TUNED, Result
+from benchmarks.results import CLIENT_LOOP, COLUMNS, ENGINE, FRANZ_GO, HEADLINE, MM2_DEFAULT, MM2_TUNED, Result
 
 _PANELS = (
     (HEADLINE, "mb_s"),
@@ -17,7 +17,7 @@ _PANELS = (
     ("w5", "p50_ms"),
     ("w7", "mb_s"),
 )
-_BARS = {ENGINE: "#1f6feb", CLIENT_LOOP: "#8b949e", MM2_TUNED: "#d29922", MM2_DEFAULT: "#b35900"}
+_BARS = {ENGINE: "#1f6feb", FRANZ_GO: "#2da44e", CLIENT_LOOP: "#8b949e", MM2_TUNED: "#d29922", MM2_DEFAULT: "#b35900"}
 
 _WIDTH, _LABEL, _VALUE, _BAR, _GAP, _TITLE = 860, 180, 150, 18, 6, 30
 

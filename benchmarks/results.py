@@ -60,7 +60,7 @@ COLUMNS = {
 """
 
 _SUMMARY = (
-    ("**TLS and SCRAM, 3 replicas, 200 partitions, lz4:** MB/s", HEADLINE, "mb_s"),
+    ("**TLS and SCRAM, 3 replicas, 200 partitions, lz4, beside a light client:** MB/s", HEADLINE, "mb_s"),
     ("the same, CPU time, s/GB", HEADLINE, "copier_cpu_gb"),
     ("**Without TLS, one replica:** full batches, MB/s", "w1", "mb_s"),
     ("batches with lz4, MB/s", "w2", "mb_s"),
@@ -69,6 +69,9 @@ _SUMMARY = (
     ("added latency, median, ms", "w5", "added_ms"),
     ("CPU time, s/GB", "w1", "copier_cpu_gb"),
     ("peak memory, MB", "w1", "peak_mb"),
+    ("**A first copy with its start,** records/s: batches of 128 KB", "peer/128 KB, not compressed", "records_s"),
+    ("batches of 16 KB with lz4", "peer/16 KB, lz4", "records_s"),
+    ("batches of 128 KB with zstd", "peer/128 KB, zstd", "records_s"),
 )
 _NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT}
 
@@ -163,10 +166,12 @@ def summary(known: Mapping[str, Result]) -> list[str]:
 
     The engine's memory is the highest value of the long run, because a short run takes less.
     """
-    copiers = {"clusterlink": ENGINE, MM2_TUNED: MM2_TUNED, MM2_DEFAULT: MM2_DEFAULT}
+    copiers = {"clusterlink": ENGINE, FRANZ_GO: FRANZ_GO, MM2_TUNED: MM2_TUNED, MM2_DEFAULT: MM2_DEFAULT}
     rows = []
-    for title, case, key in _SUMMARY:
-        medians = [known[case].median(row, key) if case in known else None for row in copiers.values()]
+    for title, place, key in _SUMMARY:
+        case, _, group = place.partition("/")
+        names = [f"{group}: {row}" if group else row for row in copiers.values()]
+        medians = [known[case].median(name, key) if case in known else None for name in names]
         if key == "peak_mb":
             minutes = known[LONG_RUN].runs.values() if LONG_RUN in known else ()
             medians[0] = max((value for minute in minutes for value in minute[key]), default=None)

@@ -20,6 +20,7 @@ END = b"end"
 """Value of the last record in each partition."""
 
 _SLICE_SECONDS = 0.002
+_MAX_WRITING_SECONDS = 3600
 
 
 @dataclass(frozen=True)
@@ -117,11 +118,12 @@ def time_writes(bootstrap: str, topic: str, rate: float, value_bytes: int, stop:
 
     value = b"." * value_bytes
     began, written = time.monotonic(), 0
-    while (passed := time.monotonic() - began) < TIMEOUT and not stop.exists():
+    while (passed := time.monotonic() - began) < _MAX_WRITING_SECONDS and not stop.exists():
         while written < passed * rate:
             producer.produce(topic, value, on_delivery=delivered)
             written += 1
-        producer.poll(_SLICE_SECONDS)  # It returns at each acknowledgement, so that waiting does not add to the time.
+        # It returns at each acknowledgement, so that waiting does not add to the time.
+        producer.poll(max(_SLICE_SECONDS, 0.1 / rate))
     assert producer.flush(TIMEOUT) == 0, "the cluster did not take all records"
     return times
 

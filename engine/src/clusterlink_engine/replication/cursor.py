@@ -202,6 +202,11 @@ class Cursor:
         return is_next and self.core.may_fill(self.core.next_offset + 1) and self.grant.is_valid()
 
     @property
+    def has_small_batch(self) -> bool:
+        """See WriteQueue."""
+        return self._queue.has_small_batch
+
+    @property
     def has_single_small_batch(self) -> bool:
         """See WriteQueue."""
         return self._queue.has_single_small_batch

@@ -39,8 +39,9 @@ class Sink:
     """Writer of batches to one broker, over several connections.
 
     A broker processes the requests of a connection one after another. So the partitions are divided among
-    the connections, and each partition has a home connection. Single small batches use the first connection
-    instead if it is idle, because an extra request costs the broker more time than a small batch.
+    the connections, and each partition has a home connection. Small batches use the first connection
+    instead, because an extra request costs both sides more time than a small batch: always if the broker has few
+    partitions, and otherwise single ones if that connection is idle.
 
     Batches stay in order only within one connection. So a partition changes its connection only while it
     has nothing in flight.
@@ -105,13 +106,14 @@ class Sink:
     def ready(self, cursor: Cursor) -> None:
         """Register that a cursor has a batch that may be written, and choose its connection."""
         route, first = self._routes[cursor], self._loops[0]
+        shares = len(self._routes) <= _MAX_SHARING and cursor.has_small_batch
         if cursor.core.is_idle:
-            chosen = first if cursor.has_single_small_batch and first.may_be_shared else route.home
+            chosen = first if shares or (cursor.has_single_small_batch and first.may_be_shared) else route.home
             if chosen is not route.current:
                 route.current.remove(cursor)
                 route.current = chosen
                 chosen.add(cursor)
-        elif route.current is not route.home and not cursor.has_single_small_batch:
+        elif route.current is not route.home and not (shares or cursor.has_single_small_batch):
             return  # The partition has a backlog now. It returns home after its last acknowledgement.
         route.current.ready(cursor)
 

@@ -88,12 +88,15 @@ class WriteQueue:
         return piece.end if isinstance(piece, Gap) else None
 
     @property
+    def has_small_batch(self) -> bool:
+        """Whether a small batch is next."""
+        piece = self._waiting[0] if self._waiting else None
+        return isinstance(piece, Waiting) and len(piece.batch.view) <= _SMALL_BATCH_BYTES
+
+    @property
     def has_single_small_batch(self) -> bool:
         """Whether a small batch is next, and no other batch follows it directly."""
-        piece = self._waiting[0] if self._waiting else None
-        if not isinstance(piece, Waiting) or len(piece.batch.view) > _SMALL_BATCH_BYTES:
-            return False
-        return len(self._waiting) == 1 or self.has_gap_after_next
+        return self.has_small_batch and (len(self._waiting) == 1 or self.has_gap_after_next)
 
     @property
     def has_gap_after_next(self) -> bool:
