@@ -38,7 +38,7 @@ def peer(options: Options) -> Result:
                 row: partial(_measure, row, source, copier)
                 for row, copier in zip(rows, (None, franz_go(clusters, codec)), strict=True)
             }
-            rounds(result, options.runs, jobs, warm_up=rows[:1])
+            rounds(result, options.runs, jobs, warm_up=rows * 2 if not result.runs else rows[:1])
             source.delete()
             result.notes.append(f"{batches}: {against_peer(result, *rows)}")
     return result

@@ -9,9 +9,9 @@ from pathlib import Path
 from benchmarks.clusters import ClusterPair, Endpoints, Topics
 from benchmarks.contenders import Copier
 from tests.applications import programs
-from tests.switchover.applications import FRANZ_GO
 
-_PACKAGES = " ".join(f"github.com/twmb/franz-go/pkg/{name}@v{FRANZ_GO}" for name in ("kgo", "sasl/scram"))
+_VERSION = "1.22.4"
+_PACKAGES = " ".join(f"github.com/twmb/franz-go/pkg/{name}@v{_VERSION}" for name in ("kgo", "sasl/scram"))
 
 
 def franz_go(clusters: ClusterPair, codec: str) -> Copier:

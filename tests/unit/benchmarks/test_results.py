@@ -103,9 +103,11 @@ def test_pages_and_plot_are_made_of_the_results() -> None:
 
 def test_the_summary_has_the_medians_of_each_copier() -> None:
     lines = results.summary({results.HEADLINE: _result(), "w1": _result()})
-    assert lines[0] == "|  | clusterlink | MirrorMaker 2, tuned | MirrorMaker 2, defaults |"
-    assert lines[2].startswith("| **TLS and SCRAM, 3 replicas, 200 partitions, lz4:** MB/s | 200 | 80 |")
-    assert lines[4].startswith("| **Without TLS, one replica:** full batches, MB/s | 200 | 80 |")
+    assert lines[0] == "|  | clusterlink | franz-go copier | MirrorMaker 2, tuned | MirrorMaker 2, defaults |"
+    assert lines[2].startswith(
+        "| **TLS and SCRAM, 3 replicas, 200 partitions, lz4, beside a light client:** MB/s | 200 |  | 80 |"
+    )
+    assert lines[4].startswith("| **Without TLS, one replica:** full batches, MB/s | 200 |  | 80 |")
 
 
 def test_the_summary_has_the_memory_of_the_engine_in_the_long_run() -> None:
@@ -114,8 +116,8 @@ def test_the_summary_has_the_memory_of_the_engine_in_the_long_run() -> None:
     short.add(MM2_TUNED, {"peak_mb": 900})
     for minute, peak in enumerate((200, 350, 300)):
         long.add(f"minute {minute}", {"peak_mb": peak})
-    assert "| peak memory, MB | 350 | 900 |  |" in results.summary({"w1": short, results.LONG_RUN: long})
-    assert "| peak memory, MB |  | 900 |  |" in results.summary({"w1": short})
+    assert "| peak memory, MB | 350 |  | 900 |  |" in results.summary({"w1": short, results.LONG_RUN: long})
+    assert "| peak memory, MB |  |  | 900 |  |" in results.summary({"w1": short})
 
 
 def test_the_plot_has_a_bar_for_each_copier() -> None:

@@ -11,7 +11,8 @@ from typing import Final
 MIN_RATE: Final = 4 * 1024 * 1024.0
 
 # The rate changes once in each interval, by the longest response time in it. The mean would hide short stalls of the
-# broker, which make up the p99 of its clients.
+# broker, which make up the p99 of its clients. A limit begins only after two slow intervals in a row, because a single stall,
+# such as a garbage collection, is over by then.
 _INTERVAL_SECONDS: Final = 0.25
 
 # Factors of the rate in one interval: its growth, and the range of its reduction.
@@ -41,6 +42,7 @@ class BacklogRate:
         # Current interval: its start, its longest response time, and its bytes.
         self._began_at = self._longest = 0.0
         self._written = 0
+        self._was_slow = False
 
     def looked(self, now: float, *, clients_wrote: bool) -> None:
         """Register whether other clients have written to the broker since the last look."""
@@ -54,6 +56,8 @@ class BacklogRate:
 
     def responded(self, now: float, seconds: float, size: int) -> None:
         """Register the time that the broker has taken for a write of `size` bytes."""
+        if self._was_slow:  # A stall delays the responses of all connections, but counts only for one interval.
+            seconds = min(seconds, now - self._began_at)
         self._longest, self._written = max(self._longest, seconds), self._written + size
         if self.has_clients and now - self._began_at >= _INTERVAL_SECONDS:
             self._adapt(self._written / (now - self._began_at))
@@ -63,9 +67,11 @@ class BacklogRate:
         self._began_at, self._longest, self._written = now, 0.0, 0
 
     def _adapt(self, rate: float) -> None:
-        if self._longest > self.budget:
-            factor = max(min(self.budget / self._longest, _MILDEST), _HARDEST)
-            self.limit = max(min(self.limit, rate) * factor, MIN_RATE)
+        was_slow, self._was_slow = self._was_slow, self._longest > self.budget
+        if self._was_slow:
+            if was_slow or self.limit < inf:
+                factor = max(min(self.budget / self._longest, _MILDEST), _HARDEST)
+                self.limit = max(min(self.limit, rate) * factor, MIN_RATE)
         elif self.limit > _UNUSED * max(rate, MIN_RATE):
             self.limit = inf
         else:

@@ -6,6 +6,7 @@ The rules are in `core.backlog_rate` and `core.backlog_turns`.
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Callable, Mapping
 from math import inf
 from time import monotonic
@@ -22,6 +23,9 @@ log = logging.getLogger(__name__)
 # multiple of the time that a look takes, because a broker can have thousands of logs.
 _FIRST_PAUSE_SECONDS, _PAUSE_SECONDS = 0.25, 1.0
 _PAUSE_FACTOR = 10
+
+# The fastest of this many looks counts as the round trip of the network.
+_LOOKS = 30
 
 # Pause after the broker has refused to describe its logs. It may log each refusal.
 _REFUSED_SECONDS = 300.0
@@ -51,7 +55,8 @@ class ClientsFirst:
         self._has_backlog = asyncio.Event()
         self._backlog_at = self._used_up_at = -inf
         self._budgets: dict[float, float] = {}  # Time at which a backlog last had each. Links share a broker.
-        self._round_trip = inf  # Time of the fastest look. Clients near the broker do not wait for the network.
+        self._looks: deque[float] = deque(maxlen=_LOOKS)
+        self._round_trip = 0.0
 
     def allowance(self, partition: object, lag: int, most: int, budget: float, now: float) -> int:
         """Return how many bytes of a backlog may be fetched now, or 0. See `BacklogTurns.allowance` and `BacklogRate`."""
@@ -65,10 +70,13 @@ class ClientsFirst:
             self._used_up_at = now
         return allowed
 
-    def responded(self, now: float, seconds: float, size: int) -> None:
-        """Register the time from when the broker could begin with a write until its response."""
+    def responded(self, sent_at: float, previous_at: float, now: float, size: int) -> None:
+        """Register the response to a write. `previous_at` is the time of the response before it on its connection.
+
+        Other clients wait neither for the engine's network nor behind its earlier requests.
+        """
         if self.rate.has_clients:
-            self.rate.responded(now, seconds - self._round_trip, size)
+            self.rate.responded(now, now - max(sent_at + self._round_trip, previous_at), size)
 
     def slows(self, partition: object) -> bool:
         """Return whether the backlog of a partition is being slowed down, and does not wait for another reason."""
@@ -106,7 +114,8 @@ class ClientsFirst:
                 return
             # By convention, the names of internal topics begin with an underscore.
             others = {name: size for name, size in sizes.items() if not name.startswith("_") and not self._is_own(name)}
-            self._round_trip = min(self._round_trip, monotonic() - began)
+            self._looks.append(monotonic() - began)
+            self._round_trip = min(self._looks)
             self._budgets = {
                 budget: at for budget, at in self._budgets.items() if at >= self._backlog_at - _SLOWED_SECONDS
             }

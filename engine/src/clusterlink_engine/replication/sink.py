@@ -40,8 +40,8 @@ class Sink:
 
     A broker processes the requests of a connection one after another. So the partitions are divided among
     the connections, and each partition has a home connection. Small batches use the first connection
-    instead, because an extra request costs both sides more time than a small batch: always if the broker has few
-    partitions, and otherwise single ones if that connection is idle.
+    instead, because an extra request costs both sides more time than a small batch: those of a backlog if the
+    broker has few partitions, and single ones if that connection is idle.
 
     Batches stay in order only within one connection. So a partition changes its connection only while it
     has nothing in flight.
@@ -106,7 +106,7 @@ class Sink:
     def ready(self, cursor: Cursor) -> None:
         """Register that a cursor has a batch that may be written, and choose its connection."""
         route, first = self._routes[cursor], self._loops[0]
-        shares = len(self._routes) <= _MAX_SHARING and cursor.has_small_batch
+        shares = len(self._routes) <= _MAX_SHARING and cursor.has_small_batch and not cursor.has_single_small_batch
         if cursor.core.is_idle:
             chosen = first if shares or (cursor.has_single_small_batch and first.may_be_shared) else route.home
             if chosen is not route.current:
@@ -220,10 +220,9 @@ class _ProduceLoop(BrokerWriter):
             self._lose(sent)
             return
         self._pause(pause(throttle_ms))
-        # Other clients do not wait behind the earlier requests of this connection, or for its quota.
-        began_at, self._responded_at = max(sent_at, self._responded_at), monotonic()
-        if sent_at >= self._paused_until:
-            self._clients.responded(self._responded_at, self._responded_at - began_at, size)
+        previous_at, self._responded_at = self._responded_at, monotonic()
+        if sent_at >= self._paused_until:  # A delay by a quota says nothing about the load.
+            self._clients.responded(sent_at, previous_at, self._responded_at, size)
         missing = [(cursor, generation) for cursor, generation, response in matched if response is None]
         if missing:
             log.warning(
