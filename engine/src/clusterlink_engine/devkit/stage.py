@@ -2,10 +2,10 @@
 
 import shlex
 import shutil
-import signal
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import cached_property
 from pathlib import Path
@@ -23,6 +23,7 @@ PARTITIONS = 4
 LINK = "from-primary"
 
 _PROGRAM = "clusterlink_engine"
+_WATCH_SECONDS = 0.5
 
 # Brokers and clients share the machine, and can keep the engine from running for seconds.
 _ENGINE_SETTINGS = {"replication": {"session_ms": 10_000}}
@@ -55,6 +56,19 @@ class Background(ChildProcess):
         return self._output.read_text().split("\n")[:-1]
 
 
+def report_ends(processes: Sequence[ChildProcess]) -> Iterator[str]:
+    """Yield a message whenever one of the processes ends. Never returns.
+
+    The others keep running, because users kill a broker on purpose to try a failover.
+    """
+    running = list(processes)
+    while True:
+        for process in [process for process in running if not process.running]:
+            running.remove(process)
+            yield f'The process "{process.name}" has ended; see {process.log_file}. Press Ctrl-C to stop the others.'
+        time.sleep(_WATCH_SECONDS)
+
+
 class Stage:
     """Clusters and engine of a demo. The exit stack stops everything that is started here.
 
@@ -66,6 +80,7 @@ class Stage:
         """Configure the clusters. Nothing runs before `start`."""
         self.console = console
         self.stack = stack
+        self._background: list[Background] = []
         self.directory = guard.scratch_directory("demo")
         stack.callback(guard.discard, self.directory)
         self.source = kafka.KafkaCluster(name="source", log_directory=self.directory)
@@ -118,6 +133,7 @@ class Stage:
         """Start a Python module. `arguments` begins with the module."""
         process = Background(name, arguments, self.directory)
         self.stack.callback(process.kill)
+        self._background.append(process)
         return process
 
     def stay(self, places: Mapping[str, str], commands: Sequence[str]) -> None:
@@ -138,7 +154,14 @@ class Stage:
         for command in ("status", *commands):
             print(f"   {program} {command}")
         print(flush=True)
-        signal.pause()
+        needed = [
+            engine,
+            *self.source.nodes,
+            *self.destination.nodes,
+            *(one for one in self._background if one.running),
+        ]
+        for message in report_ends(needed):
+            print(message, file=sys.stderr, flush=True)
 
     def _announced(self, arguments: Sequence[str]) -> list[str]:
         """Show a command, and return the module and the arguments that run it against this engine."""

@@ -249,6 +249,7 @@ class Session:
         planned_mirrors: Mirror topics that the plan creates and destroys.
         planned_routes: Routes that the plan creates and destroys.
         planned_stops: Number of promotes and failovers that the plan has had so far, by link and status.
+        plan_errors: Number of times that a limit of the whole plan was exceeded, so that it is reported once.
         source_was_missing: Whether a create has waited in vain for its source topic.
     """
 
@@ -265,6 +266,7 @@ class Session:
         self.planned_mirrors = PlannedNames()
         self.planned_routes = PlannedNames()
         self.planned_stops = Tally()
+        self.plan_errors = Tally()
         self._mirror_topics: _SharedFetch[dict[tuple[str, str], v1.MirrorTopic]] = _SharedFetch(
             lambda: {(topic.link, topic.name): topic for topic in client.list_mirror_topics()}
         )

@@ -6,6 +6,7 @@ import re
 import pytest
 import yaml
 
+from clusterlink_engine.cli.verification.by_engine import progress
 from clusterlink_proto import v1
 from tests.support.commands import run
 from tests.support.fake_engine import FakeEngine
@@ -114,3 +115,32 @@ def test_verify_by_the_engine_refuses(
 ) -> None:
     assert run("verify", *arguments) == code
     assert message in capsys.readouterr().err
+
+
+def test_checks_that_one_failure_prevents_share_a_row(engine: FakeEngine, capsys: pytest.CaptureFixture[str]) -> None:
+    remote, local = v1.LINK_SIDE_REMOTE, v1.LINK_SIDE_LOCAL
+    engine.checks = [
+        v1.LinkCheck(check="bootstrap servers", side=remote, status=v1.CHECK_STATUS_MISSING, detail="refused"),
+        *(v1.LinkCheck(check=f"r{n}", side=remote, status=v1.CHECK_STATUS_UNKNOWN, detail="away") for n in range(20)),
+        *(v1.LinkCheck(check=f"l{n}", side=local, status=v1.CHECK_STATUS_PRESENT, detail=str(n)) for n in range(17)),
+    ]
+    assert run("link", "check", "dr") == 1
+    assert [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()[1:5]] == [
+        "bootstrap servers remote MISSING refused",
+        "20 other checks remote UNKNOWN away",
+        "17 other checks local PRESENT",
+        "",
+    ]
+    assert run("link", "check", "dr", "-o", "json") == 1
+    assert len(json.loads(capsys.readouterr().out)["checks"]) == 38
+
+
+@pytest.mark.parametrize(
+    ("offsets", "records", "sample", "start"),
+    [(0, 0, 100, "0%: 0 of 2"), (1000, 250, 100, "25%: "), (1000, 50, 10, "50%: "), (10, 20, 100, "99%: ")],
+)
+def test_the_progress_of_a_verification_has_a_percentage(offsets: int, records: int, sample: float, start: str) -> None:
+    found = v1.Verification(
+        state=v1.VERIFICATION_STATE_RUNNING, mirror_topic_count=2, offset_count=offsets, records_compared=records
+    )
+    assert progress(found, sample).startswith(start)

@@ -247,3 +247,36 @@ def test_many_waiting_topics_are_listed_less_often(
     on_sleep(monkeypatch, interrupted)
     run("mirror", "promote", "--link", "dr", "--all", "--yes")
     assert pauses == [seconds]
+
+
+@pytest.mark.parametrize(("response", "code"), [("n\n", 1), ("y\n", 0), (None, 0)])
+def test_deleting_a_live_mirror_topic_asks_only_at_a_terminal(
+    engine: FakeEngine,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    response: str | None,
+    code: int,
+) -> None:
+    if response is None:
+        no_terminal(monkeypatch)
+    else:
+        terminal(monkeypatch, response)
+    assert run("mirror", "delete", "orders") == code
+    assert ("Continue?" in capsys.readouterr().err) == (response is not None)
+    assert ("orders" in engine.topics) == bool(code)
+
+
+def test_several_mirror_topics_are_created_only_if_all_can_be(
+    engine: FakeEngine, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for name in ("a", "b"):
+        engine.create_source_topic(name)
+    assert run("mirror", "create", "a", "typo", "--link", "dr") == 1
+    assert "Nothing was created." in capsys.readouterr().err
+    assert run("mirror", "create", "a", "b", "--link", "dr", "--source-topic", "a") == 2
+    assert run("mirror", "create", "a", "b", "--link", "dr", "--dry-run") == 0
+    assert set(engine.topics) == {"orders"}
+    capsys.readouterr()
+    assert run("mirror", "create", "a", "--link", "dr", "b", "-o", "json") == 0
+    assert [one["name"] for one in json.loads(capsys.readouterr().out)["mirror_topics"]] == ["a", "b"]
+    assert set(engine.topics) == {"orders", "a", "b"}

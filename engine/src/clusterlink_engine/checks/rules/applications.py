@@ -82,7 +82,8 @@ def _backlog(group: v1.AffectedGroup, *, is_ignored: bool) -> str:
 
 def _repeated(group: v1.AffectedGroup) -> str:
     age = f"{duration(group.offsets_age_ms / 1000)} old" if group.offsets_age_ms >= 0 else "of unknown age"
-    line = f"{shown_name(group.name)} may process up to {_records(group)} again; its offsets are {age}"
+    amount = f"up to {_records(group)}" if group.records >= 0 else _records(group)
+    line = f"{shown_name(group.name)} may process {amount} again; its offsets are {age}"
     return f"{line}, and it MAY SKIP RECORDS" if group.may_skip_records else line
 
 

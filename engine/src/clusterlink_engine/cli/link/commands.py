@@ -2,6 +2,8 @@
 
 import argparse
 import sys
+from collections import Counter
+from collections.abc import Sequence
 from typing import Any
 
 import grpc
@@ -25,6 +27,8 @@ from clusterlink_engine.printable import counted, printable, some_of
 from clusterlink_proto import v1
 
 _DRY_RUN = "validate and connect as the real command does, but change nothing"
+
+_MIN_SHARED = 3  # Checks with the same result that share a row.
 
 _WRITE_GUARD = {
     v1.WRITE_GUARD_UNSPECIFIED: "",
@@ -182,17 +186,7 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
     else:
         link_arguments.say_if_ignored(options)
         response = ask(channel, v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
-    rows = [
-        (
-            row.check,
-            name_of(v1.LinkSide, row.side).lower(),
-            row.needed_by,
-            name_of(v1.CheckStatus, row.status),
-            row.detail,
-        )
-        for row in response.checks
-    ]
-    show(options, response, ("CHECK", "CLUSTER", "NEEDED BY", "STATUS", "DETAIL"), rows)
+    show(options, response, ("CHECK", "CLUSTER", "NEEDED BY", "STATUS", "DETAIL"), _check_rows(response.checks))
     missing = [row for row in response.checks if row.status == v1.CHECK_STATUS_MISSING]
     if not is_for_scripts(options):
         # The table is longer than most terminals, so the rows that matter are repeated at its end.
@@ -207,6 +201,26 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
             sys.stdout.flush()
             print(printable(f"Not checked: {some_of(unknown)}. The table has the reasons."), file=sys.stderr)
     return 1 if missing else 0
+
+
+def _check_rows(checks: Sequence[v1.LinkCheck]) -> list[tuple[str, ...]]:
+    """Return the rows of a check. If one failure prevents many checks, they share a row, and so do those that passed."""
+
+    def cause(row: v1.LinkCheck) -> tuple[str, str, str]:
+        detail = "" if row.status == v1.CHECK_STATUS_PRESENT else row.detail
+        return name_of(v1.LinkSide, row.side).lower(), name_of(v1.CheckStatus, row.status), detail
+
+    counts = Counter(cause(row) for row in checks if row.status in (v1.CHECK_STATUS_PRESENT, v1.CHECK_STATUS_UNKNOWN))
+    shared = {key: count for key, count in counts.items() if count >= _MIN_SHARED}
+    has_failed = any(row.status == v1.CHECK_STATUS_MISSING for row in checks)
+    if not (has_failed and any(status == "UNKNOWN" for _, status, _ in shared)):
+        shared = {}
+    rows: list[tuple[str, ...]] = []
+    for row in checks:
+        side, status, _ = key = cause(row)
+        if key not in shared:
+            rows.append((row.check, side, row.needed_by, status, row.detail))
+    return rows + [(f"{count} other checks", side, "", status, why) for (side, status, why), count in shared.items()]
 
 
 def _titled(row: v1.LinkCheck) -> str:

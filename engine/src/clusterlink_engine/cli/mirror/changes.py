@@ -21,10 +21,12 @@ from clusterlink_engine.cli.shared.common import (
     add_question,
     add_transactions_option,
     ask,
+    has_terminal,
     is_confirmed,
     milliseconds,
     require_names_or_all,
     verb,
+    with_suggestion,
 )
 from clusterlink_engine.cli.shared.output import print_error, show
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
@@ -156,7 +158,7 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
         return _finish(channel, options, preview, is_preview=True)
     unknown = [result for result in found if result.reason == change_report.NOT_FOUND]
     if unknown or (found and all(result.reason for result in found)):
-        return _refuse(unknown or found)
+        return _refuse(channel, unknown or found)
     if ready and not _may_begin(options, what, preview):
         return EXIT_FAILURE
     results = {result.name: result for result in found}
@@ -238,9 +240,9 @@ def _call(
     return response
 
 
-def _refuse(results: Sequence[v1.MirrorTopicResult]) -> int:
-    for message in change_report.refusals(results):
-        print_error(message)
+def _refuse(channel: grpc.Channel, results: Sequence[v1.MirrorTopicResult]) -> int:
+    for number, message in enumerate(change_report.refusals(results)):
+        print_error(with_suggestion(channel, message) if number < _MAX_REFUSALS else message)
     if len(results) > 1:
         print_error("nothing was changed.")
     return EXIT_FAILURE
@@ -249,7 +251,8 @@ def _refuse(results: Sequence[v1.MirrorTopicResult]) -> int:
 def _may_begin(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:
     """Return whether the user agrees, or is not asked."""
     refused = [result.message for result in preview.results if result.reason]
-    if not _asks(options, what, preview):
+    is_needed = _asks(options, what, preview)
+    if not is_needed and not _ends_mirroring(options, what, preview):
         if what is not change_report.FAILOVER and any(said.code != "LAST_WRITE" for said in preview.applications):
             print(*advice.texts(preview.applications), sep="\n", file=sys.stderr)
         return True
@@ -259,7 +262,15 @@ def _may_begin(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirror
             f"Not possible for {counted(len(refused), 'other mirror topic')}: {some_of(refused, _MAX_REFUSALS)}"
         )
     # A disaster script that names its topics must not stop at a question that it cannot see.
-    return is_confirmed(options, "\n".join(lines), only_at_terminal=what is change_report.FAILOVER and not options.all)
+    is_optional = not is_needed or (what is change_report.FAILOVER and not options.all)
+    return is_confirmed(options, "\n".join(lines), only_at_terminal=is_optional)
+
+
+def _ends_mirroring(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:
+    """Return whether a user at a terminal deletes a live mirror topic. Scripts were never asked, and must keep working."""
+    states = {result.mirror_topic.state for result in preview.results if is_ready(result)}
+    is_live = bool(states - {v1.MIRROR_TOPIC_STATE_STOPPED})
+    return what is change_report.DELETE and is_live and has_terminal() and not options.yes
 
 
 def _preview(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> str:

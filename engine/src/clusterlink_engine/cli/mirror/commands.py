@@ -8,7 +8,9 @@ import grpc
 
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.cli.shared import advice
+from clusterlink_engine.cli.shared.call import explain
 from clusterlink_engine.cli.shared.common import (
+    UsageError,
     add_direction_option,
     add_properties,
     add_question,
@@ -22,11 +24,13 @@ from clusterlink_engine.cli.shared.common import (
 )
 from clusterlink_engine.cli.shared.lag import behind, short_lag, time_of
 from clusterlink_engine.cli.shared.output import (
+    content_of,
     for_scripts,
     is_for_scripts,
     name_of,
     number,
     print_dry_run,
+    print_error,
     show,
     table,
 )
@@ -47,11 +51,12 @@ def add(mirror: Any) -> None:
     )
     _add_name(verb(mirror, "describe", "show one mirror topic, with its partitions", _describe))
     create = verb(
-        mirror, "create", "create a mirror topic for a topic of the remote cluster, or of the local one", _create
+        mirror, "create", "create mirror topics for topics of the remote cluster, or of the local one", _create
     )
     create.add_argument(
         "name", metavar="TOPIC", help="name of the source topic, or of the mirror topic if --source-topic is given"
     )
+    create.add_names("others", "TOPIC")
     create.add_argument("--link", required=True, metavar="LINK", help="link that mirrors the topic")
     create.add_argument(
         "--source-topic", metavar="TOPIC", help="name of the source topic, if the mirror topic is to have another"
@@ -230,6 +235,9 @@ def _list_errors(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    names = list(dict.fromkeys([options.name, *options.others]))
+    if len(names) > 1 and options.source_topic:
+        raise UsageError("--source-topic is for one mirror topic; name only one, or remove the option")
     mirror = v1.MirrorTopic(
         link=options.link,
         source_topic=options.source_topic or options.name,
@@ -245,11 +253,41 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
             print("--config and --retention apply to the local topic, after a reverse.", file=sys.stderr)
     elif "retention.ms" in mirror.config and not mirror.retention_ms:
         print("retention.ms has no effect until a promote or failover; --retention has one now.", file=sys.stderr)
-    show_mirror(options, ask(channel, request))
+    if not options.others:
+        show_mirror(options, ask(channel, request))
+    elif not _create_all(channel, options, request, names):
+        return EXIT_FAILURE
     if options.dry_run:
         check = command_line("link check", [mirror.link], topic=mirror.source_topic)
-        print_dry_run(f"The source topic was found. Permissions were not checked; `{check}` checks them.")
+        found = "The source topics were" if len(names) > 1 else "The source topic was"
+        print_dry_run(f"{found} found. Permissions were not checked; `{check}` checks them.")
     return 0
+
+
+def _create_all(
+    channel: grpc.Channel, options: argparse.Namespace, request: v1.CreateMirrorTopicRequest, names: list[str]
+) -> bool:
+    """Create several mirror topics, and return whether all exist now. A misspelt name is noticed before the first."""
+    for validates in (True,) if options.dry_run else (True, False):
+        request.validate_only, created = validates, []
+        for name in names:
+            request.mirror_topic.source_topic = options.source_topic or name
+            try:
+                created.append(ask(channel, request))
+            except grpc.RpcError as error:
+                done = (
+                    "Nothing was created."
+                    if validates or not created
+                    else f"Created: {' '.join(names[: len(created)])}."
+                )
+                print_error(f"{name}: {explain(error, options)} {done}")
+                return False
+    if is_for_scripts(options):
+        for_scripts(options, content_of(options, v1.ListMirrorTopicsResponse(mirror_topics=created)))
+    else:
+        rows = [(one.name, one.source_topic, str(one.partition_count)) for one in created]
+        table([("NAME", "SOURCE TOPIC", "PARTITIONS"), *rows])
+    return True
 
 
 def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:

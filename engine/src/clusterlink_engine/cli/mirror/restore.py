@@ -131,15 +131,16 @@ def _ask(channel: grpc.Channel, options: argparse.Namespace, name: str, preview:
 def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore]) -> bool:
     table([_header(options), *_rows(options, previews)], sys.stderr)
     mirror, count = previews[0].mirror_topic, sum(found.messages_truncated for found in previews)
+    offsets = counted(count, "offset")
     if len(previews) == 1:
         side = "local" if mirror.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE else "remote"
         lost = (
-            f"The topic of {mirror.name} on the {side} cluster will be deleted and re-created as a mirror. {count} offsets "
+            f"The topic of {mirror.name} on the {side} cluster will be deleted and re-created as a mirror. {offsets} "
             "that only this topic has will be discarded."
         )
     else:
         lost = (
-            f"The former sources of {len(previews):,} mirror topics will be deleted and re-created as mirrors. {count} offsets "
+            f"The former sources of {len(previews):,} mirror topics will be deleted and re-created as mirrors. {offsets} "
             "that only these topics have will be discarded."
         )
     if count:

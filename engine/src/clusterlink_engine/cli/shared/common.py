@@ -27,6 +27,8 @@ _NEXT_PROPERTY = re.compile(r",(?=[a-z][a-z0-9._-]*=)")
 # Anything else before an equals sign may be a part of a secret, so errors must not repeat it.
 _PROPERTY_NAME = re.compile(r"[\w.-]+")
 
+_NO_MIRROR_TOPIC = re.compile(r'There is no mirror topic "([^"]+)"(?: of the link "([^"]+)")?\.')
+
 _UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 _DURATION = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?) ?({'|'.join(_UNITS)})?")
 
@@ -127,6 +129,11 @@ def properties(texts: Iterable[str]) -> Properties:
     return found
 
 
+def has_terminal() -> bool:
+    """Return whether a user can respond to a question."""
+    return sys.stdin is not None and sys.stdin.isatty()  # None if the caller has closed it.
+
+
 def is_confirmed(options: argparse.Namespace, what: str, *, only_at_terminal: bool = False) -> bool:
     """Print what will be lost and ask for confirmation, unless `--yes` is given.
 
@@ -139,10 +146,9 @@ def is_confirmed(options: argparse.Namespace, what: str, *, only_at_terminal: bo
         UsageError: There is no terminal, so the question cannot be asked.
     """
     print(what, file=sys.stderr)
-    has_terminal = sys.stdin is not None and sys.stdin.isatty()  # None if the caller has closed it.
-    if options.yes or (only_at_terminal and not has_terminal):
+    if options.yes or (only_at_terminal and not has_terminal()):
         return True
-    if not has_terminal:
+    if not has_terminal():
         raise UsageError("there is no terminal to ask for confirmation; add --yes to confirm")
     print("Continue? [y/N] ", end="", file=sys.stderr, flush=True)
     try:
@@ -165,3 +171,20 @@ def ask(channel: grpc.Channel, request: Any, timeout: float = CALL_SECONDS) -> A
 def require_link(channel: grpc.Channel, name: str) -> None:
     """Let the engine report a link that does not exist. A list of its mirror topics or events would only be empty."""
     ask(channel, v1.GetLinkRequest(name=name))
+
+
+def with_suggestion(channel: grpc.Channel, message: str) -> str:
+    """Add the most similar name to the engine's message that a mirror topic does not exist.
+
+    The engine does not do this, because one request can have thousands of wrong names, and the search is slow.
+    """
+    if not (missing := _NO_MIRROR_TOPIC.fullmatch(message)):
+        return message
+    from difflib import get_close_matches  # Needed only for mistakes.
+
+    try:
+        known = ask(channel, v1.ListMirrorTopicsRequest(link=missing[2] or "")).mirror_topics
+    except grpc.RpcError:
+        return message
+    close = get_close_matches(missing[1], [mirror.name for mirror in known], 1, 0.7)
+    return f'{message} Did you mean "{close[0]}"?' if close else message

@@ -13,7 +13,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "mirror list": ("clusterlink mirror list --link dr", "clusterlink mirror list -o json"),
     "mirror describe": ("clusterlink mirror describe orders",),
     "mirror create": (
-        "clusterlink mirror create orders --link dr",
+        "clusterlink mirror create orders payments --link dr",
         "clusterlink mirror create eu.orders --link dr --source-topic orders",
     ),
     "mirror pause": ("clusterlink mirror pause orders payments", "clusterlink mirror pause --link dr --all"),

@@ -1,6 +1,7 @@
 """Command `clusterlink verify` without settings: the engine compares, and this command shows the result."""
 
 import argparse
+import shutil
 import sys
 import time
 from uuid import uuid4
@@ -44,7 +45,7 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     )
     found: v1.Verification = ask(channel, request)
     try:
-        found = _wait(channel, found)
+        found = _wait(channel, found, options.sample)
     except KeyboardInterrupt:
         ask(channel, v1.CancelVerificationRequest(id=found.id))
         raise
@@ -61,7 +62,7 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     ]
     show(options, found, _HEADER if rows else None, rows)
     if not is_for_scripts(options):
-        print(_summary(found))
+        print(summary(found))
     for skipped in found.not_compared:
         print(f"not compared: {printable(skipped.mirror_topic)}: {printable(skipped.reason)}", file=sys.stderr)
     if found.state == v1.VERIFICATION_STATE_EQUAL:
@@ -69,12 +70,17 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     return EXIT_DIFFERENCE if found.difference_count else EXIT_NOT_COMPARED
 
 
-def _wait(channel: grpc.Channel, found: v1.Verification) -> v1.Verification:
+def _wait(channel: grpc.Channel, found: v1.Verification, sample: float) -> v1.Verification:
     """Wait for the result, and show the progress at a terminal."""
     is_terminal, request = sys.stderr.isatty(), v1.GetVerificationRequest(id=found.id)
     while found.state in (v1.VERIFICATION_STATE_WAITING, v1.VERIFICATION_STATE_RUNNING):
         if is_terminal:
-            print(f"\r\x1b[K{printable(found.current)}: {_summary(found)}", end="", file=sys.stderr, flush=True)
+            print(
+                f"\r\x1b[K{progress(found, sample)[: shutil.get_terminal_size().columns - 1]}",
+                end="",
+                file=sys.stderr,
+                flush=True,
+            )
         time.sleep(_LOOK_SECONDS)
         found = ask(channel, request)
     if is_terminal:
@@ -82,7 +88,19 @@ def _wait(channel: grpc.Channel, found: v1.Verification) -> v1.Verification:
     return found
 
 
-def _summary(found: v1.Verification) -> str:
+def progress(found: v1.Verification, sample: float) -> str:
+    """Return the line about a running verification. `sample` is the percentage of the offsets that it compares."""
+    if found.state == v1.VERIFICATION_STATE_WAITING:
+        return "Waiting for the verification to start."
+    # Offsets without records make the first share too small, and topics of different sizes make the second one jump.
+    by_records = found.records_compared / (found.offset_count * sample / 100) if found.offset_count > 0 else 0
+    share = max(by_records, found.compared_count / max(found.mirror_topic_count, 1))
+    current = f" Now: {printable(found.current)}" if found.current else ""
+    return f"{min(int(share * 100), 99)}%: {summary(found)}{current}"
+
+
+def summary(found: v1.Verification) -> str:
+    """Return the result of a verification as a sentence."""
     text = (
         f"{found.compared_count:,} of {counted(found.mirror_topic_count, 'mirror topic')} compared, with "
         f"{counted(found.records_compared, 'record')}: {counted(found.difference_count, 'difference')}."

@@ -24,6 +24,7 @@ from clusterlink_engine.verify.comparing import Options, PartitionReport
 from clusterlink_engine.verify.job import CHANGED, NOT_YET, Job, has_changed, obstacle
 from clusterlink_engine.verify.job import run as run_job
 from clusterlink_engine.verify.reading import UnreadableError
+from clusterlink_proto import v1
 
 _STATE_SECONDS = 30.0
 
@@ -143,6 +144,15 @@ def run(options: argparse.Namespace) -> int:
         for_scripts(options, {**report, "skipped": skipped})
     else:
         _print_table(mirrors, reports, seed if options.sample < 100 else None)
+        sys.stdout.flush()
+        parts = [report for partitions in reports.values() for report in partitions]
+        total = v1.Verification(
+            mirror_topic_count=len(found),
+            compared_count=len(mirrors),
+            records_compared=sum(report.records for report in parts),
+            difference_count=sum(report.count for report in parts),
+        )
+        print(by_engine.summary(total), file=sys.stderr)  # Scripts read the rows of the table.
     if not equal:
         return EXIT_DIFFERENCE
     return EXIT_NOT_COMPARED if {NOT_YET, CHANGED} & set(skipped.values()) else 0

@@ -25,7 +25,7 @@ from clusterlink_engine.model.renaming import check_acl_sync
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
 from clusterlink_engine.model.topic_settings import synced_names
-from clusterlink_engine.printable import command_line, some_of
+from clusterlink_engine.printable import command_line, counted, some_of
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
 from clusterlink_engine.state.records import key_of
@@ -219,8 +219,8 @@ class Links:
             )
         if len(links) >= self._limits.max_links * (2 if replaces in links else 1):
             raise LimitExceededError(
-                f"The local cluster already has {len(links)} links, which is the maximum. Delete a link, or increase "
-                "`limits.max_links` in the settings of the engine.",
+                f"The local cluster already has {counted(len(links), 'link')}, which is the maximum. Delete a link, or "
+                "increase `limits.max_links` in the settings of the engine.",
                 field="link.name",
                 reason="TOO_MANY_LINKS",
                 metadata={"max_links": str(self._limits.max_links)},
@@ -249,8 +249,9 @@ class Links:
                 ' They were created automatically, so `clusterlink link delete --detach`, or on_destroy = "DETACH" in '
                 "Terraform, does both."
             )
+            count = counted(len(mirrors), "mirror topic")
             raise FailedPreconditionError(
-                f'The link "{name}" has {len(mirrors)} mirror topics ({names}); delete them first: '
+                f'The link "{name}" has {count} ({names}); delete them first: '
                 f"`{command_line('mirror delete', link=name, all=True)}` keeps their topics."
                 + (hint if all(mirror.automatic for mirror in mirrors) else ""),
                 field="name",

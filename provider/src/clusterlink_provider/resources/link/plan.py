@@ -109,12 +109,12 @@ def _check_create(context: PlanContext[Session], session: Session, planned: Obje
         return
     names, others = session.links.record_creation(name, "" if prefix is None else prefix)
     limit = session.engine.limits.max_links
-    if 0 < limit < len(names):
+    if 0 < limit < len(names) and session.plan_errors.add("max_links") == 1:
         context.diagnostics.error(
             "Too many cluster links",
-            f"This plan needs {len(names)} links, but the engine allows {limit} per destination cluster. Links that are "
-            "destroyed in the same plan still count, and before Terraform 1.16 also those that create_before_destroy replaces. "
-            "Remove links first, or raise limits.max_links of the engine.",
+            f"This plan needs at least {len(names)} links, but the engine allows {limit} per destination cluster. Links "
+            "that are destroyed in the same plan still count, and before Terraform 1.16 also those that "
+            "create_before_destroy replaces. Remove links first, or raise limits.max_links of the engine.",
             ("name",),
         )
     if isinstance(prefix, str) and others:
