@@ -4,13 +4,16 @@ import json
 from collections.abc import Callable
 
 import pytest
+from selenium.webdriver.common.by import By
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import topics
+from tests.console.pictures import picture
+from tests.support import produce, topics
 from tests.support.browser import Browser
 from tests.support.engine import EngineProcess
 from tests.support.tunnel_proxy import TunnelProxy
+from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
@@ -61,11 +64,11 @@ def test_the_life_of_a_link(
     assert link().acl_sync.interval_ms == 9000
     assert len(link().consumer_offset_sync.group_filters) == 3
 
-    browser.click("Create a mirror topic …")
-    browser.fill("Source topic", "none")
+    browser.click("Create mirror topics …")
+    browser.fill("Source topics", "none")
     browser.click("Preview")
     browser.wait_for('"none"')
-    browser.fill("Source topic", topic_name)
+    browser.fill("Source topics", topic_name)
     browser.fill("Name on this cluster", "made-by-hand.copy")
     browser.click("Preview")
     browser.wait_for("The topic made-by-hand.copy is created")
@@ -101,6 +104,72 @@ def test_the_life_of_a_link(
     browser.click("Delete the link")
     browser.wait_for("There is no link yet.")
     browser.errors()  # The browser reports the calls that the engine has refused.
+
+
+@pytest.mark.slow
+def test_picking_topics_acl_fields_and_events(
+    source_cluster: KafkaCluster, start_engine: StartEngine, browser: Browser
+) -> None:
+    source, names = source_cluster.bootstrap_servers, ["web.carts", "web.clicks", "web.searches", "web.sessions"]
+    topics.create_many(source, [*names, "warehouse.stock"], partitions=2)
+    engine = start_engine(settings={"local_cluster": {"name": "standby"}})
+    engine.run("link", "check", "planned", "--remote-bootstrap-server", source)
+    engine.run("link", "create", "from-primary", "--remote-bootstrap-server", source)
+    assert (
+        "Nothing was created"
+        in engine.run("mirror", "create", *names[:2], "typo", "--link", "from-primary", code=1).stderr
+    )
+    engine.run("mirror", "create", names[0], "warehouse.stock", "--link", "from-primary")
+    assert 'Did you mean "web.carts"?' in engine.run("mirror", "describe", "web.crts", code=1).stderr
+
+    browser.open(f"{engine.http_address}/#/links/from-primary")
+    browser.wait_for("warehouse.stock")
+    browser.click("Create mirror topics …")
+    browser.fill("Source topics", "WEB.")
+    browser.click("Select all 3")
+    browser.click("Preview")
+    browser.wait_for("web.sessions, 2 partitions")
+    picture(browser, "picker", has_phone=False)
+    browser.click("Create 3 mirror topics")
+    browser.wait_for("3 topics are being copied.")
+    assert {engine.mirror(name).link for name in names} == {"from-primary"}
+
+    def has_bytes() -> bool:
+        produce.write(source, names[1], [produce.Record(b"k", b"v")])
+        link = engine.status().links[0]
+        return link.bytes_per_second > 60 * link.records_per_second > 0  # Each record has a batch header of 61 bytes.
+
+    wait_until(has_bytes, 60, "the throughput in bytes")
+
+    browser.click("Change …")
+    browser.driver.find_element(By.ID, "field-acls").send_keys(" ")
+    browser.fill("Resource type", "TOPIC")
+    browser.fill("Principal", "User:app")
+    browser.click("Add a filter")
+    browser.driver.find_element(By.ID, "field-acl-1-resource_type").send_keys("GROUP")
+    browser.fill("Interval of the ACL sync (ms)", "9 s")
+    browser.click("Preview")
+    browser.wait_for('"9 s" is not an interval')
+    browser.fill("Interval of the ACL sync (ms)", "9000")
+    browser.click("Preview")
+    browser.click("Change the link")
+    browser.wait_for("resource type TOPIC, principal User:app; resource type GROUP (every 9 s)")
+
+    browser.click("Mirror topics")
+    browser.wait_for("5 of 5 mirror topics")
+    browser.wait_until_gone("is changed.")
+    picture(browser, "topics", has_phone=False)
+
+    browser.click("Events")
+    browser.wait_for("Created the link. By 127.0.0.1 (command line).")
+    browser.wait_for("acl_sync. By 127.0.0.1 (console).")
+    assert "planned" not in browser.text
+    browser.click("Show connection tests and dry runs")
+    browser.wait_for("planned")
+    assert not browser.offers("planned")
+    assert "planned" not in engine.run("events").stdout
+    assert "(command line): Tested the connection" in engine.run("events", "--checks").stdout
+    assert "planned" in engine.run("events", "-o", "json").stdout
 
 
 @pytest.mark.slow

@@ -6,11 +6,12 @@ from collections.abc import Callable
 
 import psutil
 import pytest
+from selenium.webdriver.common.by import By
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from tests.support import topics
-from tests.support.browser import Browser
+from tests.support.browser import DESKTOP, PHONE, Browser
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -62,5 +63,25 @@ def test_a_thousand_mirror_topics(
     )
     assert max(overview, link) - alone < _MAX_OF_A_CORE
     assert browser.errors() == []
+
+    topics.create_many(source_cluster.bootstrap_servers, [f"new-{name}" for name in names[:120]])
+    browser.click("Create mirror topics …")
+    browser.fill("Source topics", f"new-{topic_name}")
+    browser.click("Select all 120")
+    browser.click("Preview")
+    browser.click("Create 120 mirror topics")
+    browser.wait_for("120 topics are being copied.")
+    browser.click("Mirror topics")
+    browser.wait_for("1,120 of 1,120 mirror topics")
+    browser.driver.find_element(By.CSS_SELECTOR, "[type=search]").send_keys(names[990][:-1])
+    browser.wait_for("10 of 1,120 mirror topics")
+    browser.resize(PHONE)
+    try:
+        assert browser.evaluate("return document.documentElement.scrollWidth") <= PHONE[0]
+    finally:
+        browser.resize(DESKTOP)
+    browser.click(names[999])
+    browser.wait_for("automatically, by its link")
+    browser.errors()  # The engine may have limited the rate of calls, which the browser reports.
     browser.open("about:blank")
     assert engine.stop() == 0

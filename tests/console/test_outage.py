@@ -60,7 +60,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     _fill_charts(source, engine)
     browser.open(engine.http_address)
     browser.wait_for("No problems\n1 link. Mirror topics: 5 ACTIVE.")
-    browser.wait_for("0\nrecords behind")
+    browser.wait_for("0\nrecords of lag")
     picture(browser, "healthy")
     browser.click("from-primary")
     browser.wait_for("billing")

@@ -78,6 +78,8 @@ class Browser:
                 found = self._named(name)
                 if found is None or not found.is_enabled():
                     return False
+                # The buttons of a dialog cover its lower edge.
+                self.driver.execute_script("if (arguments[0].closest('dialog')) arguments[0].scrollIntoView()", found)
                 found.click()
             except StaleElementReferenceException:
                 return False

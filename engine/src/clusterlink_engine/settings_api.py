@@ -188,6 +188,10 @@ class Http(Section):
     """Whether `/metrics` needs no token. If other machines can connect, and TLS or tokens are missing,
     the server then offers only metrics and health checks."""
 
+    repository_url: str = Field(default="", pattern=r"^(https?://\S+)?$")
+    """Address under which a browser finds the files of this project's repository. The console appends paths such as
+    `docs/operations/runbooks/lag-grows.md` to link to runbooks. If it is empty, the console shows only the paths."""
+
     rest_deletes_stopped_topics: bool = False
     """Whether `DELETE /topics/NAME` of Kafka REST v3 also deletes a topic that was promoted or failed over,
     with everything that applications have written to it since. Confluent's Terraform provider sends that

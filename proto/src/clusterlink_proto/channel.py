@@ -9,6 +9,11 @@ from typing import Any, Final
 
 import grpc
 
+COMMAND_LINE: Final = ("grpc.primary_user_agent", "clusterlink-cli")
+"""Option by which the command line names itself for the engine's events."""
+PROVIDER: Final = ("grpc.primary_user_agent", "terraform-provider-clusterlink")
+"""Option by which the Terraform provider names itself for the engine's events."""
+
 # Without this, gRPC would use a proxy from the environment even for 127.0.0.1.
 _OPTIONS: Final = (("grpc.enable_http_proxy", 0),)
 _LOCAL: Final = re.compile(r"unix:.*|(127\.0\.0\.1|localhost|\[::1\]):\d+")

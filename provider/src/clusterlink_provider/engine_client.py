@@ -11,7 +11,7 @@ import grpc
 from google.protobuf.message import Message
 
 from clusterlink_proto import v1
-from clusterlink_proto.channel import Tls, open_channel
+from clusterlink_proto.channel import PROVIDER, Tls, open_channel
 from clusterlink_provider.engine_errors import EngineError, explain
 from clusterlink_provider.framework.diagnostics import Diagnostics
 
@@ -23,6 +23,7 @@ READ_SECONDS: Final = 15.0
 _FIRST_DELAY_SECONDS = 0.2
 _LONGEST_DELAY_SECONDS = 3.0
 _OPTIONS: Final = (
+    PROVIDER,
     ("grpc.max_receive_message_length", -1),
     ("grpc.max_send_message_length", -1),
     # Reconnect soon after the engine restarts. The default delays grow to two minutes.

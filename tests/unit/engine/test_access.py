@@ -23,7 +23,7 @@ from clusterlink_proto import v1
 
 _READ = {
     *("GetEngine", "GetStatus", "GetHistory", "ListEvents", "ListConsumerGroups", "GetLinkReadiness"),
-    "ListLocalTopics",
+    *("ListLocalTopics", "ListSourceTopics"),
     *("GetRoute", "ListRoutes", "ListRouteClients"),
     *("GetLink", "ListLinks", "CheckLink", "GetMirrorTopic", "ListMirrorTopics", "GetVerification"),
 }

@@ -23,7 +23,7 @@ from clusterlink_engine.model.events import Event, EventKind, encode
 from clusterlink_engine.settings import Api
 from clusterlink_engine.settings import Peers as PeerSettings
 from clusterlink_proto import v1
-from clusterlink_proto.channel import open_channel
+from clusterlink_proto.channel import PROVIDER, open_channel
 from clusterlink_proto.rpc import Stub
 from tests.support.waiting import MAX_WAIT
 from tests.support.web import serving
@@ -54,8 +54,8 @@ async def process(directory: Path, leader_place: str = "") -> AsyncIterator[tupl
 
 def call(server: Server, token: str, method: str, request: Any) -> None:
     """Call a method, and claim to be another client else."""
-    with open_channel(server.address, token=token) as channel:
-        metadata = (("clusterlink-caller-bin", b"another client else"),)
+    with open_channel(server.address, token=token, options=[PROVIDER]) as channel:
+        metadata = (("clusterlink-caller-bin", b"another client else"), ("clusterlink-client-bin", b"other"))
         getattr(Stub(channel, v1.DESCRIPTOR, "LinkService"), method)(request, timeout=20, metadata=metadata)
 
 
@@ -76,6 +76,7 @@ async def test_the_leader_knows_the_caller_of_a_forwarded_command(directory: Pat
             for server in (leader, other):
                 await asyncio.to_thread(call, server, "admin", "PauseLink", v1.PauseLinkRequest(name="dr"))
             assert commands(journal) == [('the token "admin"', "PauseLink", "dr", "PAUSED")] * 2
+            assert [event.client for event in journal.waiting()[1]] == ["Terraform"] * 2
             with pytest.raises(grpc.RpcError):
                 await asyncio.to_thread(call, other, "viewer", "PauseLink", v1.PauseLinkRequest(name="dr"))
             assert commands(others) == [('the token "viewer"', "PauseLink", "dr", "PERMISSION_DENIED")]

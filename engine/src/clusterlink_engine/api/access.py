@@ -31,6 +31,7 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "CheckLink": Role.VIEWER,
         "CheckNewLink": Role.ADMIN,  # The caller decides where the engine connects to.
         "ListConsumerGroups": Role.VIEWER,
+        "ListSourceTopics": Role.VIEWER,
         "GetLinkReadiness": Role.VIEWER,
     },
     "MirrorTopicService": {

@@ -18,6 +18,7 @@ from clusterlink_engine.api.access import (
     names_of,
     with_role,
 )
+from clusterlink_engine.api.audit import name_client
 from clusterlink_engine.api.errors import refusal_of
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.api.request_limits import check_sizes
@@ -131,6 +132,7 @@ class Admission(aio.ServerInterceptor):  # type: ignore[type-arg] # the class is
     def _identify(self, context: aio.ServicerContext[Any, Any], host: str, method: str) -> Caller:
         given = [str(value) for key, value in context.invocation_metadata() or () if key == "authorization"]
         authorization = given[0] if len(given) == 1 else "" if given else None
+        name_client(str(dict(context.invocation_metadata() or ()).get("user-agent", "")))
         return self._gate.identify(authorization, names_of(context.auth_context()), host, method=method)
 
 

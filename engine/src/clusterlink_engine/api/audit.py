@@ -6,6 +6,7 @@ caller of all other calls.
 """
 
 import logging
+import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from datetime import UTC, datetime
@@ -23,12 +24,17 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.names import is_topic_name
 from clusterlink_engine.printable import some_of
 from clusterlink_proto import v1
+from clusterlink_proto.channel import COMMAND_LINE, PROVIDER
 
 log = logging.getLogger(__name__)
 
 Method = Callable[[Any], Awaitable[Any]]
 
-_CALLER_KEY = "clusterlink-caller-bin"
+_CALLER_KEY, _CLIENT_KEY = "clusterlink-caller-bin", "clusterlink-client-bin"
+
+# First product of a user agent. The client chooses the text, so only a short word of it is kept.
+_PRODUCT = re.compile(r"[A-Za-z0-9._+-]{0,40}")
+_CLIENTS = {COMMAND_LINE[1]: "command line", PROVIDER[1]: "Terraform", "clusterlink-console": "console"}
 
 # Names in an event that the caller has made up, or that a refused command has not changed. With thousands of them, a
 # few cheap calls would fill the memory for events, and push out the event of an earlier command before it is written.
@@ -39,6 +45,7 @@ _DRY_RUN = "Dry run; nothing was changed."
 _MISSING = ("MIRROR_TOPIC_NOT_FOUND", "LINK_NOT_FOUND")
 
 _caller: ContextVar[str | None] = ContextVar("caller", default=None)
+_client: ContextVar[str] = ContextVar("client", default="")
 
 # What a command has done, by method. Further details are added by `_details`.
 _DONE: Mapping[str, str] = {
@@ -117,6 +124,17 @@ def admit(caller: str) -> None:
     _caller.set(unquote(caller.removeprefix("ipv4:").removeprefix("ipv6:")))
 
 
+def name_client(user_agent: str) -> None:
+    """Set the program that sends the current call, from its user agent."""
+    product = _PRODUCT.findall(user_agent[:100])[0]
+    _client.set(_CLIENTS.get(product, product))
+
+
+def is_check(event: Event) -> bool:
+    """Return whether an event only reports a connection test or a dry run."""
+    return event.kind is EventKind.COMMAND and (event.method == "CheckNewLink" or event.message.startswith(_DRY_RUN))
+
+
 def current_caller() -> str:
     """Return the name of the caller of the current call. Empty outside of calls."""
     return _caller.get() or ""
@@ -124,14 +142,16 @@ def current_caller() -> str:
 
 def caller_metadata() -> tuple[tuple[str, bytes], ...]:
     """Return the gRPC metadata that tell another process who the caller of the current call is."""
-    return ((_CALLER_KEY, current_caller().encode()),)
+    return ((_CALLER_KEY, current_caller().encode()), (_CLIENT_KEY, _client.get().encode()))
 
 
 def accept_caller(metadata: Iterable[tuple[str, str | bytes]]) -> None:
     """Take the caller from the metadata of another process, unless this process has authenticated the caller itself."""
     if _caller.get() is None:
-        value = dict(metadata).get(_CALLER_KEY, b"")
-        _caller.set(value.decode(errors="replace") if isinstance(value, bytes) else value)
+        given = dict(metadata)
+        for variable, key in ((_caller, _CALLER_KEY), (_client, _CLIENT_KEY)):
+            value = given.get(key, b"")
+            variable.set(value.decode(errors="replace") if isinstance(value, bytes) else value)
 
 
 def refused(add: Add, method: str, request: Any, error: ClusterlinkError, *, in_detail: bool) -> None:
@@ -154,7 +174,8 @@ def _add_refusal(add: Add, in_detail: bool, event: Event, _: str = "") -> None:
         add(event.model_copy(update={"mirror_topics": event.mirror_topics[:_MAX_REFUSED_NAMES]}), "")
     else:
         text = "Refused a command, because the role of the caller does not allow it."
-        add(event.model_copy(update={"method": "", "link": "", "mirror_topics": (), "message": text}), text)
+        general = {"client": "", "method": "", "link": "", "mirror_topics": (), "message": text}
+        add(event.model_copy(update=general), text)
 
 
 def audited(service: str, methods: Mapping[str, Method], leader: Leader) -> dict[str, Method]:
@@ -257,6 +278,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         # Other names have no mirror topic, and could make the event too large to be stored.
         mirror_topics=tuple(filter(is_topic_name, topics))[:MAX_NAMES],
         caller=current_caller(),
+        client=_client.get(),
         method=method,
         state=state,
         message=text,

@@ -1,5 +1,6 @@
 """Method ListEvents: filters, and the conversion of events."""
 
+from clusterlink_engine.api.audit import is_check
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.events.reader import Query
 from clusterlink_engine.leader.wiring import Leader
@@ -28,9 +29,10 @@ async def list_events(leader: Leader, request: v1.ListEventsRequest) -> v1.ListE
         raise InvalidArgumentError("position and before are both set; remove one of them.", field="before")
     mirror = leader.state.mirrors.get(request.mirror_topic)
     owner = mirror.link if mirror is not None else ""
+    link, topic, has_checks = request.link, request.mirror_topic, not request.without_checks
     found = await leader.events.list(
         Query(
-            matches=lambda event: matches(event, request.link, request.mirror_topic, owner),
+            matches=lambda event: matches(event, link, topic, owner) and (has_checks or not is_check(event)),
             limit=request.limit or _LIMIT,
             after=request.position,
             before=request.before,
@@ -61,6 +63,7 @@ def _event(event: Event) -> v1.Event:
         link=event.link,
         mirror_topic=names[0] if len(names) == 1 else "",
         caller=event.caller,
+        client=event.client,
         method=event.method,
         state=event.state,
         message=event.message,

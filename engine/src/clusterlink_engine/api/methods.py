@@ -52,7 +52,11 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
             "ListEvents": partial(list_events, leader),
             "ListLocalTopics": overview.local_topics,
         },
-        "LinkService": {**_link_methods(leader), "ListConsumerGroups": overview.consumer_groups},
+        "LinkService": {
+            **_link_methods(leader),
+            "ListConsumerGroups": overview.consumer_groups,
+            "ListSourceTopics": overview.source_topics,
+        },
         "MirrorTopicService": {
             **_mirror_methods(leader),
             **_stop_methods(leader),

@@ -5,6 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import islice
 from math import isnan
+from weakref import WeakValueDictionary
 
 from clusterlink_engine import __version__
 from clusterlink_engine.aio import CallerTurns, Turns
@@ -43,6 +44,8 @@ class OverviewMethods:
         # The last response, and the overview from which it was made.
         self._status: tuple[Snapshot, v1.Status] | None = None
         self._listing = asyncio.Lock()
+        # By link, so that a remote cluster that hangs does not delay the lists of other links.
+        self._source_listings: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def engine(self, _: v1.GetEngineRequest) -> v1.Engine:
         """Describe the engine."""
@@ -60,12 +63,20 @@ class OverviewMethods:
             ],
             warnings=_warnings(leader),
             modules=MODULES,
+            repository_url=leader.settings.http.repository_url,
         )
 
     async def local_topics(self, _: v1.ListLocalTopicsRequest) -> v1.ListLocalTopicsResponse:
         """Return the names of all topics of the local cluster."""
         async with self._listing:  # The metadata of all topics can take many megabytes.
             return v1.ListLocalTopicsResponse(names=await self._leader.local.topic_names())
+
+    async def source_topics(self, request: v1.ListSourceTopicsRequest) -> v1.ListSourceTopicsResponse:
+        """Return the names of all topics of a link's remote cluster."""
+        async with self._source_listings.setdefault(request.link, asyncio.Lock()):
+            link = self._leader.state.link(request.link, "link")
+            remote = self._leader.local_worker[link.name].inbound.source.cluster
+            return v1.ListSourceTopicsResponse(names=await remote.topic_names())
 
     async def status(self, _: v1.GetStatusRequest) -> v1.Status:
         """Return what needs attention, and a summary of all links and routes. The caller's process adds the role."""
@@ -181,6 +192,7 @@ def _history(points: Sequence[tuple[int, Point]]) -> v1.History:
             lag_records=-1 if isnan(point.lag_records) else round(point.lag_records),
             lag_ms=-1 if isnan(point.lag_ms) else round(point.lag_ms),
             records_per_second=-1 if isnan(point.records_per_second) else point.records_per_second,
+            bytes_per_second=-1 if isnan(point.bytes_per_second) else point.bytes_per_second,
         )
         measurement.time.FromMilliseconds(at)
     return history
@@ -198,6 +210,7 @@ def _summary(link: LinkNow, now: int, local_servers: Sequence[str]) -> v1.LinkSu
         shown_state=problem.state if problem is not None else link.entered.state,
         failover=_failover(link, local_servers),
         records_per_second=link.records_per_second,
+        bytes_per_second=link.bytes_per_second,
         slowed_partitions=sum(topic.slowed for topic in link.topics),
         bootstrap_servers=link.link.remote.bootstrap_servers,
     )

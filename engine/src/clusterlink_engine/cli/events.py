@@ -6,6 +6,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from typing import Any
 
 import grpc
 
@@ -44,6 +45,11 @@ def add(parser: Parser) -> None:
         "--limit", type=int, default=_LIMIT, metavar="N", help=f"show the last N events; default {_LIMIT}"
     )
     parser.add_argument("--follow", action="store_true", help="then print new events until Ctrl-C")
+    parser.add_argument(
+        "--checks",
+        action="store_true",
+        help="also show connection tests and dry runs, such as those of Terraform plans; JSON and YAML always have them",
+    )
     asks_engine(parser, _run)
 
 
@@ -66,6 +72,11 @@ def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     return 0
 
 
+def _request(options: argparse.Namespace, **fields: Any) -> v1.ListEventsRequest:
+    is_short = not (options.checks or is_for_scripts(options))  # A script that archives events must get all of them.
+    return v1.ListEventsRequest(link=options.link, mirror_topic=options.mirror_topic, without_checks=is_short, **fields)
+
+
 def _newest(channel: grpc.Channel, options: argparse.Namespace) -> tuple[list[v1.Event], str]:
     """Return the newest events, the oldest first, and the position after them.
 
@@ -75,7 +86,7 @@ def _newest(channel: grpc.Channel, options: argparse.Namespace) -> tuple[list[v1
     position = before = ""
     while True:
         count = min(options.limit - len(events), _MAX_OF_A_CALL)
-        request = v1.ListEventsRequest(link=options.link, mirror_topic=options.mirror_topic, before=before, limit=count)
+        request = _request(options, before=before, limit=count)
         response = ask(channel, request)
         events = [*response.events, *events]
         position, before = position or response.position, response.earlier
@@ -86,8 +97,7 @@ def _newest(channel: grpc.Channel, options: argparse.Namespace) -> tuple[list[v1
 def _later(channel: grpc.Channel, options: argparse.Namespace, position: str) -> Iterator[Sequence[v1.Event]]:
     """Yield new events as they happen. The engine can be restarted meanwhile."""
     complaint = ""
-    request = v1.ListEventsRequest(link=options.link, mirror_topic=options.mirror_topic, wait_ms=_WAIT_MS)
-    request.position = position
+    request = _request(options, wait_ms=_WAIT_MS, position=position)
     while True:
         try:
             response = ask(channel, request)
@@ -135,7 +145,8 @@ class _Printer:
 
 def _row(event: v1.Event) -> tuple[str, ...]:
     topics = event.mirror_topic or (f"{event.mirror_topic_count:,} topics" if event.mirror_topic_count else "")
-    subject = event.caller if event.kind == v1.EVENT_KIND_COMMAND else event.state
+    caller = f"{event.caller} ({event.client})" if event.client else event.caller
+    subject = caller if event.kind == v1.EVENT_KIND_COMMAND else event.state
     return (
         f"{event.time.ToDatetime():%Y-%m-%d %H:%M:%S}",
         name_of(v1.EventKind, event.kind),

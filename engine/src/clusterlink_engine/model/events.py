@@ -49,6 +49,8 @@ class Event(BaseModel):
     """Names of the mirror topics. Empty if the event concerns the link or the engine."""
     caller: str = ""
     """Caller of a command."""
+    client: str = ""
+    """Program that sent a command, as it has named itself."""
     method: str = ""
     """API method of a command."""
     state: str = ""

@@ -66,6 +66,7 @@ class PartitionStatus(NamedTuple):
         end_has_moved: Whether this process has seen a write to the source. Then `end_since` is the time of the last one.
         is_slowed: Whether its backlog is slowed down for clients of the destination.
         has_seal: Whether the mirroring has ended with a seal, which takes the last offset.
+        bytes_written: Size of the records that this process has written to the mirror.
     """
 
     log_state: str
@@ -98,6 +99,7 @@ class PartitionStatus(NamedTuple):
     end_has_moved: bool = False
     is_slowed: bool = False
     has_seal: bool = False
+    bytes_written: int = 0
 
     @property
     def is_copying(self) -> bool:
@@ -164,6 +166,7 @@ class CopyStatus(NamedTuple):
         behind_transactions: Number of partitions that wait only for an open transaction at the source.
         unwritable: Number of partitions whose mirror has no leader that responds.
         slowed: Number of partitions whose backlog is slowed down for clients of the destination.
+        bytes_written: Size of the records that the process has written.
     """
 
     lag: TopicLag
@@ -174,6 +177,7 @@ class CopyStatus(NamedTuple):
     behind_transactions: int = 0
     unwritable: int = 0
     slowed: int = 0
+    bytes_written: int = 0
 
 
 def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
@@ -182,11 +186,12 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
     `now` is in milliseconds since 1970.
     """
     records = partitions = known = unknown = oldest = written = position = behind_transactions = unwritable = slowed = 0
-    since = now
+    since, size = now, 0
     first_heard, last_heard = now + 1, -1
     for cursor in cursors:
         core, lag = cursor.core, cursor.lag
         written += cursor.written.records
+        size += cursor.written.size
         log_end, source_end, heard_at = core.log_end, core.source_high_watermark, lag.heard_at
         position += log_end
         unwritable += not _has_sink(cursor)
@@ -208,7 +213,7 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         since = min(since, lag.since(log_end) or silent_since)
     total_lag = TopicLag(records, partitions, unknown, oldest, now - since if known else -1)
     heard = Heard(first_heard, last_heard) if last_heard >= 0 else None
-    return CopyStatus(total_lag, known, written, heard, position, behind_transactions, unwritable, slowed)
+    return CopyStatus(total_lag, known, written, heard, position, behind_transactions, unwritable, slowed, size)
 
 
 def copy_status_over(statuses: Collection[PartitionStatus], now: int, recently: int = 0) -> CopyStatus:
@@ -225,7 +230,8 @@ def copy_status_over(statuses: Collection[PartitionStatus], now: int, recently: 
     )
     unwritable = sum(not status.has_sink for status in statuses)
     known, slowed = len(statuses) - lag.unknown_partitions, sum(status.is_slowed for status in statuses)
-    return CopyStatus(lag, known, written, heard, position, behind_transactions, unwritable, slowed)
+    size = sum(status.bytes_written for status in statuses)
+    return CopyStatus(lag, known, written, heard, position, behind_transactions, unwritable, slowed, size)
 
 
 class Glance(NamedTuple):
@@ -301,6 +307,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         end_has_moved=cursor.lag.has_moved,
         is_slowed=_is_slowed(cursor),
         has_seal=cursor.sealing.has_seal,
+        bytes_written=cursor.written.size,
     )
 
 

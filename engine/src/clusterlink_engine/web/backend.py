@@ -12,7 +12,7 @@ from starlette.types import Send
 
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.api.access import Caller, Slots, with_role
-from clusterlink_engine.api.audit import current_caller
+from clusterlink_engine.api.audit import current_caller, name_client
 from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.errors import InvalidArgumentError
@@ -74,6 +74,8 @@ class Backend:
         given = request.headers.getlist("authorization")
         authorization = given[0] if len(given) == 1 else "" if given else None
         host = request.client.host if request.client is not None else ""
+        # A page cannot change the user agent of its browser, so the console has a header of its own.
+        name_client(request.headers.get("clusterlink-client") or request.headers.get("user-agent", ""))
         return self.gate.identify(authorization, request.state.names, host, allows_basic=allows_basic)
 
     async def read(self, request: Request, caller: Caller) -> bytes:

@@ -8,7 +8,7 @@ import grpc
 
 from clusterlink_engine import __version__
 from clusterlink_engine.cli.shared import confluent
-from clusterlink_engine.cli.shared.common import UsageError
+from clusterlink_engine.cli.shared.common import UsageError, with_suggestion
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import (
     DEFAULT_ENDPOINT,
@@ -20,12 +20,12 @@ from clusterlink_engine.cli.shared.parser import (
 )
 from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError
-from clusterlink_proto.channel import CredentialsError, Tls, open_channel, why_refused, why_unreachable
+from clusterlink_proto.channel import COMMAND_LINE, CredentialsError, Tls, open_channel, why_refused, why_unreachable
 from clusterlink_proto.link.addresses import quoted
 from clusterlink_proto.rpc import DETAILS_KEY
 
 # The default of 4 MiB is too small for a list of some ten thousand mirror topics.
-_OPTIONS = (("grpc.max_receive_message_length", -1),)
+_OPTIONS = (("grpc.max_receive_message_length", -1), COMMAND_LINE)
 
 _HOST = re.compile(r"[\w.-]+|\[[0-9A-Fa-f:.%]+\]")
 
@@ -37,7 +37,11 @@ def run(options: argparse.Namespace) -> int:
     try:
         with connect(options) as channel:
             confluent.check_common_options(channel, options)
-            code: int = options.run(channel, options)
+            try:
+                code: int = options.run(channel, options)
+            except grpc.RpcError as error:
+                print_error(with_suggestion(channel, explain(error, options)))
+                return exit_failure
             return code
     except (UsageError, CredentialsError) as error:
         print_error(str(error))

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import defaultdict, deque
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf, nan
 
@@ -98,6 +98,7 @@ class LinkNow:
         records_per_second: Records that are copied at the moment.
         stalls: What has been failing for too long, apart from the work for single mirror topics.
         tasks_failing_since: Time in seconds since 1970 since which a task has had errors, by its name.
+        bytes_per_second: Size of the records that are copied at the moment.
     """
 
     link: Link
@@ -109,6 +110,7 @@ class LinkNow:
     records_per_second: float
     stalls: Sequence[Stall] = ()
     tasks_failing_since: Mapping[str, float] = field(default_factory=dict)
+    bytes_per_second: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,9 +143,8 @@ class Overview:
         self._next_look = self._fresh_until = 0.0
         self._changed_at = inf  # Time of the first change since the last look.
         parts.state.listeners.append(self._changed)
-        self._copied = _Copied()
-        # Times and totals of copied records by link, for the current throughput.
-        self._totals: deque[tuple[int, dict[str, int]]] = deque()
+        self._records = _Copied(lambda status: status.records_written)
+        self._bytes = _Copied(lambda status: status.bytes_written)
 
     async def look(self) -> Snapshot:
         """Return an overview that has all changes of links and mirror topics. Its other values can be a second old."""
@@ -193,16 +194,16 @@ class Overview:
         """Take a sample every ten seconds."""
         clock = asyncio.get_running_loop().time
         began = clock()
-        number, before, before_at = 0, dict[str, int](), now_ms()
+        number, before, before_at = 0, (dict[str, int](), dict[str, int]()), now_ms()
         while True:
             snapshot = await self.look()
-            copied = dict(self._copied.totals)
+            copied = dict(self._records.totals), dict(self._bytes.totals)
             seconds = max(snapshot.at - before_at, 1) / 1000
             turns = Turns()
             for name, lag in _series(snapshot):
                 await turns.share()
-                count = copied.get(name, 0)
-                self.samples.put(number, name, _point(lag, (count - before.get(name, count)) / seconds))
+                records, size = (_growth(old, new, name) / seconds for old, new in zip(before, copied, strict=True))
+                self.samples.put(number, name, _point(lag, records, size))
             self.samples.complete(number, snapshot.at)
             before, before_at = copied, snapshot.at
             number = int((clock() - began) / STEP_SECONDS) + 1
@@ -245,18 +246,20 @@ class Overview:
                 )
             )
         self._topics = {topic.mirror.name: topic for some in topics.values() for topic in some}
-        self._copied.forget(mirrors)
+        self._records.forget(mirrors)
+        self._bytes.forget(mirrors)
         self._evidence.keep(mirrors.keys())
-        rates = self._rates(now)
+        records, sizes = (copied.rates(self._view.links, now) for copied in (self._records, self._bytes))
         links = [
-            self._link(link, topics[name], rates.get(name, 0.0), stalls[name, ""])
+            self._link(link, topics[name], (records[name], sizes[name]), stalls[name, ""])
             for name, link in sorted(self._view.links.items())
         ]
         return Snapshot(now, [link for link in links if link is not None], stalls["", ""])
 
     def _lag(self, mirror: MirrorTopic, found: Mapping[str, CopyStatus], now: int) -> tuple[TopicLag, Heard | None]:
         """Return the lag of a mirror topic and the last responses of its source, and count the records that it has got."""
-        self._copied.update(mirror, found)
+        self._records.update(mirror, found)
+        self._bytes.update(mirror, found)
         heard = all_heard(status.heard for status in found.values())
         if self._lags.is_read(mirror):
             known = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
@@ -266,7 +269,9 @@ class Overview:
         is_chained = self._local_worker.source_is_mirror(mirror)
         return lag._replace(unknown_partitions=unknown, source_is_mirror=is_chained), heard
 
-    def _link(self, link: Link, topics: Sequence[TopicNow], rate: float, stalls: Sequence[Stall]) -> LinkNow | None:
+    def _link(
+        self, link: Link, topics: Sequence[TopicNow], rates: tuple[float, float], stalls: Sequence[Stall]
+    ) -> LinkNow | None:
         runtime, entered = self._local_worker.find(link.name), self._states.link(link)
         if runtime is None or entered is None:
             return None
@@ -283,33 +288,37 @@ class Overview:
             {name: found for name, found in errors.items() if found and entered.state is LinkState.ACTIVE},
             topics,
             combined(copied) if copied else None,
-            rate,
+            rates[0],
             stalls,
             {
                 name: min(times)
                 for name, tasks in runtime.syncs.items()
                 if (times := [task.failing_since for task in tasks if task.failing_since])
             },
+            rates[1],
         )
-
-    def _rates(self, now: int) -> dict[str, float]:
-        """Return the records that each link has copied per second since the last looks."""
-        totals = {link: self._copied.totals[link_series(link)] for link in self._view.links}
-        while len(self._totals) > 1 and now - self._totals[1][0] >= _RATE_MS:
-            self._totals.popleft()
-        self._totals.append((now, totals))
-        began, before = self._totals[0]
-        seconds = max(now - began, 1) / 1000
-        return {link: (count - before.get(link, count)) / seconds for link, count in totals.items()}
 
 
 class _Copied:
-    """Records that were copied since this process leads, by series."""
+    """Records or bytes that were copied since this process leads, by series. `amount` selects which."""
 
-    def __init__(self) -> None:
+    def __init__(self, amount: Callable[[CopyStatus], int]) -> None:
         self.totals: defaultdict[str, int] = defaultdict(int)
-        # By mirror topic and process: the records that the process has written.
+        self._amount = amount
+        # By mirror topic and process: the amount that the process has written.
         self._before: dict[str, dict[str, int]] = {}
+        # Times and totals by link, for the current throughput.
+        self._recent: deque[tuple[int, dict[str, int]]] = deque()
+
+    def rates(self, links: Collection[str], now: int) -> dict[str, float]:
+        """Return what each link has copied per second since the last looks."""
+        totals = {link: self.totals[link_series(link)] for link in links}
+        while len(self._recent) > 1 and now - self._recent[1][0] >= _RATE_MS:
+            self._recent.popleft()
+        self._recent.append((now, totals))
+        began, before = self._recent[0]
+        seconds = max(now - began, 1) / 1000
+        return {link: _growth(before, totals, link) / seconds for link in totals}
 
     def update(self, mirror: MirrorTopic, found: Mapping[str, CopyStatus]) -> None:
         """Add the records that a mirror topic has got since the last call.
@@ -317,7 +326,7 @@ class _Copied:
         A process that was not seen before may have copied for days. If a process has written fewer records
         than before, partitions have moved away from it, and it counts again from now on.
         """
-        counts = {member: status.records_written for member, status in found.items()}
+        counts = {member: self._amount(status) for member, status in found.items()}
         before = self._before.get(mirror.name)
         if counts != before:
             before = before or {}
@@ -345,5 +354,12 @@ def _series(snapshot: Snapshot) -> Iterator[tuple[str, TopicLag | None]]:
             yield mirror_series(topic.mirror.name), None if is_stopped else topic.lag
 
 
-def _point(lag: TopicLag | None, rate: float) -> Point:
-    return Point(nan, nan, rate) if lag is None or not lag.heard_at else Point(lag.records, lag.milliseconds, rate)
+def _growth(before: Mapping[str, int], after: Mapping[str, int], name: str) -> int:
+    count = after.get(name, 0)
+    return count - before.get(name, count)
+
+
+def _point(lag: TopicLag | None, records: float, size: float) -> Point:
+    if lag is None or not lag.heard_at:
+        return Point(nan, nan, records, size)
+    return Point(lag.records, lag.milliseconds, records, size)

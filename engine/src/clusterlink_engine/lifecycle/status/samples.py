@@ -10,7 +10,7 @@ STEP_SECONDS = 10
 _POINTS = 3600 // STEP_SECONDS
 _POSITIONS = _POINTS + 1  # One is for the measurement that is not complete yet.
 
-# Maximum number of series. One takes 4.5 KB, so all of them take 45 MB.
+# Maximum number of series. One takes 5.8 KB, so all of them take 58 MB.
 _MAX_SERIES = 10_000
 
 
@@ -21,14 +21,16 @@ class Point(NamedTuple):
         lag_records: Number of records that are missing.
         lag_ms: Longest time by which a mirror topic is behind, in milliseconds.
         records_per_second: Records that were copied since the previous measurement, for each second.
+        bytes_per_second: Size of these records, for each second.
     """
 
     lag_records: float = nan
     lag_ms: float = nan
     records_per_second: float = nan
+    bytes_per_second: float = 0.0
 
 
-UNKNOWN = Point()
+UNKNOWN = Point(bytes_per_second=nan)
 """Measurement that was not taken."""
 
 
@@ -61,7 +63,7 @@ class Samples:
             series = self._series[name] = array("f", [nan]) * (_POSITIONS * len(point))
         self._present.add(name)
         first = number % _POSITIONS * len(point)
-        series[first], series[first + 1], series[first + 2] = point
+        series[first], series[first + 1], series[first + 2], series[first + 3] = point
 
     def complete(self, number: int, at: int) -> None:
         """Complete a measurement. Series without a value in it end.

@@ -8,7 +8,7 @@ import { may } from "./commands/roles.js";
 import { cancelSwitchover } from "./commands/switchover.js";
 import { cancelTopic, clearWarnings, rebuildTopic } from "./commands/topic.js";
 import { h } from "./dom.js";
-import { announce, commandLine } from "./parts.js";
+import { announce, buttonClass, commandLine } from "./parts.js";
 import { address } from "./router.js";
 
 /**
@@ -37,7 +37,7 @@ const ACTIONS = {
  * Describe the help and the actions for a problem, or for several mirror topics with the same one.
  *
  * @param {Array<object>} problems Problems with the same code and link.
- * @param {{role: string, path: string[], refresh: function(): void}} context Context of the page.
+ * @param {{role: string, path: string[], status: object, refresh: function(): void}} context Context of the page.
  */
 export function advice(problems, context) {
   const [{ help, actions }] = problems;
@@ -53,10 +53,19 @@ export function advice(problems, context) {
       offered.map((action) => control(action, problems, context)),
     ),
     offered.filter(({ code }) => !ACTIONS[code]).map(spelledOut),
+    runbook(problems[0].runbook, context.status.value?.engine.repository_url),
     isAlone &&
       actions.length > 0 &&
       h("details", null, h("summary", null, "On the command line"), actions.map(spelledOut)),
   ];
+}
+
+/** Describe the runbook of a problem. It is a link if the engine knows where the manual is. */
+function runbook(path, repository) {
+  if (!path) return null;
+  const site = repository && `${repository.replace(/\/$/, "")}/${path}`;
+  const name = site ? h("a", { site, target: "_blank", rel: "noreferrer" }, path) : h("code", null, path);
+  return h("p", { class: "help" }, "Runbook: ", name);
 }
 
 function control({ code, label, effect }, problems, { role, path, refresh }) {
@@ -68,7 +77,7 @@ function control({ code, label, effect }, problems, { role, path, refresh }) {
   if (!action || !may(role, action.role)) return null;
   const onclick = () => action.run(problems, refresh, role);
   const text = action.asksNothing ? label : `${label}\u00a0…`;
-  return h("button", { key: code, type: "button", title: `This ${effect}.`, onclick }, text);
+  return h("button", { key: code, type: "button", class: buttonClass(code), title: `This ${effect}.`, onclick }, text);
 }
 
 function spelledOut({ label, effect, command }) {

@@ -58,7 +58,7 @@ export async function readDiscarded(request, signal) {
 }
 
 async function post(method, request, signal, accepted) {
-  const headers = { "Content-Type": "application/json", Accept: accepted };
+  const headers = { "Content-Type": "application/json", Accept: accepted, "Clusterlink-Client": "clusterlink-console" };
   const token = sessionStorage.getItem(TOKEN);
   if (token) headers.Authorization = `Bearer ${token}`;
   const limit = AbortSignal.timeout(CALL_MS);

@@ -32,6 +32,7 @@ const PREVIEW_MS = 3_000;
  * @param {Array<object>} [command.fields] Options of the command, for `fields.js`.
  * @param {object} [command.values] Values of the options at the beginning.
  * @param {boolean} [command.isForm] Whether the user asks for the preview, because options have to be filled in first.
+ * @param {Promise<void>} [command.loading] Settles when the fields have their choices.
  * @param {function(object, AbortSignal): Promise<Preview>} command.preview Finds out the effect.
  * @param {function(object): Promise<string|object>} command.run Runs the command. Returns a short message, or a
  *   description that stays until the user closes it.
@@ -49,11 +50,13 @@ class CommandDialog {
     this._error = null;
     this._result = null;
     this._isBusy = false;
+    this._isClosed = false;
     this._step = null; // Cancels the step in progress.
   }
 
   open() {
     this._element.onclose = () => {
+      this._isClosed = true;
       this._feed?.stop();
       this._step?.abort();
       render(this._element); // Nothing that was typed in stays, such as a password.
@@ -63,6 +66,7 @@ class CommandDialog {
       if (this._isBusy) event.preventDefault();
     };
     this._element.showModal();
+    this._command.loading?.then(() => this._isClosed || this._draw());
     if (!this._command.isForm) this._startPreview();
     this._draw();
     this._element.querySelector("form [autofocus], form input, form select, form .cancel")?.focus();

@@ -11,6 +11,9 @@ const SVG_TAGS = new Set(["svg", "path", "circle", "line", "rect", "g"]);
 // Attributes that a browser would run as code or use for navigation. Only addresses within the page are allowed.
 const LOCAL_ADDRESS = /^#/;
 
+// A link to another site needs the property `site` instead of `href`, so that no name can become such a link.
+const WEB_ADDRESS = /^https?:/;
+
 // Characters that are invisible or change the writing direction, so that one name could look like another.
 const UNPRINTABLE = /(?![\n\t])[\p{C}\p{Zl}\p{Zp}]/gu;
 
@@ -114,7 +117,8 @@ function update(node, child) {
 
 function set(node, name, value) {
   if (name === "key") return;
-  if (name.startsWith("on"))
+  if (name === "site") node.setAttribute("href", WEB_ADDRESS.test(value) ? value : "#");
+  else if (name.startsWith("on"))
     node[name] = value && ((event) => void value(event)); // The result false would cancel it.
   else if (name === "value" || name === "checked" || name === "indeterminate") node[name] = value ?? "";
   else if (value == null || value === false) node.removeAttribute(name);

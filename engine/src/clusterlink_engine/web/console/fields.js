@@ -10,6 +10,8 @@ import { h } from "./dom.js";
  * @param {string} entry.label What the user enters.
  * @param {string} [entry.kind] text (the default), password, lines, choice, select or checkbox.
  * @param {Array<[string, string]>} [entry.options] Values and texts for choice and select.
+ * @param {function(*, function(*): void): *} [entry.describe] Describes a field of another kind, from its value and
+ *   `change`.
  * @param {string} [entry.help] How to fill it in.
  * @param {string} [entry.path] Path of the field in the request, by which an error of the engine is assigned to it.
  * @param {boolean} [entry.isRare] Whether a dialog folds the field away.
@@ -18,6 +20,7 @@ import { h } from "./dom.js";
  * @param {string} [wrong] Path of the field that the engine has refused.
  */
 export function field(entry, value, change, wrong) {
+  if (entry.describe) return entry.describe(value, change);
   const id = `field-${entry.name}`;
   const isWrong = Boolean(wrong && entry.path && wrong.startsWith(entry.path));
   const common = {

@@ -30,6 +30,19 @@ export function rate(perSecond) {
   return `${perSecond > 0 && perSecond < 10 ? decimals.format(perSecond) : numbers.format(perSecond)} records/s`;
 }
 
+/** Return a rate of bytes, such as "1.5 MB/s". */
+export function byteRate(perSecond) {
+  const units = ["B", "kB", "MB", "GB", "TB"];
+  const index = Math.max(units.findLastIndex((_, power) => perSecond >= 0.9995 * 1000 ** power), 0);
+  const value = perSecond / 1000 ** index;
+  return `${(index > 0 && value < 100 ? decimals : numbers).format(value)} ${units[index]}/s`;
+}
+
+/** Return the throughput of a link in records and in bytes. */
+export function throughput({ records_per_second: records, bytes_per_second: bytes }) {
+  return `${rate(records)}, ${byteRate(bytes)}`;
+}
+
 /** Return a duration in the largest unit of which it has at least two, such as "90 s" or "3 min". */
 export function duration(milliseconds) {
   const seconds = milliseconds / 1000;

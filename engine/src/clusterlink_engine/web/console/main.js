@@ -4,7 +4,7 @@ import { call, hasToken, signIn, signOut } from "./api.js";
 import { clusterBadge, givenName, hue, setEngine } from "./cluster.js";
 import { h, render } from "./dom.js";
 import { Feed } from "./feed.js";
-import { timeOfDay } from "./format.js";
+import { counted, timeOfDay } from "./format.js";
 import { icon, to } from "./parts.js";
 import { address, place } from "./router.js";
 import { events } from "./views/events.js";
@@ -12,6 +12,7 @@ import { link } from "./views/link.js";
 import { overview } from "./views/overview.js";
 import { route } from "./views/route.js";
 import { topic } from "./views/topic.js";
+import { allTopics } from "./views/topics.js";
 
 const STATUS_MS = 2_000;
 // Ages such as "3 min ago" must stay true while no response arrives.
@@ -27,7 +28,8 @@ let isSignedOut = false;
 /** Return the page for a path. */
 function viewFor(path) {
   if (path.length === 0) return overview;
-  if (path.length === 1 && path[0] === "events") return events;
+  if (["events", "events/all"].includes(path.join("/"))) return events;
+  if (path.length === 1 && path[0] === "topics") return allTopics;
   if (path.length === 2 && path[0] === "links") return link;
   if (path.length === 2 && path[0] === "routes") return route;
   if (path.length === 4 && path[0] === "links" && path[2] === "topics") return topic;
@@ -128,6 +130,7 @@ function header([first]) {
         "nav",
         { "aria-label": "Pages" },
         entry([], "Overview", first === undefined),
+        entry(["topics"], "Mirror topics", first === "topics"),
         entry(["events"], "Events", first === "events"),
       ),
       hasToken() && h("button", { type: "button", class: "small", onclick: leave }, "Sign out"),
@@ -161,7 +164,7 @@ function footer() {
   const engine = status.value?.engine;
   if (!engine) return null;
   const processes = engine.processes
-    .map((entry) => `${entry.host} (pid ${entry.pid}, ${entry.shards} shards)`)
+    .map((entry) => `${entry.host} (pid ${entry.pid}, ${counted(entry.shards, "shard")})`)
     .join(", ");
   return h(
     "footer",

@@ -2,9 +2,13 @@
 
 import { h } from "./dom.js";
 import { number } from "./format.js";
+import { codeTag, plainName, splitCode } from "./names.js";
 import { address } from "./router.js";
 
 const SHOWN = 10;
+
+// Actions that can lose records, or delete something.
+const DESTRUCTIVE = ["DELETE", "FAILOVER", "FAILOVER_ALL", "REBUILD", "RESTORE"];
 
 // Each severity has a shape of its own, because not all users can tell the colours apart.
 const ICONS = {
@@ -59,6 +63,29 @@ export function state(name, tone = toneOf(name)) {
 /** Describe sentences of the engine, in which commands are between backticks. */
 export function prose(text) {
   return text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", null, part) : part));
+}
+
+/** Describe an error of the engine: its plain name, its text and its code. By default the text begins with the code. */
+export function errorText(message, given = "") {
+  const [code, text] = given ? [given, message] : splitCode(message);
+  return code ? [h("strong", null, `${plainName(code)}. `), prose(text), " ", codeTag(code)] : prose(text);
+}
+
+/** Return the class of the button for an action, by its code. */
+export function buttonClass(action) {
+  return DESTRUCTIVE.includes(action) ? "destructive" : null;
+}
+
+/** Describe the mark of a link, mirror topic or route that Terraform manages. */
+export function terraformMark(object) {
+  const title = "Managed by Terraform. The next apply can undo a change that you make here.";
+  return object?.is_managed_by_terraform ? [" ", h("span", { class: "mark", title }, "Terraform")] : null;
+}
+
+/** Return the entry for `facts` that says whether Terraform manages an object. */
+export function managedBy(object) {
+  const mark = terraformMark(object);
+  return ["Managed by", mark && [mark, h("p", { class: "help" }, "The next apply can undo changes.")]];
 }
 
 /** Describe a link to a page. */

@@ -25,11 +25,12 @@ const SHORT = 8;
  * @param {function(*): string} options.key Identifies a row.
  * @param {function(*): string} [options.text] Text that the filter searches; by default the key.
  * @param {Object<string, string>} options.query Query of the address.
+ * @param {boolean} [options.isSearch] Whether even a short table has a filter.
  * @param {Selection} [options.selection] Rows that the user has selected, if rows can be selected. Rows that a filter
  *   hides are not selected any more, so that a command changes only what the user sees.
  * @param {function(Array): *} [options.commands] Describes the commands for the selected rows.
  */
-export function table({ id, label, rows, columns, key, text = key, query, selection, commands }) {
+export function table({ id, label, rows, columns, key, text = key, query, isSearch, selection, commands }) {
   const names = { filter: `${id}.filter`, sort: `${id}.sort`, show: `${id}.show` };
   const wanted = (query[names.filter] ?? "").toLowerCase();
   const found = wanted ? rows.filter((row) => text(row).toLowerCase().includes(wanted)) : [...rows];
@@ -40,7 +41,7 @@ export function table({ id, label, rows, columns, key, text = key, query, select
   const shown = found.slice(0, most);
   selection?.keep(found.map(key));
   const selected = selection ? found.filter((row) => selection.keys.has(key(row))) : [];
-  const hasFilter = rows.length > SHORT || wanted;
+  const hasFilter = isSearch || rows.length > SHORT || wanted;
   return h(
     "div",
     { class: hasFilter ? null : "short", key: `table ${id}` },
@@ -50,7 +51,7 @@ export function table({ id, label, rows, columns, key, text = key, query, select
         { class: "filter" },
         h("input", {
           type: "search",
-          placeholder: "Filter",
+          placeholder: isSearch ? "Search" : "Filter",
           "aria-label": `Filter ${label}`,
           value: query[names.filter] ?? "",
           oninput: (event) => select({ [names.filter]: event.target.value, [names.show]: "" }),

@@ -108,32 +108,34 @@ export function checkLink(name) {
 /** Describe the results of a check, the problems first. */
 export function checkResults(checks) {
   const problems = checks.filter((check) => check.status !== "PRESENT");
+  // One refused connection leaves dozens of checks without a result, all for the same reason.
+  const causes = Map.groupBy(problems, (one) => (one.status === "UNKNOWN" ? `${one.side} ${one.detail}` : one));
   const met = checks.filter((check) => check.status === "PRESENT");
   const commands = [...new Set(checks.map((check) => check.command).filter(Boolean))];
   return [
     h(
       "p",
       null,
-      problems.length ? `${counted(problems.length, "problem")} found.` : "Everything that the link needs is there.",
+      problems.length ? `${counted(causes.size, "problem")} found.` : "Everything that the link needs is there.",
     ),
-    h("ul", { class: "checks" }, problems.map(result)),
+    h("ul", { class: "checks" }, [...causes.values()].map(result)),
     commands.length > 0 && [h("p", null, "These commands solve them:"), commands.map(commandLine)],
     met.length > 0 &&
       h(
         "details",
         null,
         h("summary", null, `${counted(met.length, "requirement")} met`),
-        h("ul", { class: "checks" }, met.map(result)),
+        h("ul", { class: "checks" }, met.map((check) => result([check]))),
       ),
   ];
 }
 
-function result(check) {
+function result([check, ...others]) {
   return h(
     "li",
     null,
     state(check.status),
-    h("strong", null, ` ${check.check} `),
+    h("strong", null, ` ${check.check} ${others.length ? `and ${counted(others.length, "other check")} ` : ""}`),
     `(${check.side.toLowerCase()} cluster, for ${check.needed_by})`,
     check.detail && h("p", { class: "help" }, check.detail),
   );

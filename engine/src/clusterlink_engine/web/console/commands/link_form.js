@@ -3,6 +3,7 @@
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
+import { ACL_FIELDS, aclSync, aclValues } from "./acl_fields.js";
 import { checkResults } from "./link.js";
 import { LINK_FIELDS } from "./link_fields.js"; // Made by web/link_fields.py.
 import { fromFilterLines, lines, toFilterLines } from "./properties.js";
@@ -13,7 +14,7 @@ const FILTERS =
   "regex:orders-[0-9]+ selects by a regular expression.";
 
 // Fields that users change as JSON.
-const FURTHER = ["config", "topic_config_sync", "acl_sync"];
+const FURTHER = ["config", "topic_config_sync"];
 
 const PROTOCOL = "remote_cluster.security_protocol";
 const MECHANISM = "remote_cluster.sasl.mechanism";
@@ -68,11 +69,12 @@ const SYNCS = [
     path: "link.auto_create_mirror_topics",
     mask: "auto_create_mirror_topics",
   },
+  ...ACL_FIELDS,
   {
     name: "further",
     label: "Further settings (JSON)",
     kind: "lines",
-    help: 'All other fields of the API, such as {"acl_sync": {"enable": true, "filters": [{}]}}.',
+    help: 'All other fields of the API, such as {"config": {"request.timeout.ms": "20000"}}.',
     path: "link",
   },
 ];
@@ -83,7 +85,7 @@ export function createLink(done) {
     title: "Create a link",
     isForm: true,
     fields: [...FIELDS, ...SYNCS],
-    values: DEFAULTS,
+    values: { ...DEFAULTS, ...aclValues() },
     preview: async (values, signal) => {
       const link = linkOf(FIELDS, values);
       await call(`${SERVICE}/CreateLink`, { link, validate_only: true }, signal);
@@ -109,6 +111,7 @@ export function changeLink(link, done) {
     ...Object.fromEntries(CHANGEABLE.map(stored)),
     groups: toFilterLines(link.consumer_offset_sync?.group_filters),
     topics: toFilterLines(link.auto_create_mirror_topics?.filters),
+    ...aclValues(link.acl_sync),
     further: JSON.stringify(Object.fromEntries(FURTHER.map((name) => [name, link[name]])), null, 1),
   };
   const request = (values, isPreview) => ({
@@ -152,6 +155,7 @@ function linkOf(fields, values) {
   let link = {
     consumer_offset_sync: { enable: groups.length > 0, group_filters: groups },
     auto_create_mirror_topics: { enable: topics.length > 0, filters: topics },
+    acl_sync: aclSync(values),
   };
   for (const { name, isList, isTrimmed } of fields.filter((field) => field.isShown(values))) {
     const typed = values[name] ?? "";

@@ -1,4 +1,4 @@
-/** Commands for a single mirror topic: create, change, rebuild, cancel and clear warnings. */
+/** Commands for a single mirror topic: change, rebuild, cancel and clear warnings. */
 
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
@@ -15,58 +15,8 @@ function noteOf({ name, note }) {
   return note && `Nothing to do for ${name}: ${note}.`;
 }
 
-/** Ask for a new mirror topic. */
-export function createTopic(link, done) {
-  const request = (values, isPreview) => ({
-    mirror_topic: {
-      link: link.name,
-      source_topic: (values.source_topic ?? "").trim(),
-      name: (values.name ?? "").trim(),
-      replication_factor: Number(values.replication_factor) || 0,
-      config: fromLines(values.config),
-    },
-    validate_only: isPreview,
-  });
-  openDialog({
-    title: `Create a mirror topic of ${link.name}`,
-    isForm: true,
-    fields: [
-      { name: "source_topic", label: "Source topic", path: "mirror_topic.source_topic" },
-      {
-        name: "name",
-        label: "Name on this cluster",
-        help: "Leave it empty for the prefix of the link and the same name. Another name allows no failback.",
-        path: "mirror_topic.name",
-      },
-      {
-        name: "replication_factor",
-        label: "Replication factor",
-        help: "Leave it empty for the default of the local cluster.",
-        path: "mirror_topic.replication_factor",
-      },
-      configField,
-    ],
-    preview: async (values, signal) => {
-      const topic = await call(`${SERVICE}/CreateMirrorTopic`, request(values, true), signal);
-      const parts = counted(topic.partition_count, "partition");
-      return {
-        body: h(
-          "p",
-          null,
-          `The topic ${topic.name} is created on the local cluster with ${parts}, and receives all records.`,
-        ),
-        confirm: "Create the mirror topic",
-      };
-    },
-    run: async (values) => {
-      const topic = await call(`${SERVICE}/CreateMirrorTopic`, request(values, false));
-      done();
-      return `${topic.name} is being copied.`;
-    },
-  });
-}
-
-const configField = {
+/** Field for the settings that a link does not copy. */
+export const configField = {
   name: "config",
   label: "Own settings of the topic",
   kind: "lines",

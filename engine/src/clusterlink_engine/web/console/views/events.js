@@ -3,7 +3,7 @@
 import { call } from "../api.js";
 import { h } from "../dom.js";
 import { ago, counted, timeOfDay } from "../format.js";
-import { announce, icon, missing, state, to, toTopic } from "../parts.js";
+import { announce, icon, missing, prose, state, to, toTopic } from "../parts.js";
 import { table } from "../table.js";
 
 const PAGE = 200;
@@ -17,7 +17,8 @@ const KINDS = { COMMAND: "command", STATE: "state", FAILURE: "failure", DATA_LOS
  * Its value has the `events`, and `more`, which reads earlier ones, or null if there are none.
  */
 export function eventsFeed(request, limit) {
-  const read = (choice, signal) => call("EngineService/ListEvents", { ...request, limit, ...choice }, signal);
+  const wanted = { without_checks: true, ...request, limit };
+  const read = (choice, signal) => call("EngineService/ListEvents", { ...wanted, ...choice }, signal);
   const known = { events: [], more: null };
   let position = "";
   const remember = (earlier) => {
@@ -57,11 +58,12 @@ export function recentEvents(feed, most) {
 
 function text(event) {
   const subject = subjectOf(event);
-  return h("span", { class: "text" }, subject, subject && " ", said(event));
+  return h("span", { class: "text" }, subject, subject && " ", prose(said(event)));
 }
 
 /** Describe what an event is about. */
 function subjectOf(event) {
+  if (event.method === "CheckNewLink") return event.link; // It has no page.
   if (event.mirror_topic) return toTopic(event.link, event.mirror_topic);
   const count = event.mirror_topic_count ? ` ${counted(event.mirror_topic_count, "mirror topic")}` : "";
   return event.link ? [to(["links", event.link], event.link), count] : count;
@@ -70,15 +72,15 @@ function subjectOf(event) {
 function said(event) {
   const parts = [event.message || [event.method, event.state].filter(Boolean).join(" ")];
   if (event.records_lost) parts.push(`${counted(event.records_lost, "record")} lost.`);
-  if (event.caller) parts.push(`By ${event.caller}.`);
+  if (event.caller) parts.push(`By ${event.caller}${event.client ? ` (${event.client})` : ""}.`);
   return parts.join(" ");
 }
 
 /** Page with all events. */
 export const events = {
   title: () => "Events",
-  feeds: () => ({ events: eventsFeed({}, PAGE) }),
-  draw: ({ feeds, query, changed }) => {
+  feeds: ([, all]) => ({ events: eventsFeed({ without_checks: !all }, PAGE) }),
+  draw: ({ feeds, path: [, all], query, changed }) => {
     if (!feeds.events.value) return missing(feeds.events);
     const { events: found, more } = feeds.events.value;
     const earlier = async () => {
@@ -90,6 +92,11 @@ export const events = {
       changed();
     };
     return [
+      h(
+        "p",
+        { class: "aside" },
+        to(all ? ["events"] : ["events", "all"], `${all ? "Hide" : "Show"} connection tests and dry runs`, query),
+      ),
       list(found, query),
       more && h("p", null, h("button", { type: "button", onclick: earlier }, "Load earlier events")),
     ];
@@ -123,7 +130,7 @@ function list(found, query) {
         cell: (event) => subjectOf(event) || "engine",
       },
       { title: "State", value: (event) => event.state, cell: (event) => state(event.state) },
-      { title: "What happened", cell: said },
+      { title: "What happened", cell: (event) => prose(said(event)) },
     ],
   });
 }

@@ -1,4 +1,4 @@
-/** Page of a link: its problems, its readiness, its routes, its mirror topics, its tasks and its consumer groups. */
+/** Page of a link: its problems, its readiness, its routes, its mirror topics, tasks, consumer groups and settings. */
 
 import { call } from "../api.js";
 import { CHANGES, allows, change } from "../commands/changes.js";
@@ -6,20 +6,22 @@ import { allowFailback, checkLink, deleteLink, pauseLink, resumeLink } from "../
 import { changeLink } from "../commands/link_form.js";
 import { restore } from "../commands/restore.js";
 import { may, missingRole } from "../commands/roles.js";
-import { createTopic } from "../commands/topic.js";
+import { createTopics } from "../commands/new_topics.js";
 import { h } from "../dom.js";
 import { readinessFindings } from "../findings.js";
-import { ago, behind, counted, number, shortLag, since } from "../format.js";
-import { facts, missing, problem, section, state, toTopic, toneOf } from "../parts.js";
-import { open, select } from "../router.js";
-import { Selection, table } from "../table.js";
+import { ago, counted, number, shortLag, since, throughput } from "../format.js";
+import { codeTag, plainName } from "../names.js";
+import { buttonClass, errorText, facts, managedBy, missing, problem, section, state } from "../parts.js";
+import { open } from "../router.js";
+import { Selection } from "../table.js";
 import { nextSteps } from "./failover.js";
 import { consumerGroups, groupsFeed } from "./groups.js";
 import { charts, historyFeed } from "./history.js";
 import { problemCards } from "./problems.js";
 import { routeSection } from "./routes.js";
+import { linkSettings } from "./settings.js";
+import { topicList, topicsFeed } from "./topics.js";
 
-const ORDER = ["bad", "warning", "busy", "neutral", "good"];
 const GUARDS = { ACL: "denied by an ACL, except for super users", DETECTION_ONLY: "detected, not prevented" };
 
 /** The page of a link. */
@@ -27,7 +29,7 @@ export const link = {
   title: ([, name]) => `Link ${name}`,
   feeds: ([, name], changed) => ({
     link: { every: 3_000, read: (signal) => call("LinkService/GetLink", { name }, signal) },
-    topics: { every: 5_000, read: (signal) => call("MirrorTopicService/ListMirrorTopics", { link: name }, signal) },
+    topics: topicsFeed(name),
     readiness: { every: 30_000, read: (signal) => call("LinkService/GetLinkReadiness", { link: name }, signal) },
     seen: {},
     history: historyFeed({ link: name }),
@@ -48,9 +50,10 @@ export const link = {
       readiness(summary, context),
       routeSection(routes, query),
       topicTable(context),
-      charts(feeds.history, changed),
+      charts(feeds.history, query, changed),
       tasks(feeds.link.value),
       consumerGroups(feeds.groups, query, feeds.link.value.name),
+      linkSettings(feeds.link.value),
     ];
   },
 };
@@ -58,9 +61,11 @@ export const link = {
 function about(summary, problems, { feeds, role, refresh }) {
   const found = feeds.link.value;
   const topics = feeds.topics.value?.mirror_topics ?? [];
-  const button = (label, run) => h("button", { type: "button", onclick: run }, label);
+  const button = (label, run, action) =>
+    h("button", { type: "button", class: buttonClass(action), onclick: run }, label);
   const isAllowed = (action) => topics.some((topic) => allows(topic, action));
   const own = problems.find(({ kind, state: shown }) => kind === "link" && shown === summary?.shown_state);
+  const failOverAll = () => change("FAILOVER", { link: found.name, all: true }, refresh);
   const left = () => {
     refresh();
     open([]);
@@ -69,10 +74,12 @@ function about(summary, problems, { feeds, role, refresh }) {
     facts([
       ["State", summary && [state(summary.shown_state), " ", since(own ? own.since : found.state_since)]],
       ["Lag", shortLag(summary?.lag)],
+      ["Throughput", summary?.lag && throughput(summary)],
       ["Remote cluster", found.remote_cluster.bootstrap_servers.join(", ")],
       ["Mode", found.mode],
       ["Topic prefix", found.topic_prefix],
       ["Writes of other clients", GUARDS[found.write_guard]],
+      managedBy(found),
     ]),
     h(
       "div",
@@ -82,10 +89,11 @@ function about(summary, problems, { feeds, role, refresh }) {
           ? button("Resume\u00a0…", () => resumeLink(found, refresh))
           : button("Pause\u00a0…", () => pauseLink(found, refresh)),
         isAllowed("FAILOVER") &&
-          button("Fail over all\u00a0…", () => change("FAILOVER", { link: found.name, all: true }, refresh)),
+          button("Fail over all\u00a0…", failOverAll, "FAILOVER"),
         isAllowed("PROMOTE") &&
           button("Promote all\u00a0…", () => change("PROMOTE", { link: found.name, all: true }, refresh)),
-        isAllowed("RESTORE") && button("Restore all\u00a0…", () => restore({ link: found.name }, role, refresh)),
+        isAllowed("RESTORE") &&
+          button("Restore all\u00a0…", () => restore({ link: found.name }, role, refresh), "RESTORE"),
       ],
       button("Check", () => checkLink(found.name)),
       may(role, "admin") && [
@@ -93,7 +101,7 @@ function about(summary, problems, { feeds, role, refresh }) {
         found.mode === "DESTINATION" &&
           !found.topic_prefix &&
           button("Allow failback\u00a0…", () => allowFailback(found, refresh)),
-        button("Delete\u00a0…", () => deleteLink(found, left)),
+        button("Delete\u00a0…", () => deleteLink(found, left), "DELETE"),
       ],
     ),
     missingRole(role) && h("p", { class: "quiet" }, missingRole(role)),
@@ -128,55 +136,13 @@ function readiness(summary, { feeds: { readiness: feed, link: own, seen } }) {
 function topicTable({ feeds, query, role, refresh }) {
   if (!feeds.topics.value) return section("Mirror topics", missing(feeds.topics));
   const all = feeds.topics.value.mirror_topics;
-  const states = Map.groupBy(all, (topic) => topic.state);
-  const rows = [...(query.state ? (states.get(query.state) ?? []) : all)].sort(worstFirst);
   return section(
     "Mirror topics",
     feeds.topics.error && problem(feeds.topics.error.message),
-    states.size > 1 &&
-      h(
-        "div",
-        { class: "states", role: "group", "aria-label": "Show only one state" },
-        [["", all], ...states].map(([name, topics]) =>
-          h(
-            "button",
-            {
-              type: "button",
-              class: "small",
-              "aria-pressed": String((query.state ?? "") === name),
-              onclick: () => select({ state: name }),
-            },
-            `${name.replaceAll("_", " ") || "all"} ${topics.length}`,
-          ),
-        ),
-      ),
-    table({
-      id: "topics",
-      label: "mirror topics",
-      rows,
-      query,
-      key: (topic) => topic.name,
+    topicList(all, query, {
+      link: feeds.link.value,
       selection: may(role, "operator") ? feeds.selection : null,
       commands: (topics) => commands(topics, feeds, refresh),
-      columns: [
-        { title: "Mirror topic", value: (topic) => topic.name, cell: (topic) => toTopic(topic.link, topic.name) },
-        { title: "State", value: (topic) => topic.state, cell: (topic) => state(topic.state) },
-        {
-          title: "Lag",
-          value: (topic) => topic.lag?.records ?? -1,
-          first: "high",
-          numeric: true,
-          cell: (topic) => shortLag(topic.lag),
-        },
-        {
-          title: "Behind",
-          value: (topic) => topic.lag?.lag_ms ?? -1,
-          first: "high",
-          numeric: true,
-          cell: (topic) => (topic.lag ? behind(topic.lag.lag_ms) : ""),
-        },
-        { title: "Why", cell: (topic) => reason(topic, feeds.link.value) },
-      ],
     }),
     may(role, "admin") &&
       h(
@@ -184,22 +150,11 @@ function topicTable({ feeds, query, role, refresh }) {
         null,
         h(
           "button",
-          { type: "button", onclick: () => createTopic(feeds.link.value, refresh) },
-          "Create a mirror topic\u00a0…",
+          { type: "button", onclick: () => createTopics(feeds.link.value, all, refresh) },
+          "Create mirror topics\u00a0…",
         ),
       ),
   );
-}
-
-/** Return what a mirror topic waits for or why it has failed, unless the page says the same of the link. */
-function reason(topic, { error }) {
-  if (error && topic.error === error) return "";
-  const block = topic.producers_blocked ? "producers of the source are blocked" : "";
-  return topic.error_message || topic.state_detail || topic.problem?.reason || block;
-}
-
-function worstFirst(a, b) {
-  return ORDER.indexOf(toneOf(a.state)) - ORDER.indexOf(toneOf(b.state)) || a.name.localeCompare(b.name);
 }
 
 /** Describe the commands for the selected mirror topics. */
@@ -220,6 +175,7 @@ function commands(topics, { link: { value }, selection }, refresh) {
           "button",
           {
             type: "button",
+            class: buttonClass(action),
             onclick: () => change(action, { link: name, names: topics.map((topic) => topic.name) }, done),
           },
           `${command.label}\u00a0…`,
@@ -230,20 +186,12 @@ function commands(topics, { link: { value }, selection }, refresh) {
 }
 
 function tasks({ tasks: found }) {
-  return section(
-    "Tasks",
+  const row = ({ name, state: shown, errors }) =>
     h(
-      "ul",
-      { class: "checks" },
-      found.map((task) =>
-        h(
-          "li",
-          null,
-          `${task.name} `,
-          state(task.state),
-          task.errors.map((error) => h("p", { class: "help" }, `${error.code}: ${error.message}`)),
-        ),
-      ),
-    ),
-  );
+      "div",
+      { key: name },
+      h("dt", null, plainName(name), " ", codeTag(name)),
+      h("dd", null, state(shown), errors.map(({ code, message }) => h("p", null, errorText(message, code)))),
+    );
+  return section("Tasks", h("dl", { class: "pairs" }, found.map(row)));
 }

@@ -38,7 +38,7 @@ export const overview = {
       !isSettled && steps,
       linkSection(context),
       routeSection(routes, query),
-      charts(feeds.history, changed),
+      charts(feeds.history, query, changed),
       section("Latest events", recentEvents(feeds.events, EVENTS), h("p", null, to(["events"], "All events"))),
       missingRole(role) && h("p", { class: "quiet" }, missingRole(role)),
     ];
@@ -49,6 +49,7 @@ export const overview = {
 function healthy({ links, routes }) {
   const lag = totalLag(links.map((link) => link.lag));
   const andRoutes = routes.length ? `, ${counted(routes.length, "route")}` : "";
+  const lagUnit = lag.records === 1 ? "record of lag" : "records of lag";
   const counts = {};
   for (const [name, count] of links.flatMap((link) => Object.entries(link.mirror_topics))) {
     counts[name] = (counts[name] ?? 0) + count;
@@ -64,7 +65,7 @@ function healthy({ links, routes }) {
       h("p", null, `${counted(links.length, "link")}${andRoutes}. Mirror topics: ${byState(counts)}.`),
     ),
     lag.as_of &&
-      h("div", { class: "risk" }, h("p", { class: "title" }, number(lag.records)), h("p", null, "records behind")),
+      h("div", { class: "risk" }, h("p", { class: "title" }, number(lag.records)), h("p", null, lagUnit)),
   );
 }
 

@@ -3,7 +3,7 @@
 import { advice } from "../advice.js";
 import { h } from "../dom.js";
 import { counted, isOld, number, since, timeOfDay, totalLag } from "../format.js";
-import { icon, prose, section, to, toTopic, toneOf } from "../parts.js";
+import { errorText, icon, section, to, toTopic, toneOf } from "../parts.js";
 import { address } from "../router.js";
 
 // More problems of the same kind are shown as one.
@@ -119,10 +119,10 @@ function pageOf({ kind, link, name }) {
 
 /** Describe what happened, and what the user can do. */
 function explanation(group, context) {
-  const entry = ({ link, name, reason }) => h("li", { key: name }, toTopic(link, name), " ", prose(reason));
+  const entry = ({ link, name, reason }) => h("li", { key: name }, toTopic(link, name), " ", errorText(reason));
   return [
     group.length === 1
-      ? h("p", null, prose(group[0].reason))
+      ? h("p", null, errorText(group[0].reason))
       : h("details", null, h("summary", null, "Show them"), h("ul", null, group.map(entry))),
     advice(group, context),
   ];

@@ -6,7 +6,19 @@ import { may, missingRole } from "../commands/roles.js";
 import { cancelSwitchover, failOverRoute, otherSide, switchOver } from "../commands/switchover.js";
 import { h } from "../dom.js";
 import { ago, counted, number, shortDuration, timeOfDay } from "../format.js";
-import { caution, commandLine, facts, missing, problem, section, state, to, toTopic } from "../parts.js";
+import {
+  buttonClass,
+  caution,
+  commandLine,
+  facts,
+  managedBy,
+  missing,
+  problem,
+  section,
+  state,
+  to,
+  toTopic,
+} from "../parts.js";
 import { table } from "../table.js";
 import { problemCards } from "./problems.js";
 import { routeState } from "./routes.js";
@@ -66,18 +78,21 @@ function about(found, link) {
     ["Address", found.advertise],
     ["Link", to(["links", found.link], found.link)],
     ["Default limit of the write stall", shortDuration(found.max_pause_ms)],
+    managedBy(found),
   ]);
 }
 
 function commands(found, { role, refresh }) {
   if (!may(role, "operator")) return null;
-  const button = (label, open) =>
-    h("button", { type: "button", onclick: () => open(found, refresh) }, `${label}\u00a0…`);
+  const button = (label, open, action) =>
+    h("button", { type: "button", class: buttonClass(action), onclick: () => open(found, refresh) }, `${label}\u00a0…`);
   return h(
     "div",
     { class: "actions" },
     found.phase === "READY" && button(`Switch over to ${sideName(otherSide(found))}`, switchOver),
-    found.active === "REMOTE" && ["READY", "ROLLING_BACK"].includes(found.phase) && button("Fail over", failOverRoute),
+    found.active === "REMOTE" &&
+      ["READY", "ROLLING_BACK"].includes(found.phase) &&
+      button("Fail over", failOverRoute, "FAILOVER"),
     found.switchover?.can_cancel && button("Cancel the switchover", cancelSwitchover),
   );
 }

@@ -1,4 +1,4 @@
-/** Page of a mirror topic with its partitions and consumer groups. */
+/** Page of a mirror topic with its partitions, consumer groups and settings. */
 
 import { call, now } from "../api.js";
 import { CHANGES, allows, change } from "../commands/changes.js";
@@ -7,7 +7,7 @@ import { may, missingRole } from "../commands/roles.js";
 import { cancelTopic, clearWarnings, configureTopic, rebuildTopic } from "../commands/topic.js";
 import { h } from "../dom.js";
 import { SILENT_MS, ago, behind, counted, missingAtFailover, number, shortLag, since } from "../format.js";
-import { caution, facts, missing, prose, section, state, to, toneOf } from "../parts.js";
+import { buttonClass, caution, facts, managedBy, missing, prose, section, state, to, toneOf } from "../parts.js";
 import { open } from "../router.js";
 import { table } from "../table.js";
 import { eventsFeed, recentEvents } from "./events.js";
@@ -15,6 +15,7 @@ import { nextSteps } from "./failover.js";
 import { consumerGroups, groupsFeed } from "./groups.js";
 import { charts, historyFeed } from "./history.js";
 import { problemCards } from "./problems.js";
+import { topicSettings } from "./settings.js";
 
 const EVENTS = 10;
 
@@ -40,8 +41,9 @@ export const topic = {
       commands(found, context),
       found.missing_at_failover && nextSteps(link),
       partitions(found, link, query),
-      charts(feeds.history, changed),
+      charts(feeds.history, query, changed),
       consumerGroups(feeds.groups, query, found.link),
+      topicSettings(found),
       section("Latest events", recentEvents(feeds.events, EVENTS)),
     ];
   },
@@ -55,11 +57,12 @@ function about(found) {
       ["Detail", found.state_detail],
       ["Producers of the source", found.producers_blocked ? "blocked" : ""],
       ["Lag", shortLag(found.lag)],
-      ["Behind", found.lag && behind(found.lag.lag_ms)],
+      ["Time behind", found.lag && behind(found.lag.lag_ms)],
       ["Missing at the failover", found.missing_at_failover && missingAtFailover(found.missing_at_failover)],
       ["Former source", found.former_source && formerSource(found.former_source)],
       ["Source topic", found.source_topic === found.name ? "" : found.source_topic],
       ["Direction", found.direction === "LOCAL_TO_REMOTE" ? "this topic is the source of the remote one" : ""],
+      managedBy(found),
     ]),
     unsaid.map(({ message }) => caution(prose(message))),
   ];
@@ -98,7 +101,9 @@ function commands(found, { role, refresh }) {
   const buttons = h(
     "div",
     { class: "actions", key: "actions" },
-    offered.map(([, label, , run]) => h("button", { type: "button", key: label, onclick: run }, `${label}\u00a0…`)),
+    offered.map(([action, label, , run]) =>
+      h("button", { type: "button", key: label, class: buttonClass(action), onclick: run }, `${label}\u00a0…`),
+    ),
   );
   // Beside a problem, a command that the engine does not advise must not look like a solution.
   const folded = offered.length > 0 && h("details", null, h("summary", null, "Other commands"), buttons);
@@ -154,7 +159,7 @@ function partitions(found, link, query) {
           cell: (entry) => lagOf(entry, found),
         },
         {
-          title: "Behind",
+          title: "Time behind",
           value: (entry) => entry.lag_ms,
           first: "high",
           numeric: true,

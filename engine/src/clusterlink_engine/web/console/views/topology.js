@@ -6,7 +6,7 @@
 
 import { clusterName, hue } from "../cluster.js";
 import { h } from "../dom.js";
-import { counted, isOld, number, rate, shortLag, timeOfDay } from "../format.js";
+import { counted, isOld, number, shortLag, throughput, timeOfDay } from "../format.js";
 import { state, to, toneOf } from "../parts.js";
 
 /** Describe the picture. Links with missing records are first, then those with problems. */
@@ -68,7 +68,7 @@ function row(link, isMissing) {
         "p",
         { class: "help" },
         topics(link.mirror_topics),
-        h("span", null, ways.length > 0 && rate(link.records_per_second)),
+        h("span", null, ways.length > 0 && throughput(link)),
       ),
     ),
   );

@@ -626,6 +626,39 @@ SWITCHOVER_RESULT_ROLLED_BACK: SwitchoverResult.ValueType  # 3
 global___SwitchoverResult = SwitchoverResult
 
 @typing.final
+class ListSourceTopicsRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["link", b"link"]) -> None: ...
+
+global___ListSourceTopicsRequest = ListSourceTopicsRequest
+
+@typing.final
+class ListSourceTopicsResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: builtins.int
+    @property
+    def names(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """In alphabetical order."""
+
+    def __init__(
+        self,
+        *,
+        names: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["names", b"names"]) -> None: ...
+
+global___ListSourceTopicsResponse = ListSourceTopicsResponse
+
+@typing.final
 class ListLocalTopicsRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -676,6 +709,7 @@ class Engine(google.protobuf.message.Message):
     MODULES_FIELD_NUMBER: builtins.int
     LOCAL_CLUSTER_NAME_FIELD_NUMBER: builtins.int
     LOCAL_BOOTSTRAP_SERVERS_FIELD_NUMBER: builtins.int
+    REPOSITORY_URL_FIELD_NUMBER: builtins.int
     version: builtins.str
     """Version of the engine, such as "0.1.0"."""
     local_cluster_id: builtins.str
@@ -688,6 +722,8 @@ class Engine(google.protobuf.message.Message):
     """
     local_cluster_name: builtins.str
     """Name that the operator has given the local cluster, such as "production". Empty if there is none."""
+    repository_url: builtins.str
+    """Setting `http.repository_url`, to which the path of a runbook can be appended. Empty if it is not set."""
     @property
     def limits(self) -> global___Limits: ...
     @property
@@ -716,9 +752,10 @@ class Engine(google.protobuf.message.Message):
         modules: builtins.str = ...,
         local_cluster_name: builtins.str = ...,
         local_bootstrap_servers: collections.abc.Iterable[builtins.str] | None = ...,
+        repository_url: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["limits", b"limits"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["instance_id", b"instance_id", "limits", b"limits", "local_bootstrap_servers", b"local_bootstrap_servers", "local_cluster_id", b"local_cluster_id", "local_cluster_name", b"local_cluster_name", "modules", b"modules", "processes", b"processes", "version", b"version", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["instance_id", b"instance_id", "limits", b"limits", "local_bootstrap_servers", b"local_bootstrap_servers", "local_cluster_id", b"local_cluster_id", "local_cluster_name", b"local_cluster_name", "modules", b"modules", "processes", b"processes", "repository_url", b"repository_url", "version", b"version", "warnings", b"warnings"]) -> None: ...
 
 global___Engine = Engine
 
@@ -3197,6 +3234,7 @@ class LinkSummary(google.protobuf.message.Message):
     MIRROR_TOPICS_FIELD_NUMBER: builtins.int
     LAG_FIELD_NUMBER: builtins.int
     RECORDS_PER_SECOND_FIELD_NUMBER: builtins.int
+    BYTES_PER_SECOND_FIELD_NUMBER: builtins.int
     BOOTSTRAP_SERVERS_FIELD_NUMBER: builtins.int
     SHOWN_STATE_FIELD_NUMBER: builtins.int
     DIRECTIONS_FIELD_NUMBER: builtins.int
@@ -3207,6 +3245,8 @@ class LinkSummary(google.protobuf.message.Message):
     error_message: builtins.str
     records_per_second: builtins.float
     """Records per second that the link copies at the moment, measured over some seconds."""
+    bytes_per_second: builtins.float
+    """The same in bytes, as they are stored: a compressed batch counts with its compressed size."""
     shown_state: builtins.str
     """The state, or for an ACTIVE link the state of its problem, such as SILENT. Show this one."""
     slowed_partitions: builtins.int
@@ -3240,6 +3280,7 @@ class LinkSummary(google.protobuf.message.Message):
         mirror_topics: collections.abc.Mapping[builtins.str, builtins.int] | None = ...,
         lag: global___MirrorLag | None = ...,
         records_per_second: builtins.float = ...,
+        bytes_per_second: builtins.float = ...,
         bootstrap_servers: collections.abc.Iterable[builtins.str] | None = ...,
         shown_state: builtins.str = ...,
         directions: collections.abc.Mapping[builtins.str, builtins.int] | None = ...,
@@ -3247,7 +3288,7 @@ class LinkSummary(google.protobuf.message.Message):
         slowed_partitions: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["failover", b"failover", "lag", b"lag"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
 
 global___LinkSummary = LinkSummary
 
@@ -3358,12 +3399,15 @@ class Measurement(google.protobuf.message.Message):
     LAG_RECORDS_FIELD_NUMBER: builtins.int
     LAG_MS_FIELD_NUMBER: builtins.int
     RECORDS_PER_SECOND_FIELD_NUMBER: builtins.int
+    BYTES_PER_SECOND_FIELD_NUMBER: builtins.int
     lag_records: builtins.int
     """Records that the mirror topics did not have; -1 if this was unknown."""
     lag_ms: builtins.int
     """Longest time by which a mirror topic was behind, in milliseconds; -1 if this was unknown."""
     records_per_second: builtins.float
     """Records per second that were copied since the previous measurement; -1 if this was unknown."""
+    bytes_per_second: builtins.float
+    """The same in bytes, as they are stored: a compressed batch counts with its compressed size."""
     @property
     def time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
     def __init__(
@@ -3373,9 +3417,10 @@ class Measurement(google.protobuf.message.Message):
         lag_records: builtins.int = ...,
         lag_ms: builtins.int = ...,
         records_per_second: builtins.float = ...,
+        bytes_per_second: builtins.float = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["lag_ms", b"lag_ms", "lag_records", b"lag_records", "records_per_second", b"records_per_second", "time", b"time"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["bytes_per_second", b"bytes_per_second", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "records_per_second", b"records_per_second", "time", b"time"]) -> None: ...
 
 global___Measurement = Measurement
 
@@ -3629,6 +3674,7 @@ class Event(google.protobuf.message.Message):
     RECORDS_LOST_FIELD_NUMBER: builtins.int
     MIRROR_TOPICS_FIELD_NUMBER: builtins.int
     MIRROR_TOPIC_COUNT_FIELD_NUMBER: builtins.int
+    CLIENT_FIELD_NUMBER: builtins.int
     kind: global___EventKind.ValueType
     link: builtins.str
     """Empty if the event does not concern a link."""
@@ -3646,6 +3692,10 @@ class Event(google.protobuf.message.Message):
     """Number of records that were lost; 0 if none or unknown."""
     mirror_topic_count: builtins.int
     """Number of mirror topics that the event concerns."""
+    client: builtins.str
+    """Program that sent the command, such as `Terraform`, `command line`, `console` or `curl`. The client
+    states it, so it proves nothing. Empty if it is unknown.
+    """
     @property
     def time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
     @property
@@ -3666,9 +3716,10 @@ class Event(google.protobuf.message.Message):
         records_lost: builtins.int = ...,
         mirror_topics: collections.abc.Iterable[builtins.str] | None = ...,
         mirror_topic_count: builtins.int = ...,
+        client: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["caller", b"caller", "kind", b"kind", "link", b"link", "message", b"message", "method", b"method", "mirror_topic", b"mirror_topic", "mirror_topic_count", b"mirror_topic_count", "mirror_topics", b"mirror_topics", "records_lost", b"records_lost", "state", b"state", "time", b"time"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["caller", b"caller", "client", b"client", "kind", b"kind", "link", b"link", "message", b"message", "method", b"method", "mirror_topic", b"mirror_topic", "mirror_topic_count", b"mirror_topic_count", "mirror_topics", b"mirror_topics", "records_lost", b"records_lost", "state", b"state", "time", b"time"]) -> None: ...
 
 global___Event = Event
 
@@ -3682,6 +3733,7 @@ class ListEventsRequest(google.protobuf.message.Message):
     LIMIT_FIELD_NUMBER: builtins.int
     WAIT_MS_FIELD_NUMBER: builtins.int
     BEFORE_FIELD_NUMBER: builtins.int
+    WITHOUT_CHECKS_FIELD_NUMBER: builtins.int
     link: builtins.str
     """If it is set, only events of this link are returned."""
     mirror_topic: builtins.str
@@ -3698,6 +3750,8 @@ class ListEventsRequest(google.protobuf.message.Message):
     """
     before: builtins.str
     """`earlier` of a response: returns the newest events before it. Not allowed with `position`."""
+    without_checks: builtins.bool
+    """Whether to leave out connection tests and dry runs, which every Terraform plan of a new link causes."""
     def __init__(
         self,
         *,
@@ -3707,8 +3761,9 @@ class ListEventsRequest(google.protobuf.message.Message):
         limit: builtins.int = ...,
         wait_ms: builtins.int = ...,
         before: builtins.str = ...,
+        without_checks: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["before", b"before", "limit", b"limit", "link", b"link", "mirror_topic", b"mirror_topic", "position", b"position", "wait_ms", b"wait_ms"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["before", b"before", "limit", b"limit", "link", b"link", "mirror_topic", b"mirror_topic", "position", b"position", "wait_ms", b"wait_ms", "without_checks", b"without_checks"]) -> None: ...
 
 global___ListEventsRequest = ListEventsRequest
 

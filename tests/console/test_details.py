@@ -1,0 +1,54 @@
+"""Plain names, marks, settings and fields, with fixed responses of the engine."""
+
+import asyncio
+
+import pytest
+from selenium.webdriver.common.by import By
+
+from clusterlink_engine.api.convert_problems import add_advice
+from clusterlink_proto import v1
+from tests.console.responses import LINK, showing, status_of
+from tests.support.browser import Browser
+
+pytestmark = pytest.mark.slow
+
+
+async def test_the_page_of_a_link(browser: Browser) -> None:
+    code = "BOOTSTRAP_TCP_CONNECTION_FAILED_ERROR"
+    problem = v1.Problem(code="SOURCE_DOWN", kind="link", name="dr", link="dr", reason=f"{code}: a:1 refused.")
+    add_advice(problem)
+    error = v1.TaskError(code="AUTHORIZATION_ERROR", message="Run `kafka-acls.sh`.")
+    link = v1.Link(
+        name="dr",
+        remote_cluster=v1.RemoteCluster(bootstrap_servers=["a:1"]),
+        config={"request.timeout.ms": "20000"},
+        acl_sync=v1.AclSync(enable=True, filters=[v1.AclFilter(principal="User:app", operation="ANY")]),
+        tasks=[v1.LinkTask(name="AclSync", state=v1.TASK_STATE_IN_ERROR, errors=[error])],
+    )
+    topics = [v1.MirrorTopic(name="orders", link="dr", state=v1.MIRROR_TOPIC_STATE_ACTIVE)]
+    summary = v1.LinkSummary(lag=v1.MirrorLag(), records_per_second=1200, bytes_per_second=1_540_000)
+    summary.MergeFrom(LINK)
+
+    def look(address: str) -> None:
+        browser.open(f"{address}/#/links/dr")
+        for text in (
+            f"No connection. a:1 refused. {code}",
+            "1,200 records/s, 1.5 MB/s",
+            "Copy ACLs AclSync",
+            "Permission missing. Run kafka-acls.sh. AUTHORIZATION_ERROR",
+            "Copied ACLs\nprincipal User:app\n",
+            "request.timeout.ms\n20000",
+        ):
+            browser.wait_for(text)
+        buttons = browser.driver.find_elements(By.TAG_NAME, "button")
+        colours = {one.text.split()[0]: one.value_of_css_property("color") for one in buttons if one.text}
+        assert colours["Delete"] != colours["Check"] == colours["Pause"]
+        browser.open("about:blank")
+
+    async with showing(
+        GetStatus=status_of([summary], [problem]),
+        GetLink=link,
+        GetLinkReadiness=v1.LinkReadiness(),
+        ListMirrorTopics=v1.ListMirrorTopicsResponse(mirror_topics=topics),
+    ) as web:
+        await asyncio.to_thread(look, web.server.address)
