@@ -30,7 +30,7 @@ resource "clusterlink_link" "link" {
     security_protocol = "SASL_SSL"
     sasl = {
       mechanism           = "PLAIN"
-      username            = "$${name}-%%{if}"
+      username            = "mirror-%%{if}"
       password_wo         = var.link_password
       password_wo_version = 1
     }

@@ -42,7 +42,7 @@ variable "frankfurt_production_to_dublin_ca_pem" {
 }
 
 variable "dublin_to_frankfurt_production_bootstrap_servers" {
-  description = "Addresses (host:port) of brokers of the source cluster."
+  description = "Addresses (host:port) of brokers of the source cluster, with $${env:DUBLIN}."
   type        = list(string)
 }
 
@@ -51,8 +51,12 @@ variable "dublin_to_frankfurt_production_bootstrap_servers" {
 #   the source still has all their records.
 # * Patterns select no topics whose names begin with "_", such as _schemas. Add a
 #   clusterlink_mirror_topic for each that you need.
+# * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did
+#   not, and also what a topic has from the defaults of its brokers. Choose the settings with
+#   topic_config_sync.include.
 # * ACLs are not copied, because a link with a topic prefix cannot do that. Create them yourself.
 # * These settings are not carried over: tasks.max.
+# * The link does not need these settings, so they get no variables: dublin.bootstrap.servers.
 resource "clusterlink_link" "frankfurt_production_to_dublin" {
   provider     = clusterlink.dublin
   name         = "frankfurt-production-to-dublin"
@@ -110,6 +114,9 @@ resource "clusterlink_mirror_topic" "frankfurt_production_schemas" {
 #   the source still has all their records.
 # * The flow does not commit the offsets of consumer groups at the destination, and a link writes no
 #   checkpoints. Add consumer_offset_sync if consumers are to move.
+# * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did
+#   not, and also what a topic has from the defaults of its brokers. Choose the settings with
+#   topic_config_sync.include.
 # * acl_sync copies denials, and permissions to read and describe. MirrorMaker 2 also turned ALL
 #   into READ; create those ACLs yourself. Remove acl_sync if a cluster has no authorizer.
 # * These settings are not carried over: tasks.max.

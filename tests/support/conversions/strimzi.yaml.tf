@@ -52,6 +52,9 @@ variable "south_to_west_topic_prefix" {
 #   the source still has all their records.
 # * Patterns select no topics whose names begin with "_", such as _schemas. Add a
 #   clusterlink_mirror_topic for each that you need.
+# * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did
+#   not, and also what a topic has from the defaults of its brokers. Choose the settings with
+#   topic_config_sync.include.
 # * These settings are not carried over: spec.replicas.
 resource "clusterlink_link" "east_to_west" {
   name         = "east-to-west"
@@ -98,6 +101,9 @@ resource "clusterlink_link" "east_to_west" {
 #   clusterlink_mirror_topic for each that you need.
 # * The flow does not commit the offsets of consumer groups at the destination, and a link writes no
 #   checkpoints. Add consumer_offset_sync if consumers are to move.
+# * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did
+#   not, and also what a topic has from the defaults of its brokers. Choose the settings with
+#   topic_config_sync.include.
 # * ACLs are not copied, because a link with a topic prefix cannot do that. Create them yourself.
 resource "clusterlink_link" "north_to_west" {
   name                = "north-to-west"
@@ -132,6 +138,9 @@ resource "clusterlink_link" "north_to_west" {
 #   variable for topic_prefix, and exclude topics that are copies themselves.
 # * The flow does not commit the offsets of consumer groups at the destination, and a link writes no
 #   checkpoints. Add consumer_offset_sync if consumers are to move.
+# * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did
+#   not, and also what a topic has from the defaults of its brokers. Choose the settings with
+#   topic_config_sync.include.
 # * ACLs are not copied, because a link with a topic prefix cannot do that. Create them yourself.
 resource "clusterlink_link" "south_to_west" {
   name         = "south-to-west"

@@ -19,7 +19,7 @@ from clusterlink_proto import v1
 from tests.support import commands
 
 _SAMPLES = Path(__file__).parents[2] / "support" / "conversions"
-_NAMES = ("mm2.properties", "strimzi.yaml", "connectors.json", "link.config", "state.json")
+_NAMES = sorted(path.stem for path in _SAMPLES.glob("*.tf"))
 _SECRET = "hunter2"  # noqa: S105
 _FLOW = "clusters=a,b\na.bootstrap.servers=a.example:9092\na->b.enabled=true\n"
 _LOGIN = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n"
@@ -165,6 +165,57 @@ def test_a_setting_of_the_consumer_counts_only_where_mirror_maker_reads_it(scope
     assert _draft(f"{_FLOW}{scope}consumer.auto.offset.reset=latest").link.mirror_start_offset == start
 
 
+_IDENTITY = (
+    f"{_FLOW}topics=orders\nreplication.policy.class=IdentityReplicationPolicy\nsync.group.offsets.enabled=true\n"
+)
+
+
+@pytest.mark.parametrize("off", ["enabled=false", "interval.seconds=-1", "interval.seconds=-99999999999 # never"])
+@pytest.mark.parametrize(
+    ("task", "feature"),
+    [
+        ("sync.topic.acls", "acl_sync"),
+        ("sync.group.offsets", "consumer_offset_sync"),
+        ("emit.checkpoints", "consumer_offset_sync"),
+    ],
+)
+def test_a_task_that_is_off_stays_off(task: str, feature: str, off: str) -> None:
+    assert getattr(_draft(_IDENTITY).link, feature).enable
+    assert not _draft(f"{_IDENTITY}{task}.{off}").link.HasField(feature)
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("sync.topic.configs.interval.seconds=-1", "always copies topic settings"),
+        ("refresh.topics.enabled=false", "looked for topics only at its start"),
+        ("refresh.groups.interval.seconds=-1", "looked for groups only at its start"),
+    ],
+)
+def test_a_task_that_a_link_cannot_switch_off_is_mentioned(line: str, words: str) -> None:
+    assert [words in " ".join(_draft(_IDENTITY + more).notes) for more in ("", line)] == [False, True]
+
+
+def test_settings_that_mirror_maker_excludes_by_default_are_mentioned() -> None:
+    words = "min.insync.replicas and unclean.leader.election.enable"
+    assert words in " ".join(_draft(_FLOW).notes)
+    assert words not in " ".join(_draft(f"{_FLOW}config.properties.exclude=flush.ms").notes)
+
+
+def test_resources_of_other_kinds_are_named(convert: Convert) -> None:
+    assert "link.txt:Secret" in convert((_SAMPLES / "strimzi.yaml").read_text()).err
+
+
+def test_the_file_in_a_config_map_gives_the_same(convert: Convert) -> None:
+    data = {
+        "log4j.properties": "log4j.logger.MirrorSourceConnector=INFO",
+        "a": (_SAMPLES / "mm2.properties").read_text(),
+    }
+    printed = convert(yaml.safe_dump({"kind": "ConfigMap", "metadata": {"name": "m"}, "data": data}))
+    assert (printed.code, printed.out) == (0, (_SAMPLES / "mm2.properties.tf").read_text())
+    assert "m/log4j.properties" in printed.err
+
+
 @pytest.mark.parametrize(
     ("line", "words"),
     [
@@ -195,6 +246,11 @@ def test_a_flow_is_refused_alone(convert: Convert, line: str, words: str) -> Non
         ("", "nothing to convert"),
         ('resource "confluent_cluster_link" "x" {\n}', "terraform show -json"),
         ("clusters=a,b", "no flow"),
+        ('{"groupFilters": []}', "also name its file"),
+        ("kind: ConfigMap\ndata: {log4j.properties: log4j.rootLogger=INFO}", "nothing to convert"),
+        ("kind: ConfigMap\nmetadata: {name: m}\ndata: {mm2.conf: 'clusters=a,b'}", "link.txt:m/mm2.conf:1: clusters"),
+        (f"{_FLOW}${{SOURCE}}.security.protocol=SSL", ":4: a placeholder outside of a value"),
+        (f"{_FLOW}{{{{- if .Values.all }}}}\ntopics=.*\n{{{{- end }}}}", "render the template"),
         ("a->b.enabled=true", "add clusters"),
         ("clusters=a,b\na->c.enabled=true", ":2: a->c.enabled"),
         (f'{{"password": "{_SECRET}",\n', ":2: this is not valid JSON"),
@@ -244,7 +300,7 @@ def test_what_a_config_provider_supplies_becomes_a_variable(convert: Convert, lo
     assert re.search(r"password_wo += var\.link_password", out)
 
 
-@given(st.sampled_from(["strimzi.yaml", "connectors.json", "state.json"]), st.data())
+@given(st.sampled_from([name for name in _NAMES if name.endswith((".yaml", ".json"))]), st.data())
 def test_no_shape_of_a_document_causes_a_crash(name: str, data: st.DataObject) -> None:
     holder: Any = list(yaml.safe_load_all((_SAMPLES / name).read_text()))
     document = holder if len(holder) > 1 else holder[0]

@@ -7,9 +7,10 @@ from pathlib import Path
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser
 from clusterlink_engine.configs.errors import ConfigError
-from clusterlink_engine.printable import counted
+from clusterlink_engine.printable import counted, printable
 
 _STANDARD_INPUT = "-"
+_MAX_SKIPPED = 1000  # Characters.
 _MAX_BYTES = 64 << 20  # A Terraform state also has all other resources of its configuration.
 
 
@@ -17,16 +18,17 @@ def add(parser: Parser) -> None:
     """Add the arguments to the parser."""
     parser.description = (
         "Prints Terraform for the links that replace MirrorMaker 2 or Cluster Linking. It contacts nothing. Secrets "
-        "become variables, and comments list what was not carried over. The exit code is 1 if a link was refused, for "
-        "example because its flow changes records."
+        "and placeholders become variables, and comments list what was not carried over. The exit code is 1 if a link was "
+        "refused, for example because its flow changes records."
     )
     parser.add_argument(
         "files",
         nargs="+",
         type=Path,
         metavar="FILE",
-        help="mm2.properties, MirrorMaker 2's connectors, Strimzi's KafkaMirrorMaker2, link.config, or a Terraform "
-        "state as JSON; - for standard input",
+        help="mm2.properties, MirrorMaker 2's connectors, Strimzi's KafkaMirrorMaker2, link.config followed by the JSON "
+        "files with its filters, Confluent's ClusterLink, a ConfigMap with such files, or a Terraform state as JSON; - for "
+        "standard input",
     )
     parser.set_defaults(run=run)
 
@@ -38,10 +40,13 @@ def run(options: argparse.Namespace) -> int:
     from clusterlink_engine.convert.draft import ConvertError
 
     try:
-        result = files.convert(dict(map(_read, options.files)))
+        result = files.convert(map(_read, options.files))
     except (ConvertError, ConfigError) as error:
         print_error(str(error))
         return EXIT_BAD_ARGUMENTS
+    if result.skipped:
+        skipped = printable(", ".join(result.skipped), _MAX_SKIPPED)
+        print(f"Skipped, because they describe no link: {skipped}", file=sys.stderr)
     for refusal in result.refusals:
         print_error(refusal)
     if result.drafts:

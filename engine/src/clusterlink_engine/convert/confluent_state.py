@@ -3,11 +3,9 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from clusterlink_engine.convert import link_settings
-from clusterlink_engine.convert.draft import ConvertError, Draft, MirrorTopic, link_name
+from clusterlink_engine.convert import confluent, link_settings
+from clusterlink_engine.convert.draft import ConvertError, Draft, Input
 from clusterlink_engine.convert.tree import Node
-from clusterlink_engine.model.names import is_topic_name
-from clusterlink_proto import v1
 
 _LINK, _TOPIC = "confluent_cluster_link", "confluent_kafka_mirror_topic"
 _STOPPED = ("STOPPED", "PENDING_STOPPED", "PROMOTED", "FAILED_OVER")
@@ -38,19 +36,19 @@ def links(state: Node) -> list[StoredLink]:
     found: dict[tuple[str, str], StoredLink] = {}
     for kind, resource in _resources(state):
         if kind == _LINK:
-            key = resource["link_name"].required(), _side(resource, "destination", "local")["id"].text()
+            key = resource["link_name"].required(), _side(resource, "destination", "local")["id"].raw()
             found.setdefault(key, StoredLink(*key)).resources.append(resource)
         elif kind == _TOPIC:
             key = (
                 resource["cluster_link"].first()["link_name"].required(),
-                resource["kafka_cluster"].first()["id"].text(),
+                resource["kafka_cluster"].first()["id"].raw(),
             )
             found.setdefault(key, StoredLink(*key)).topics.append(resource)
     if not found:
         raise ConvertError(f"{state.file}: this state has no {_LINK} and no {_TOPIC}; name the state that has them")
     # One engine serves both directions of a bidirectional link, so a half that receives nothing needs no engine.
     for key, link in reversed(list(found.items())):
-        other = link.resources and (link.name, _side(link.resources[0], "remote")["id"].text())
+        other = link.resources and (link.name, _side(link.resources[0], "remote")["id"].raw())
         if other and other != key and other in found and not _receives(link):
             del found[key]
     return list(found.values())
@@ -58,22 +56,18 @@ def links(state: Node) -> list[StoredLink]:
 
 def convert(stored: StoredLink) -> Draft:
     """Return the link that replaces one of Confluent."""
-    draft = Draft(v1.Link(name=link_name(stored.name)), stored.target)
-    draft.notes.append(
-        "The link cannot take over mirror topics of Cluster Linking. If the destination stays the same, choose other "
-        "names, or delete them first if the source still has all their records."
-    )
+    draft = confluent.new_draft(stored.name, stored.target)
     settings = {key: value for resource in stored.resources for key, value in resource["config"].settings().items()}
     sources = [_side(resource, "source", "remote") for resource in stored.resources]
     for source in sources:
-        draft.link.remote_cluster.cluster_id = source["id"].text()
-        if source["bootstrap_endpoint"].text():
+        draft.link.remote_cluster.cluster_id = source["id"].raw()
+        if source["bootstrap_endpoint"].raw():
             settings["bootstrap.servers"] = source["bootstrap_endpoint"].setting()
     # The provider marks the key as sensitive too.
-    draft.inputs[link_settings.USERNAME] = "API key for the source cluster."
-    draft.inputs[link_settings.PASSWORD] = "Secret of the API key."
+    draft.inputs[link_settings.USERNAME] = Input("API key for the source cluster.")
+    draft.inputs[link_settings.PASSWORD] = Input("Secret of the API key.")
     login = {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN"}
-    ignored = link_settings.apply(draft, settings, login)
+    ignored = confluent.apply(draft, settings, login)
     _set_mode(draft, stored.resources)
     _add_topics(draft, stored.topics)
     draft.note_unused(ignored)
@@ -84,37 +78,24 @@ def _set_mode(draft: Draft, resources: list[Node]) -> None:
     modes = {resource[name].text() for resource in resources for name in ("link_mode", "connection_mode")}
     if not resources:
         draft.notes.append(f"This state has no {_LINK} for these mirror topics, so the link's settings are missing.")
-    if modes & {"SOURCE", "INBOUND"}:
-        draft.notes.append(
-            "The source opened the connections of this link. Now the engine does, directly or by a proxy."
-        )
-    if "BIDIRECTIONAL" in modes and draft.link.topic_prefix:
-        draft.notes.append("The link is not BIDIRECTIONAL, because such a link cannot have a topic prefix.")
-    elif "BIDIRECTIONAL" in modes:
-        draft.link.mode = v1.LINK_MODE_BIDIRECTIONAL
+    confluent.set_mode(draft, modes)
 
 
 def _add_topics(draft: Draft, resources: list[Node]) -> None:
     stopped = []
     for resource in resources:
         source, name = resource["source_kafka_topic"].first()["topic_name"], resource["mirror_topic_name"]
-        usual = draft.link.topic_prefix + source.required()
-        for part in (source, name):
-            if part.text() and not is_topic_name(part.text()):
-                raise part.error("this is not a valid name of a topic; correct it")
+        topic = confluent.mirror_topic(draft, source, name)
         if (status := resource["status"].text()) in _STOPPED:
-            stopped.append(name.text() or usual)
+            stopped.append(topic)
         else:
-            draft.topics.append(
-                MirrorTopic(source.text(), name.text() if name.text() != usual else "", status == "PAUSED")
-            )
-    if stopped:
-        draft.notes.append(f"Not carried over, because they were promoted or failed over: {', '.join(stopped)}.")
+            draft.topics.append(topic._replace(is_paused=status == "PAUSED"))
+    confluent.note_stopped(draft, stopped)
 
 
 def _receives(link: StoredLink) -> bool:
-    switches = (resource["config"]["auto.create.mirror.topics.enable"] for resource in link.resources)
-    return bool(link.topics) or any(switch.text().lower() == "true" for switch in switches)
+    switches = (resource["config"][confluent.TOPICS.switch] for resource in link.resources)
+    return bool(link.topics) or any(switch.raw().lower() not in ("", "false") for switch in switches)
 
 
 def _side(link: Node, *names: str) -> Node:

@@ -1,5 +1,6 @@
 """Read the flows of MirrorMaker 2 that runs as connectors of Kafka Connect."""
 
+from clusterlink_engine.convert import placeholders
 from clusterlink_engine.convert.draft import Settings
 from clusterlink_engine.convert.flow import Flow
 
@@ -43,7 +44,7 @@ def flows(connectors: list[Settings]) -> list[Flow]:
 
 def _servers(settings: Settings) -> list[str]:
     servers = settings.get("source.cluster.bootstrap.servers")
-    return sorted(servers.items()) if servers else []
+    return sorted(placeholders.split_list(servers.text)) if servers else []
 
 
 def _is(settings: Settings, classes: tuple[str, ...]) -> bool:
@@ -52,4 +53,4 @@ def _is(settings: Settings, classes: tuple[str, ...]) -> bool:
 
 def _aliases(settings: Settings) -> tuple[str, str]:
     source, target = (settings.get(f"{side}.cluster.alias") for side in ("source", "target"))
-    return source.value if source else "source", target.value if target else "target"
+    return source.text if source else "source", target.text if target else "target"

@@ -4,8 +4,8 @@ import re
 from itertools import permutations
 
 from clusterlink_engine.convert import link_settings
-from clusterlink_engine.convert.draft import Settings, below, prefixed
-from clusterlink_engine.convert.flow import CONVERTERS, SOURCE_CLUSTER, Flow
+from clusterlink_engine.convert.draft import Setting, Settings, below, prefixed
+from clusterlink_engine.convert.flow import CONVERTERS, SOURCE_CLUSTER, TARGET_CLUSTER, Flow
 
 # MirrorMaker 2 passes only the connectors' own settings from the top level to the flows, and ignores for example
 # `consumer.auto.offset.reset` there.
@@ -25,15 +25,20 @@ def flows(settings: Settings) -> list[Flow]:
         raise listed.error(f"there are more than {_MAX_CLUSTERS} clusters; split the file")
     pairs = {f"{source}->{target}.enabled": (source, target) for source, target in permutations(clusters, 2)}
     for key, setting in settings.items():
-        if re.fullmatch(r"[^.]+->[^.]+\.enabled", key) and key not in pairs and setting.is_true():
+        if re.fullmatch(r"[^.]+->[^.]+\.enabled", key) and key not in pairs and _may_be_on(setting):
             raise setting.error(
                 "the flow is not between two of the aliases in `clusters`; correct one of the two lines"
             )
     switches = {pair: settings.get(key) or settings.get("enabled") for key, pair in pairs.items()}
-    found = [_flow(settings, clusters, *pair) for pair, switch in switches.items() if switch and switch.is_true()]
+    found = [_flow(settings, clusters, *pair) for pair, switch in switches.items() if switch and _may_be_on(switch)]
     if not found:
         raise listed.error("no flow between the clusters is enabled; add SOURCE->TARGET.enabled = true")
     return found
+
+
+def _may_be_on(switch: Setting) -> bool:
+    # `flow` refuses a placeholder, so that the other flows are still converted.
+    return switch.has_placeholder or switch.is_true()
 
 
 def _flow(settings: Settings, clusters: list[str], source: str, target: str) -> Flow:
@@ -50,6 +55,7 @@ def _flow(settings: Settings, clusters: list[str], source: str, target: str) -> 
         {key: of_target[key] for key in CONVERTERS if key in of_target}
         | {key: setting for key, setting in top.items() if key not in shared and key not in ignored}
         | prefixed(SOURCE_CLUSTER, shared | of_source)
+        | prefixed(TARGET_CLUSTER, of_target)
         | prefixed("source.consumer.", below(of_source, "consumer."))
         | below(settings, f"{source}->{target}.")
     )

@@ -1,14 +1,12 @@
 """What the readers of files produce: settings with their origin, and drafts of links."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from clusterlink_engine.convert import placeholders
 from clusterlink_proto import v1
-
-# A value that one of Kafka's config providers supplies, such as `${env:PASSWORD}`.
-REFERENCE = re.compile(r"\$\{[\w.-]+:[^{}]*\}")
 
 
 class ConvertError(Exception):
@@ -16,15 +14,34 @@ class ConvertError(Exception):
 
 
 class Setting(NamedTuple):
-    """Value of a setting, with the name that it has in the user's file, and the file or its line."""
+    """Text of a setting, with the name that it has in the user's file, and the file or its line."""
 
-    value: str
+    text: str
     name: str
     place: str
+
+    @property
+    def has_placeholder(self) -> bool:
+        """Whether the file does not have the whole value."""
+        return bool(placeholders.find(self.text))
+
+    @property
+    def value(self) -> str:
+        """Text for code that decides something by it. A placeholder raises ConvertError."""
+        if self.has_placeholder:
+            raise self.unresolved()
+        return self.text
 
     def error(self, text: str) -> ConvertError:
         """Return an error about this setting."""
         return ConvertError(f"{self.place}: {self.name}: {text}")
+
+    def unresolved(self) -> ConvertError:
+        """Return the error for a placeholder that cannot become a variable. It is not shown, because it may be a secret."""
+        return self.error(
+            "this placeholder cannot become a variable, because other parts of the result depend on it; write its value "
+            "in a copy of the file"
+        )
 
     def is_true(self) -> bool:
         """Return the value as Kafka reads a boolean."""
@@ -35,7 +52,7 @@ class Setting(NamedTuple):
 
     def items(self) -> list[str]:
         """Return the value as Kafka reads a list."""
-        return [item for item in map(str.strip, self.value.split(",")) if item]
+        return placeholders.split_list(self.value)
 
 
 Settings = dict[str, Setting]
@@ -57,6 +74,17 @@ class MirrorTopic(NamedTuple):
     source_topic: str
     name: str = ""
     is_paused: bool = False
+    is_outgoing: bool = False
+    replication_factor: int | str = 0
+    config: Mapping[str, str] = {}
+
+
+class Input(NamedTuple):
+    """Variable for a whole attribute: where the user finds the value, its type, and what it is multiplied by."""
+
+    description: str
+    kind: str = "string"
+    factor: int = 1
 
 
 @dataclass
@@ -67,8 +95,10 @@ class Draft:
     target: str = ""
     """Name of the destination cluster in the user's file. Each destination has its own engine."""
     topics: list[MirrorTopic] = field(default_factory=list)
-    inputs: dict[str, str] = field(default_factory=dict)
-    """Attributes that become variables, by path, with where the user finds the value."""
+    inputs: dict[str, Input] = field(default_factory=dict)
+    """Attributes that become variables, by path."""
+    joins_patterns: bool = False
+    """Whether a placeholder in a REGEX filter stands for a list of expressions with commas, as in MirrorMaker 2."""
     notes: list[str] = field(default_factory=list)
     """What was not carried over, or works in another way."""
 
@@ -77,7 +107,13 @@ class Draft:
         if listed := ", ".join(sorted(set(names))):
             self.notes.append(f"These settings are not carried over: {listed}.")
 
+    def note_not_needed(self, settings: Settings) -> None:
+        """List the placeholders among settings that no link needs, because users would look for their variables."""
+        if listed := ", ".join(sorted({setting.name for setting in settings.values() if setting.has_placeholder})):
+            self.notes.append(f"The link does not need these settings, so they get no variables: {listed}.")
+
 
 def link_name(text: str) -> str:
-    """Return a valid name for a link that resembles a text."""
-    return re.sub(r"[^A-Za-z0-9._-]+", "-", text).strip(".-")[:200] or "link"
+    """Return a valid name for a link that resembles a text, with its placeholders."""
+    name = placeholders.rewrite(text, lambda part: re.sub(r"[^A-Za-z0-9._-]+", "-", part), str).strip(".-")
+    return name if placeholders.find(name) else name[:200] or "link"

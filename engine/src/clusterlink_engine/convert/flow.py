@@ -3,8 +3,8 @@
 import re
 from dataclasses import dataclass, field
 
-from clusterlink_engine.convert import link_settings, patterns
-from clusterlink_engine.convert.draft import REFERENCE, Draft, MirrorTopic, Setting, Settings, below, link_name
+from clusterlink_engine.convert import link_settings, patterns, placeholders
+from clusterlink_engine.convert.draft import Draft, Input, MirrorTopic, Setting, Settings, below, link_name
 from clusterlink_engine.model import names, topic_settings
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.properties import REPLICATION_FACTOR
@@ -12,7 +12,7 @@ from clusterlink_proto import v1
 from clusterlink_proto.link.filters import ANY
 
 CONVERTERS = ("key.converter", "value.converter", "header.converter")
-SOURCE_CLUSTER = "source.cluster."
+SOURCE_CLUSTER, TARGET_CLUSTER = "source.cluster.", "target.cluster."
 
 _IDENTITY_POLICIES = ("IdentityReplicationPolicy", "LegacyReplicationPolicy")
 _DEFAULT_POLICY = "org.apache.kafka.connect.mirror.DefaultReplicationPolicy"
@@ -20,7 +20,9 @@ _DEFAULT_POLICY = "org.apache.kafka.connect.mirror.DefaultReplicationPolicy"
 _CONSUMER_PREFIXES = (SOURCE_CLUSTER, "consumer.", "source.consumer.")
 # Settings that say what the connector is, or how it reaches the destination, which is the engine's own cluster.
 _IMPLIED = re.compile(r"name|enabled|connector\.class|target\..*|source\.(admin|producer)\.(ssl|sasl|security)\..*")
-_WHOLE_NUMBER = re.compile(r"-?[0-9]{1,9}")
+_WHOLE_NUMBER = re.compile(r"(\+?[0-9]{1,9}|-[0-9]{1,19})(\s*#.*)?")
+# MirrorMaker 2 excludes these by default. The others of its list make no difference to a link.
+_NOT_COPIED = "min.insync.replicas and unclean.leader.election.enable"
 # MirrorMaker 2 copies no permission to write.
 _ACCESS = (("READ", "ALLOW"), ("DESCRIBE", "ALLOW"), ("ANY", "DENY"))
 
@@ -38,34 +40,53 @@ class Flow:
     is_paused: bool = False
     properties: dict[str, str] = field(default_factory=dict)
     """Properties of the link that the file does not give as settings of Kafka."""
-    inputs: dict[str, str] = field(default_factory=dict)
+    inputs: dict[str, Input] = field(default_factory=dict)
     """See `Draft.inputs`."""
     unused: list[str] = field(default_factory=list)
     """Names of further settings in the file."""
 
 
 class _Connector:
-    """Settings of a connector. It remembers which of them were read."""
+    """Settings of a connector. It remembers which of them were used.
+
+    A placeholder counts as used only after `carry`, so one that gets no variable is listed as not carried over.
+    """
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self.used = {setting.name for key, setting in settings.items() if _IMPLIED.fullmatch(key)}
+        self.implied = {key: setting for key, setting in settings.items() if _IMPLIED.fullmatch(key)}
+        self.used = {setting.name for setting in self.implied.values()}
 
     def find(self, *keys: str) -> Setting | None:
         """Return the first of these settings that is set."""
         found = [self.settings[key] for key in keys if key in self.settings]
-        self.used.update(setting.name for setting in found)
+        self.used.update(setting.name for setting in found if not setting.has_placeholder)
         return found[0] if found else None
 
     def get(self, *keys: str, default: str) -> Setting:
         """Return the first of these settings that is set, or the default of MirrorMaker 2."""
         return self.find(*keys) or Setting(default, keys[0], "default")
 
+    def carry(self, setting: Setting) -> str:
+        """Return the text of a setting for a place in the draft, where its placeholders become variables."""
+        self.used.add(setting.name)
+        return setting.text
+
     def number(self, key: str) -> int:
         """Return a whole number. Anything else gives 0, and is listed as not carried over."""
-        if key in self.settings and _WHOLE_NUMBER.fullmatch(self.settings[key].value):
-            return int(self.get(key, default="").value)
+        if key in self.settings and (found := _WHOLE_NUMBER.fullmatch(self.settings[key].text)):
+            self.used.add(self.settings[key].name)
+            return int(found[1])
         return 0
+
+    def placeholder(self, key: str) -> Setting | None:
+        """Return a setting if it has a placeholder."""
+        return self.settings[key] if key in self.settings and self.settings[key].has_placeholder else None
+
+    def may_run(self, task: str, *, default: str = "true") -> bool:
+        """Return whether a periodic task runs, or a placeholder decides it. A negative interval switches it off."""
+        switch, seconds = self.get(f"{task}.enabled", default=default), self.number(f"{task}.interval.seconds")
+        return (switch.has_placeholder or switch.is_true()) and seconds >= 0
 
 
 def convert(flow: Flow) -> Draft:
@@ -75,9 +96,11 @@ def convert(flow: Flow) -> Draft:
         ConvertError: The flow changes records, or has a setting that cannot be left out.
     """
     records, groups = _Connector(flow.records), _Connector(flow.groups)
+    if switch := records.placeholder("enabled"):
+        raise switch.unresolved()
     _refuse_changes(records)
     link = v1.Link(name=link_name(f"{flow.source}-to-{flow.target}"), paused=flow.is_paused)
-    draft = Draft(link, flow.target, inputs=dict(flow.inputs))
+    draft = Draft(link, flow.target, inputs=dict(flow.inputs), joins_patterns=True)
     draft.notes.append(
         "The link cannot continue topics that MirrorMaker 2 has filled, because their offsets differ from those of the "
         "source. Choose another topic_prefix, or stop MirrorMaker 2 and delete its copies if the source still has all "
@@ -89,13 +112,18 @@ def convert(flow: Flow) -> Draft:
     _sync_groups(draft, groups)
     _sync_topic_settings(draft, records)
     _sync_acls(draft, records, topics)
-    if (replicas := records.number("replication.factor")) > 0:
+    _note_fixed_selections(draft, records, groups)
+    if given_replicas := records.placeholder("replication.factor"):
+        link.config[REPLICATION_FACTOR] = records.carry(given_replicas)
+    elif (replicas := records.number("replication.factor")) > 0:
         link.config[REPLICATION_FACTOR] = str(replicas)
     for key in ("topic.filter.class", "group.filter.class", "config.property.filter.class"):
         if (custom := records.find(key) or groups.find(key)) and not custom.value.startswith("org.apache.kafka."):
             draft.notes.append(f"{custom.name} is a class of your own, so the link may copy more. Check its filters.")
     given = {setting.name for setting in (*flow.records.values(), *flow.groups.values())}
     draft.note_unused([*flow.unused, *ignored, *(given - records.used - groups.used)])
+    implied = {key: setting for part in (records, groups) for key, setting in part.implied.items()}
+    draft.note_not_needed({key: setting for key, setting in implied.items() if key != "target.cluster.alias"})
     return draft
 
 
@@ -122,7 +150,9 @@ def _connect(draft: Draft, records: _Connector, properties: dict[str, str]) -> l
         consumer |= {key: setting for key, setting in found.items() if link_settings.is_connection(key)}
         records.used.update(setting.name for key, setting in found.items() if key in consumer)
     start = records.find("source.consumer.auto.offset.reset", "consumer.auto.offset.reset")
-    if start and start.value.lower() == "latest":
+    if start and start.has_placeholder:
+        draft.link.mirror_start_offset = records.carry(start)
+    elif start and start.value.lower() == "latest":
         draft.link.mirror_start_offset = "latest"
     return link_settings.apply(draft, consumer, properties)
 
@@ -131,17 +161,17 @@ def _name_topics(draft: Draft, records: _Connector, flow: Flow) -> list[str]:
     """Set the prefix, and return expressions for the topics that the replication policy does not copy."""
     policy = records.get("replication.policy.class", default=_DEFAULT_POLICY)
     separator = records.get("replication.policy.separator", default=".").value
-    alias = records.get("source.cluster.alias", default=flow.source).value
-    mark, target = (re.escape(text).replace(r"\-", "-") for text in (separator or ".", flow.target))
+    alias = records.get("source.cluster.alias", default=flow.source)
+    mark, target = map(_as_pattern, (separator or ".", flow.target))
     # Before Kafka 4.0, all names that end with `.internal` or `-internal` were skipped. The version is unknown, and a
     # missing topic would do more harm than an extra one.
     skipped = [f"(mm2.*|.*{mark}checkpoints){mark}internal", f"(.*{mark})?heartbeats"]
     if policy.value == _DEFAULT_POLICY:
-        draft.link.topic_prefix = alias + separator
+        draft.link.topic_prefix = records.carry(alias) + separator
         if separator:  # Copies that came from the destination must not return to it.
             skipped.append(f"(.*{mark})?{target}{mark}.*")
     elif not policy.value.endswith(_IDENTITY_POLICIES):
-        draft.inputs["topic_prefix"] = f"What the class in {policy.name} puts before names, or null for nothing."
+        draft.inputs["topic_prefix"] = Input(f"What the class in {policy.name} puts before names, or null for nothing.")
         draft.notes.append(
             f"{policy.name} is a class of your own, so the names of the copies are unknown. Set the variable for "
             "topic_prefix, and exclude topics that are copies themselves."
@@ -149,12 +179,14 @@ def _name_topics(draft: Draft, records: _Connector, flow: Flow) -> list[str]:
     return skipped
 
 
+def _as_pattern(text: str) -> str:
+    return placeholders.rewrite(text, lambda part: re.escape(part).replace(r"\-", "-"), r"\Q{}\E".format)
+
+
 def _select_topics(draft: Draft, records: _Connector, skipped: list[str]) -> list[Filter]:
     """Make the link mirror the topics of the flow, and return the filters."""
-    filters = _with_plain_dots(draft, patterns.included(records.get("topics", default=".*")))
-    if any("${" in entry.name and not REFERENCE.search(entry.name) for entry in filters):
-        draft.notes.append("A filter has a placeholder of a template, and so matches no topic. Replace it.")
-    exclude = records.find("topics.exclude", "topics.blacklist")
+    include, exclude = records.get("topics", default=".*"), records.find("topics.exclude", "topics.blacklist")
+    filters = _with_plain_dots(draft, patterns.included(include))
     filters += patterns.excluded(exclude) if exclude else []
     if not _only_names(filters):
         defaults = skipped if exclude else [*skipped, r".*\.replica"]
@@ -163,12 +195,16 @@ def _select_topics(draft: Draft, records: _Connector, skipped: list[str]) -> lis
             'Patterns select no topics whose names begin with "_", such as _schemas. Add a clusterlink_mirror_topic '
             "for each that you need."
         )
-    internal = sorted(filter(names.is_internal, named(filters)))
+    internal = sorted(filter(names.is_internal, named([entry for entry in filters if not _is_open(entry)])))
     draft.topics += [MirrorTopic(name) for name in internal if not name.startswith("__")]
     filters = [entry for entry in filters if not (entry.filter_type == "INCLUDE" and names.is_internal(entry.name))]
     if _includes(filters):
         draft.link.auto_create_mirror_topics.enable = True
         draft.link.auto_create_mirror_topics.filters.extend(_messages(filters))
+        kept = "\n".join(entry.name for entry in filters)
+        for setting in filter(None, (include, exclude)):
+            if all(found in kept for found in placeholders.find(setting.text)):
+                records.carry(setting)
     elif not draft.topics:
         draft.notes.append("The flow selects no topic that a link mirrors by itself.")
     return filters
@@ -187,26 +223,68 @@ def _with_plain_dots(draft: Draft, filters: list[Filter]) -> list[Filter]:
 def _sync_groups(draft: Draft, groups: _Connector) -> None:
     include = groups.get("groups", default=".*")
     exclude = groups.get("groups.exclude", "groups.blacklist", default="console-consumer-.*, connect-.*, __.*")
-    seconds = groups.number("sync.group.offsets.interval.seconds")
-    is_enabled = groups.get("sync.group.offsets.enabled", default="false").is_true()
-    has_checkpoints = groups.get("emit.checkpoints.enabled", default="true").is_true()
-    if not (is_enabled and has_checkpoints and seconds >= 0 and include.items()):
+    tasks = [groups.may_run("sync.group.offsets", default="false"), groups.may_run("emit.checkpoints")]
+    if not (all(tasks) and placeholders.split_list(include.text)):
         draft.notes.append(
             "The flow does not commit the offsets of consumer groups at the destination, and a link writes no "
             "checkpoints. Add consumer_offset_sync if consumers are to move."
         )
         return
-    filters = _messages([*patterns.included(include), *patterns.excluded(exclude)])
-    draft.link.consumer_offset_sync.CopyFrom(
-        v1.ConsumerOffsetSync(enable=True, interval_ms=seconds * 1000, group_filters=filters)
-    )
+    sync = draft.link.consumer_offset_sync
+    sync.enable = True
+    sync.group_filters.extend(_messages([*patterns.included(include), *patterns.excluded(exclude)]))
+    for setting in (include, exclude):
+        groups.carry(setting)
+    conditions = ("sync.group.offsets.enabled", "emit.checkpoints.enabled", "emit.checkpoints.interval.seconds")
+    _switch_by_variable(draft, "consumer_offset_sync", groups, *conditions)
+    _set_interval(draft, "consumer_offset_sync", groups, "sync.group.offsets")
+
+
+def _switch_by_variable(draft: Draft, feature: str, connector: _Connector, *keys: str) -> None:
+    """Let a variable enable a feature, if placeholders in switches or intervals decided whether its task ran."""
+    conditions = [
+        f"{connector.carry(setting)} ({key}) is {'true' if key.endswith('.enabled') else 'not negative'}"
+        for key in keys
+        if (setting := connector.placeholder(key))
+    ]
+    if conditions:
+        draft.inputs[f"{feature}.enable"] = Input(f"Whether {' and '.join(conditions)}.", "bool")
+
+
+def _set_interval(draft: Draft, feature: str, connector: _Connector, task: str) -> None:
+    key = f"{task}.interval.seconds"
+    if setting := connector.placeholder(key):
+        description = f"Value of {connector.carry(setting)}, in seconds. If it is negative, remove {feature}."
+        draft.inputs[f"{feature}.interval_ms"] = Input(description, "number", factor=1000)
+    elif (seconds := connector.number(key)) > 0:
+        getattr(draft.link, feature).interval_ms = seconds * 1000
+
+
+def _note_fixed_selections(draft: Draft, records: _Connector, groups: _Connector) -> None:
+    for kind, connector, feature in (
+        ("topics", records, draft.link.auto_create_mirror_topics),
+        ("groups", groups, draft.link.consumer_offset_sync),
+    ):
+        if feature.enable and not connector.may_run(f"refresh.{kind}"):
+            draft.notes.append(
+                f"The flow looked for {kind} only at its start, because refresh.{kind}.enabled is false or "
+                f"refresh.{kind}.interval.seconds is negative. The link also copies those that are created later."
+            )
 
 
 def _sync_topic_settings(draft: Draft, records: _Connector) -> None:
-    if not records.get("sync.topic.configs.enabled", default="true").is_true():
+    if not records.may_run("sync.topic.configs"):
         draft.notes.append("A link always copies topic settings. Choose which with topic_config_sync.include.")
-    draft.link.topic_config_sync.interval_ms = max(records.number("sync.topic.configs.interval.seconds"), 0) * 1000
-    if exclude := records.find("config.properties.exclude", "config.properties.blacklist"):
+    _set_interval(draft, "topic_config_sync", records, "sync.topic.configs")
+    exclude = records.find("config.properties.exclude", "config.properties.blacklist")
+    if not exclude:
+        draft.notes.append(
+            f"A link copies {_NOT_COPIED}, which MirrorMaker 2 did not, and also what a topic has from the defaults "
+            "of its brokers. Choose the settings with topic_config_sync.include."
+        )
+    elif exclude.has_placeholder:
+        raise exclude.unresolved()
+    else:
         known = sorted(topic_settings.ALWAYS | topic_settings.CONFIGURABLE)
         kept = set(select([Filter(name=ANY), *patterns.excluded(exclude)], known))
         if not kept >= topic_settings.CONFIGURABLE:
@@ -216,7 +294,7 @@ def _sync_topic_settings(draft: Draft, records: _Connector) -> None:
 
 
 def _sync_acls(draft: Draft, records: _Connector, filters: list[Filter]) -> None:
-    if not records.get("sync.topic.acls.enabled", default="true").is_true():
+    if not records.may_run("sync.topic.acls"):
         return
     link = draft.link
     if link.topic_prefix or "topic_prefix" in draft.inputs:
@@ -231,7 +309,8 @@ def _sync_acls(draft: Draft, records: _Connector, filters: list[Filter]) -> None
         )
     else:
         link.acl_sync.enable = True
-        link.acl_sync.interval_ms = max(records.number("sync.topic.acls.interval.seconds"), 0) * 1000
+        _switch_by_variable(draft, "acl_sync", records, "sync.topic.acls.enabled")
+        _set_interval(draft, "acl_sync", records, "sync.topic.acls")
         for topic in sorted(named(filters)):
             for operation, permission in _ACCESS:
                 link.acl_sync.filters.add(
@@ -252,7 +331,12 @@ def _includes(filters: list[Filter]) -> list[Filter]:
 
 
 def _only_names(filters: list[Filter]) -> bool:
-    return all(entry.pattern_type == "LITERAL" and entry.name != ANY for entry in _includes(filters))
+    is_literal = all(entry.pattern_type == "LITERAL" and entry.name != ANY for entry in _includes(filters))
+    return is_literal and not any(map(_is_open, filters))
+
+
+def _is_open(entry: Filter) -> bool:
+    return bool(placeholders.find(entry.name))
 
 
 def _messages(filters: list[Filter]) -> list[v1.Filter]:

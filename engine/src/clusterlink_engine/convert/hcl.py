@@ -2,7 +2,7 @@
 
 import re
 import textwrap
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any
@@ -45,6 +45,19 @@ def comment(text: str, *, is_item: bool = False) -> str:
 def quote(text: str) -> str:
     """Return a string literal in which Terraform finds no template."""
     return '"' + _TEMPLATE.sub(_literal_template, "".join(map(_escaped, text))) + '"'
+
+
+def template(parts: Iterable[str | Expression]) -> Expression:
+    """Return the expression that joins texts and expressions."""
+    pieces = [part for part in parts if part]
+    if len(pieces) == 1 and isinstance(pieces[0], Expression):
+        return pieces[0]
+    # A dollar sign before `${` would escape it.
+    texts = (
+        f"${{{part.code}}}" if isinstance(part, Expression) else re.sub(r"\$$", r"\\u0024", quote(part)[1:-1])
+        for part in pieces
+    )
+    return Expression(f'"{"".join(texts)}"')
 
 
 def _literal_template(found: re.Match[str]) -> str:

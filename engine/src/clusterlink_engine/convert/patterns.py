@@ -1,8 +1,12 @@
-"""Turn the regular expressions of MirrorMaker 2, which match whole names, into the simplest equivalent filters."""
+"""Turn the regular expressions of MirrorMaker 2, which match whole names, into the simplest equivalent filters.
+
+An expression with a placeholder stays one REGEX filter.
+"""
 
 import re
 from collections.abc import Iterator
 
+from clusterlink_engine.convert import placeholders
 from clusterlink_engine.convert.draft import Setting
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.filters import Filter, make_filter
@@ -17,7 +21,7 @@ _ALL_BUT = re.compile(r"\^?\(\?!(?P<but>(?:[^()]|\([^()]*\))*)\)(?P<rest>[^|]*)"
 
 def included(setting: Setting) -> list[Filter]:
     """Return the filters for a list of expressions that select names."""
-    items = setting.items()
+    items = placeholders.split_list(setting.text)
     if len(items) == 1 and (found := _ALL_BUT.fullmatch(items[0])):
         return [*_filters(found["rest"], "INCLUDE", setting), *_filters(f"(?:{found['but']}).*", "EXCLUDE", setting)]
     return [entry for item in items for entry in _filters(item, "INCLUDE", setting)]
@@ -25,16 +29,17 @@ def included(setting: Setting) -> list[Filter]:
 
 def excluded(setting: Setting) -> list[Filter]:
     """Return the filters for a list of expressions that exclude names."""
-    return [entry for item in setting.items() for entry in _filters(item, "EXCLUDE", setting)]
+    return [entry for item in placeholders.split_list(setting.text) for entry in _filters(item, "EXCLUDE", setting)]
 
 
 def _filters(expression: str, filter_type: str, setting: Setting) -> Iterator[Filter]:
-    for part in [expression] if _GROUPING.search(expression) else filter(None, expression.split("|")):
+    is_open = bool(placeholders.find(expression))
+    for part in [expression] if is_open or _GROUPING.search(expression) else filter(None, expression.split("|")):
         try:
-            check_patterns([part], setting.name)
+            check_patterns([placeholders.filled(part)], setting.name)
         except InvalidArgumentError as error:
             raise setting.error(str(error)) from error
-        yield make_filter(*_simplest(part), filter_type, setting.name)
+        yield make_filter(*((part, "REGEX") if is_open else _simplest(part)), filter_type, setting.name)
 
 
 def _simplest(expression: str) -> tuple[str, str]:

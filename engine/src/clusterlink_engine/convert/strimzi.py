@@ -1,7 +1,7 @@
 """Read the flows of Strimzi's KafkaMirrorMaker2, in both layouts: with `clusters`, and with `target`."""
 
-from clusterlink_engine.convert.draft import Settings, prefixed
-from clusterlink_engine.convert.flow import CONVERTERS, SOURCE_CLUSTER, Flow
+from clusterlink_engine.convert.draft import Input, Settings, prefixed
+from clusterlink_engine.convert.flow import CONVERTERS, SOURCE_CLUSTER, TARGET_CLUSTER, Flow
 from clusterlink_engine.convert.link_settings import CA, CERTIFICATE, CLIENT_SECRET, KEY, PASSWORD
 from clusterlink_engine.convert.tree import Node
 
@@ -50,6 +50,8 @@ def _flow(spec: Node, mirror: Node) -> Flow:
         is_paused=connector["state"].text() in ("paused", "stopped") or connector["pause"].text() == "true",
     )
     flow.records = prefixed(SOURCE_CLUSTER, _connection(flow, source)) | flow.records
+    of_target = {path: setting for path, setting in target.leaves().items() if path != target["alias"].path}
+    flow.records |= prefixed(TARGET_CLUSTER, of_target)
     for key, setting in patterns.items():
         (flow.records if key.startswith("topics") else flow.groups)[key] = setting
     for node, read in ((spec, _READ_IN_SPEC), (mirror, _READ_IN_MIRROR)):
@@ -59,7 +61,7 @@ def _flow(spec: Node, mirror: Node) -> Flow:
 
 def _cluster(spec: Node, alias: Node) -> Node:
     for cluster in spec["clusters"].elements():
-        if cluster["alias"].text() == alias.required():
+        if cluster["alias"].raw() == alias.required():
             return cluster
     raise alias.error(f'spec.clusters has no cluster with the alias "{alias.required()}"; add it')
 
@@ -74,7 +76,7 @@ def _connection(flow: Flow, cluster: Node) -> Settings:
         flow.inputs[CERTIFICATE] = _in_secrets([login["certificateAndKey"]], "certificate")
         flow.inputs[KEY] = _in_secrets([login["certificateAndKey"]], "key")
     elif kind in ("plain", "scram-sha-256", "scram-sha-512"):
-        flow.properties |= {"sasl.mechanism": kind.upper(), "sasl.username": login["username"].text()}
+        flow.properties |= {"sasl.mechanism": kind.upper(), "sasl.username": login["username"].raw()}
         flow.inputs[PASSWORD] = _in_secrets([login["passwordSecret"]], "password")
     elif kind == "oauth":
         _oauth(flow, login)
@@ -90,8 +92,8 @@ def _oauth(flow: Flow, login: Node) -> None:
     if not login["clientSecret"] or login["refreshToken"] or login["passwordSecret"]:
         raise login.error("a link gets its tokens with a client id and a client secret only; use clientSecret")
     flow.properties["sasl.mechanism"] = "OAUTHBEARER"
-    flow.properties |= {key: login[name].text() for name, key in _OAUTH.items()}
-    if audience := login["audience"].text():
+    flow.properties |= {key: login[name].raw() for name, key in _OAUTH.items()}
+    if audience := login["audience"].raw():
         flow.properties["sasl.oauthbearer.parameters"] = f"audience={audience}"
     flow.inputs[CLIENT_SECRET] = _in_secrets([login["clientSecret"]], "key")
     if certificates := login["tlsTrustedCertificates"].elements():
@@ -100,10 +102,10 @@ def _oauth(flow: Flow, login: Node) -> None:
     flow.unused += [part.path for name, part in login.fields().items() if name not in read]
 
 
-def _in_secrets(sources: list[Node], key: str) -> str:
+def _in_secrets(sources: list[Node], key: str) -> Input:
     """Return where Strimzi finds a value. The key of a password is left out, because users write the password there."""
     places = []
     for source in sources:
-        entry = "" if key == "password" else source[key].text() or source["pattern"].text()
-        places.append(f"{entry}{' in ' if entry else 'in '}the Secret {source['secretName'].text()}")
-    return f"Strimzi has it {'' if key == 'password' else 'as '}{' and '.join(places)}."
+        entry = "" if key == "password" else source[key].raw() or source["pattern"].raw()
+        places.append(f"{entry}{' in ' if entry else 'in '}the Secret {source['secretName'].raw()}")
+    return Input(f"Strimzi has it {'' if key == 'password' else 'as '}{' and '.join(places)}.")

@@ -6,9 +6,9 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from clusterlink_engine.convert import hcl
-from clusterlink_engine.convert.draft import REFERENCE, Draft
-from clusterlink_engine.convert.link_settings import SECRETS, SERVERS
+from clusterlink_engine.convert import hcl, placeholders
+from clusterlink_engine.convert.draft import Draft, MirrorTopic
+from clusterlink_engine.convert.link_settings import SECRETS
 from clusterlink_proto import v1
 from clusterlink_proto.link.table import ACL_FILTER, NAME_FILTER
 
@@ -70,18 +70,13 @@ def render(drafts: Sequence[Draft], refusals: Sequence[str] = ()) -> str:
     resources = []
     for draft in drafts:
         label = links.take(draft.link.name)
-        attributes = choices[draft.target] | _link_attributes(draft, label, variables)
+        filler = _Filler(draft, label, variables)
+        attributes = choices[draft.target] | filler.fill(_link_attributes(draft, label, variables))
         notes = [hcl.comment(note, is_item=True) for note in draft.notes]
         resources.append("\n".join([*notes, hcl.block(f'resource "clusterlink_link" "{label}"', attributes)]))
         for topic in draft.topics:
-            given = {
-                "link": hcl.Expression(f"clusterlink_link.{label}.name"),
-                "source_topic": topic.source_topic,
-                "name": topic.name,
-                "status": "PAUSED" if topic.is_paused else "",
-            }
             name = topics.take(topic.name or draft.link.topic_prefix + topic.source_topic)
-            attributes = choices[draft.target] | {key: value for key, value in given.items() if value}
+            attributes = choices[draft.target] | filler.fill(_topic_attributes(topic, label))
             resources.append(hcl.block(f'resource "clusterlink_mirror_topic" "{name}"', attributes))
     return "\n\n".join([*map(hcl.comment, refusals), _HEADER, *providers, *variables.blocks, *resources]) + "\n"
 
@@ -109,15 +104,31 @@ def _link_attributes(draft: Draft, label: str, variables: _Variables) -> dict[st
     attributes: dict[str, Any] = _plain(draft.link)
     if draft.link.mode:
         attributes["mode"] = v1.LinkMode.Name(draft.link.mode).removeprefix("LINK_MODE_")
-    for path, description in draft.inputs.items():
+    for path, (description, kind, factor) in draft.inputs.items():
         *groups, name = path.split(".")
         parent = attributes
         for group in groups:
             parent = parent.setdefault(group, {})
-        kind = "list(string)" if path == SERVERS else "string"
-        variable = variables.add(f"{label}_{name}", description, kind, is_secret=path in SECRETS)
+        # Several features have the same attributes, and an interval in seconds must not be called milliseconds.
+        title = name if path.startswith("remote_cluster.") else path.removesuffix("_ms" if factor != 1 else "")
+        variable = variables.add(f"{label}_{title}", description, kind, is_secret=path in SECRETS)
+        if factor != 1:
+            variable = hcl.Expression(f"{variable.code} * {factor}")
         parent |= {f"{name}_wo": variable, f"{name}_wo_version": 1} if path in SECRETS else {name: variable}
-    return dict(_without_references(attributes, label, label, variables))
+    return attributes
+
+
+def _topic_attributes(topic: MirrorTopic, label: str) -> dict[str, Any]:
+    given = {
+        "link": hcl.Expression(f"clusterlink_link.{label}.name"),
+        "source_topic": topic.source_topic,
+        "name": topic.name,
+        "initial_direction": "LOCAL_TO_REMOTE" if topic.is_outgoing else "",
+        "status": "PAUSED" if topic.is_paused else "",
+        "replication_factor": topic.replication_factor,
+        "config": dict(topic.config),
+    }
+    return {key: value for key, value in given.items() if value}
 
 
 def _plain(value: Any) -> Any:
@@ -130,13 +141,34 @@ def _plain(value: Any) -> Any:
     return value if isinstance(value, str | int) else [_plain(item) for item in value]
 
 
-def _without_references(value: Any, label: str, name: str, variables: _Variables) -> Any:
-    """Replace the texts that a config provider would supply by variables, and put single values before groups."""
-    if isinstance(value, dict):
-        ordered = sorted(value.items(), key=lambda entry: isinstance(entry[1], dict))
-        return {key: _without_references(part, label, key, variables) for key, part in ordered}
-    if isinstance(value, list):
-        return [_without_references(item, label, name, variables) for item in value]
-    if isinstance(value, str) and REFERENCE.search(value):
-        return variables.add(f"{label}_{name}", f"Value of {value}.")
-    return value
+class _Filler:
+    """Variables for the placeholders of one link."""
+
+    def __init__(self, draft: Draft, label: str, variables: _Variables) -> None:
+        self._joins_patterns, self._label, self._variables = draft.joins_patterns, label, variables
+        self._known: dict[str, hcl.Expression] = {}
+
+    def fill(self, value: Any, name: str = "", *, is_list: bool = False) -> Any:
+        """Replace placeholders by variables, and put single values before groups."""
+        if isinstance(value, dict):
+            is_list = self._joins_patterns and value.get("pattern_type") == "REGEX"
+            ordered = sorted(value.items(), key=lambda entry: isinstance(entry[1], dict))
+            return {
+                key: self.fill(part, name if key == "name" and name else key, is_list=is_list) for key, part in ordered
+            }
+        if isinstance(value, list):
+            return [self.fill(item, name) for item in value]
+        if not isinstance(value, str) or not placeholders.find(value):
+            return value
+        # The name of the attribute would mislead for a part of a value, such as the stage in the names of topics.
+        title = name if placeholders.is_whole(value) and not is_list else ""
+        parts = enumerate(placeholders.split(value))
+        return hcl.template(self._variable(part, title, is_list=is_list) if at % 2 else part for at, part in parts)
+
+    def _variable(self, placeholder: str, name: str, *, is_list: bool) -> hcl.Expression:
+        # People write the same hint, such as <changeme>, for different values.
+        if placeholder not in self._known or placeholder.startswith("<"):
+            title = name or placeholders.name_of(placeholder)
+            self._known[placeholder] = self._variables.add(f"{self._label}_{title}", f"Value of {placeholder}.")
+        variable = self._known[placeholder]
+        return hcl.Expression(f'replace({variable.code}, "/ *, */", "|")') if is_list else variable

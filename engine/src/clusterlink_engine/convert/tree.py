@@ -35,22 +35,38 @@ class Node:
         """Return the first part of a list."""
         return next(iter(self.elements()), Node(None, self.file, f"{self.path}[0]"))
 
-    def text(self) -> str:
-        """Return a text, number or boolean as a text."""
+    def raw(self) -> str:
+        """Return a text, number or boolean as a text, which may have placeholders."""
         if isinstance(self.value, bool | int | float):
             return str(self.value).lower()
-        return str(self._as(str, "a text")).strip()
+        # JSON can have half of a character, which a message of protobuf cannot.
+        return str(self._as(str, "a text")).strip().encode(errors="replace").decode()
+
+    def text(self) -> str:
+        """Return the text for code that decides something by it. A placeholder raises ConvertError."""
+        return Setting(self.raw(), self.path, self.file).value
 
     def required(self) -> str:
-        """Return a text that must not be empty."""
-        if not self.text():
+        """Return a text that must not be empty, and may have placeholders."""
+        if not self.raw():
             raise self.error("the value is missing; add it")
-        return self.text()
+        return self.raw()
 
     def setting(self) -> Setting:
         """Return a value as a setting. A list becomes a text with commas."""
         parts = self.elements() if isinstance(self.value, list) else [self]
-        return Setting(",".join(part.text() for part in parts), self.path, self.file)
+        return Setting(",".join(part.raw() for part in parts), self.path, self.file)
+
+    def leaves(self) -> Settings:
+        """Return all texts in this part, by path."""
+        found, nodes, seen = {}, [self], set()
+        for node in nodes:
+            if isinstance(node.value, str):
+                found[node.path] = node.setting()
+            elif isinstance(node.value, dict | list) and id(node.value) not in seen:  # YAML can refer to itself.
+                seen.add(id(node.value))
+                nodes += node.fields().values() if isinstance(node.value, dict) else node.elements()
+        return found
 
     def settings(self) -> Settings:
         """Return an object as settings."""

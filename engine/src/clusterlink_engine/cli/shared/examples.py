@@ -108,6 +108,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "convert": (
         "clusterlink convert mm2.properties > main.tf",
         "clusterlink convert source-connector.json checkpoint-connector.json > main.tf",
+        "clusterlink convert link.config group-filters.json > links.tf",
         "clusterlink convert terraform.tfstate > links.tf",
     ),
     "demo": (
