@@ -1,6 +1,7 @@
 """The results in docs/benchmarks.json, and their tables."""
 
 import json
+import re
 import statistics
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
@@ -75,6 +76,10 @@ _SUMMARY = (
 )
 _NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT}
 
+# The manual shows fewer figures than a run prints. It leaves out these columns, and has ranges only for the main results.
+_DETAILS = re.compile(r"(source|destination)_.*|p999_ms|behind_s|lowest_mb")
+_WITH_RANGE = {"mb_s", "records_s", "p50_ms", "figure"}
+
 
 @dataclass
 class Result:
@@ -120,6 +125,17 @@ class Result:
         for note in [*self.notes, *self.failures]:
             lines += ["", note]
         return lines
+
+    def brief(self) -> list[str]:
+        """Return the one table that the manual has of this case, and the notes."""
+        keys = [key for key in COLUMNS if any(key in row for row in self.runs.values()) and not _DETAILS.fullmatch(key)]
+        rows = [
+            [name, *(_cell(columns.get(key, []), key, has_range=key in _WITH_RANGE) for key in keys)]
+            for name, columns in self.runs.items()
+            if not name.endswith(DIRECT)  # the added latency says how the others differ from it
+        ]
+        notes = " ".join([*self.notes, *self.failures])
+        return [*_table(["", *(COLUMNS[key].heading for key in keys)], rows), *(["", notes] if notes else [])]
 
     def median(self, row: str, key: str) -> float | None:
         """Return the median of a column in a row, or None if there are no values."""
@@ -190,13 +206,13 @@ def save(results: Mapping[str, Result], file: Path) -> None:
     file.write_text(json.dumps({case: asdict(result) for case, result in results.items()}, indent=1) + "\n")
 
 
-def _cell(values: list[float], key: str) -> str:
+def _cell(values: list[float], key: str, *, has_range: bool = True) -> str:
     if not values:
         return ""
     found = (min(values), statistics.median(values), max(values))
     digits = COLUMNS[key].digits if found[1] < 100 else 0
     low, middle, high = (f"{value:,.{digits}f}" for value in found)
-    return f"{middle} [{low}-{high}]" if len(values) > 1 else middle
+    return f"{middle} [{low}-{high}]" if has_range and len(values) > 1 else middle
 
 
 def _ratio(own: float, base: float | None) -> str:

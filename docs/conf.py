@@ -11,16 +11,15 @@ from pathlib import Path
 from sphinx.application import Sphinx
 
 # Address of the repository's files, for links that leave this folder, such as "https://example.com/clusterlink/blob/main".
-REPOSITORY = ""  # <repository address: to be filled in>
+REPOSITORY = ""
 
 # Folders in the order of the navigation. Pages that are not named follow in alphabetical order.
 FOLDERS = {
-    "getting-started": ("what-it-is", "install", "quickstart-terraform", "quickstart-command-line"),
+    "getting-started": ("install", "quickstart-terraform", "quickstart-command-line"),
     "concepts": (
         "links-and-mirror-topics",
         "states",
         "disaster-recovery",
-        "promote-and-failover",
         "consumer-groups",
         "stream-processing",
         "terraform",
@@ -31,8 +30,7 @@ FOLDERS = {
         "mirror-by-prefix",
         "migrate-a-cluster",
         "migrate-without-downtime",
-        "failover-drill",
-        "fail-over-running-clients",
+        "fail-over",
         "failback",
         "import",
     ),
@@ -40,7 +38,7 @@ FOLDERS = {
     "operations/runbooks": ("README", "source-is-down", "mirror-has-failed", "lag-grows", "engine-is-down"),
     "reference": ("settings", "link-properties", "topic-settings"),
     "explanation": ("exactness", "security-model", "benchmarks"),
-    "contributing": ("design", "testing", "how-we-write"),
+    "contributing": ("design", "phases", "rare-cases", "testing", "how-we-write"),
 }
 # A registry wants these pages where they are.
 REGISTRY = ("index", "resources/*", "data-sources/*", "list-resources/*", "actions/*")

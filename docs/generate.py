@@ -3,7 +3,6 @@
 Each fact has one place, the code. A test compares the pages with what this module makes of it.
 """
 
-import argparse
 import asyncio
 import json
 import re
@@ -16,9 +15,6 @@ import yaml
 
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.checks.permissions import RIGHTS
-from clusterlink_engine.cli import main
-from clusterlink_engine.cli.shared.examples import EXAMPLES
-from clusterlink_engine.cli.shared.parser import GLOBAL, Parser
 from clusterlink_engine.gateway import metrics as gateway_metrics
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
@@ -32,12 +28,12 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_provider.resources.provider import ClusterlinkProvider
-from generator import clients, errors, gateway, rest, rules, versions
-from generator.markdown import name_list, paragraph, table_head, table_row
+from generator import clients, commands, errors, gateway, phases, rest, rules, versions
+from generator.markdown import Entry, definitions, name_list, paragraph
 from generator.settings import sections
 from generator.sources import DOCS, ROOT
 
-_NOTE = "<!-- Made by `make docs` from the code; do not edit. -->"
+_NOTE = "<!-- Made by `make docs`. -->"
 
 
 def render() -> dict[str, str]:
@@ -53,7 +49,8 @@ def _page(title: str, lines: list[str]) -> str:
 def _settings() -> tuple[str, list[str]]:
     lines = paragraph(
         """
-        `clusterlink serve --config clusterlink.toml` reads these settings. An environment variable overrides the file:
+        `clusterlink serve --config clusterlink.toml` reads these settings. Defaults are in parentheses.
+        An environment variable overrides the file:
         its name is `CLUSTERLINK_`, the section, two underscores, and the key, for example
         `CLUSTERLINK_LOCAL_CLUSTER__BOOTSTRAP_SERVERS='["broker-1:9092"]'`. A flag of the command overrides both. The
         engine refuses to start if it does not know a key.
@@ -65,23 +62,23 @@ def _settings() -> tuple[str, list[str]]:
 def _helm_values() -> tuple[str, list[str]]:
     lines = paragraph(
         """
-        Values of the Helm chart in `engine/deploy/chart`. Helm refuses values that it does not know.
+        Values of `engine/deploy/chart`, with their defaults. Helm refuses others.
         [Kubernetes](../operations/kubernetes.md) describes how to use them.
         """
     )
     chart = ROOT / "engine/deploy/chart"
     schema = json.loads((chart / "values.schema.json").read_text(encoding="utf-8"))
     defaults = yaml.safe_load((chart / "values.yaml").read_text(encoding="utf-8"))
-    return "Values of the Helm chart", [*lines, *table_head("value", "default", "meaning"), *_values(schema, defaults)]
+    return "Values of the Helm chart", [*lines, *definitions(_values(schema, defaults))]
 
 
-def _values(schema: Mapping[str, Any], defaults: Mapping[str, Any], above: str = "") -> Iterator[str]:
-    """Yield the row of each value, and below a section those of its values."""
+def _values(schema: Mapping[str, Any], defaults: Mapping[str, Any], above: str = "") -> Iterator[Entry]:
+    """Yield each value, and after a section its values."""
     for name, default in defaults.items():
         entry = schema["properties"][name]
         is_section = "properties" in entry and isinstance(default, dict) and bool(default)
         shown = "" if is_section or default in ("", [], {}) else f"`{json.dumps(default)}`"
-        yield table_row(f"`{above}{name}`", shown, entry["description"])
+        yield Entry(f"{above}{name}", entry["description"], shown)
         if is_section:
             yield from _values(entry, default, f"{above}{name}.")
 
@@ -94,12 +91,12 @@ def _link_properties() -> tuple[str, list[str]]:
         `clusterlink link configuration list LINK`. A name without a value sets the default.
         """
     )
-    lines += ["## Properties in `config`", "", *paragraph("In Terraform these are keys of `config` of the link.")]
-    lines += table_head("property", "default", "allowed", "meaning")
-    lines += [
-        table_row(f"`{entry.name}`", f"{entry.default}", f"{entry.minimum} to {entry.maximum}", entry.meaning)
+    lines += ["## Properties in `config`", ""]
+    lines += paragraph("In Terraform these are keys of `config` of the link. Default and range are in parentheses.")
+    lines += definitions(
+        Entry(entry.name, entry.meaning, f"{entry.default}; {entry.minimum} to {entry.maximum}")
         for entry in PROPERTIES.values()
-    ]
+    )
     lines += ["", "## Properties with an attribute", ""]
     lines += paragraph(
         """
@@ -107,15 +104,13 @@ def _link_properties() -> tuple[str, list[str]]:
         secrets are not properties: see [rotate passwords](../how-to/rotate-passwords.md).
         """
     )
-    lines += table_head("property", "attribute")
-    return "Properties of a link", lines + [table_row(f"`{k}`", f"`{v}`") for k, v in sorted(ATTRIBUTES.items())]
+    return "Properties of a link", lines + definitions(Entry(k, f"`{v}`") for k, v in sorted(ATTRIBUTES.items()))
 
 
 def _topic_settings() -> tuple[str, list[str]]:
     lines = paragraph(
         """
-        A mirror topic has the settings of its source topic, except where this page says otherwise. What happens if the
-        cluster refuses a setting, or if another client changes it, is in
+        A mirror topic has the settings of its source, except for these. See
         [manage the settings of mirror topics](../how-to/manage-topic-settings.md).
         """
     )
@@ -130,11 +125,7 @@ def _topic_settings() -> tuple[str, list[str]]:
         """
         ),
     ]
-    lines += [
-        *table_head("setting", "value"),
-        *(table_row(f"`{k}`", f"`{v}`") for k, v in topic_settings.FORCED.items()),
-        "",
-    ]
+    lines += definitions(Entry(name, f"`{value}`") for name, value in topic_settings.FORCED.items())
     lines += ["## Always synced", "", *name_list(topic_settings.ALWAYS)]
     lines += ["## Synced unless the link excludes them", ""]
     lines += paragraph(
@@ -159,58 +150,18 @@ def _permissions() -> tuple[str, list[str]]:
         transactional ids that its gateways have seen.
         """
     )
-    rows: dict[tuple[str, str, str], list[str]] = {}
+    needs: dict[tuple[str, str], dict[str, list[str]]] = {}
     for right in RIGHTS:
         text = f"`{right.operation.name}`" + (f" ({right.why})" if right.why else "")
-        rows.setdefault((right.side, right.scope, right.feature), []).append(text)
-    lines += table_head("cluster", "resource", "operations", "needed for")
+        needs.setdefault((right.feature, right.scope), {}).setdefault(right.side, []).append(text)
+    items: dict[str, list[str]] = {}
+    for (feature, scope), sides in needs.items():
+        is_alike = len(sides) > 1 and len({tuple(rights) for rights in sides.values()}) == 1
+        for side, rights in ({"both": next(iter(sides.values()))} if is_alike else sides).items():
+            items.setdefault(feature, []).append(f"  * {side}, on {scope}: {', '.join(rights)}")
     return "Permissions", lines + [
-        table_row(side, on, ", ".join(rights), why) for (side, on, why), rights in rows.items()
+        line for feature, below in items.items() for line in (f"* For **{feature}**", *below)
     ]
-
-
-def _command_line() -> tuple[str, list[str]]:
-    lines = paragraph(
-        """
-        Every command prints this information with `--help`. Commands end with exit code 0 if they succeed, 2 if
-        arguments or settings are wrong, and 1 if something else fails. `clusterlink verify` has
-        [exit codes of its own](../how-to/verify.md). Commands that change several mirror topics end with 1 if one of
-        them failed, and with 3 if some are still waiting when `--timeout` ends. Ctrl-C ends the waiting of a
-        command, and the engine continues what the command has started.
-        """
-    )
-    root = main.make_parser()
-    lines += ["## Options of all commands that ask an engine", ""]
-    lines += paragraph("They can stand anywhere: before, between and after the words of the command.")
-    lines += [*_arguments(root, keep=GLOBAL), ""]
-    for name, parser in _commands(root):
-        parser.format_help()  # adds the arguments
-        lines += [f"## `clusterlink {name}`", "", *paragraph(parser.description), *_arguments(parser), ""]
-        lines += ["```console", *(f"$ {example}" for example in EXAMPLES[name]), "```", ""]
-    return "Command line", lines
-
-
-def _commands(parser: Parser, path: str = "") -> Iterator[tuple[str, Parser]]:
-    """Yield every command that has no commands below it."""
-    for name, below in parser.commands.items():
-        if below.commands:
-            yield from _commands(below, f"{path}{name} ")
-        else:
-            yield f"{path}{name}", below
-
-
-def _arguments(parser: Parser, keep: tuple[str, ...] = ()) -> list[str]:
-    shared = GLOBAL if set(GLOBAL) <= parser.accepted else ()
-    rows = []
-    for action in parser._actions:
-        is_wanted = action.dest in keep if keep else action.dest not in ("help", *shared)
-        if action.help == argparse.SUPPRESS or not is_wanted:
-            continue
-        value = action.metavar or "|".join(map(str, action.choices or ())) or action.dest.upper()
-        shown = ", ".join(action.option_strings) + (f" {value}" if action.nargs != 0 else "")
-        text = (action.help or "").replace("%%", "%")
-        rows.append(table_row(f"`{shown.strip()}`".replace("|", "\\|"), text))
-    return [*table_head("argument", "meaning"), *rows] if rows else []
 
 
 def _metrics() -> tuple[str, list[str]]:
@@ -218,13 +169,12 @@ def _metrics() -> tuple[str, list[str]]:
         """
         Every process serves its metrics in the text format of Prometheus at `/metrics` of `http.listen`. A process
         reports the partitions that it copies, so scrape all processes and add up.
-        [Monitoring](../operations/monitoring.md) says which metrics to watch and which alerts to set. With `--workers`
-        there is one address for all workers, and every series has the label `worker`. On Linux each process also has
-        the usual metrics `process_cpu_seconds_total`, `process_resident_memory_bytes`, `process_start_time_seconds`,
-        `process_open_fds`, `process_max_fds` and `process_virtual_memory_bytes`.
+        [Monitoring](../operations/monitoring.md) says what to watch. With `--workers`, one address serves all workers, and
+        every series has the label `worker`. On Linux there are also the usual `process_*` metrics. Names that end with
+        `_total` are counters, and the others are gauges unless noted. Labels are in braces.
         """
     )
-    lines += _metric_table(asyncio.run(_families()))
+    lines += _metric_list(asyncio.run(_families()))
     lines += ["", "## Gateway", ""]
     lines += paragraph(
         """
@@ -232,7 +182,7 @@ def _metrics() -> tuple[str, list[str]]:
         and the same metrics of the process.
         """
     )
-    return "Metrics", [*lines, *_metric_table(_gateway_families())]
+    return "Metrics", [*lines, *_metric_list(_gateway_families())]
 
 
 def _gateway_families() -> list[Any]:
@@ -240,38 +190,35 @@ def _gateway_families() -> list[Any]:
     return gateway_metrics.describe(Gateway(settings), settings, hears_engine=False)
 
 
-def _metric_table(families: list[Any]) -> list[str]:
-    lines = [*table_head("metric", "type", "labels", "meaning")]
+def _metric_list(families: list[Any]) -> list[str]:
+    entries = []
     for family in families:
         name = family.name + ("_total" if family.type == "counter" else "")
-        labels = ", ".join(f"`{label}`" for label in family._labelnames)
-        lines.append(table_row(f"`{name}`", family.type, labels, family.documentation))
-    return lines
+        labels = f"{{{','.join(family._labelnames)}}}" if family._labelnames else ""
+        kind = "" if family.type in ("counter", "gauge") else family.type
+        entries.append(Entry(name + labels, family.documentation, kind))
+    return definitions(entries)
 
 
 def _alerts() -> tuple[str, list[str]]:
     lines = paragraph(
         """
-        `engine/deploy/chart/files/alerts.yaml` has these alerts for Prometheus.
-        [Monitoring](../operations/monitoring.md#dashboard-and-alerts) describes how to install them. An alert fires when its
-        condition has lasted for the time in the third column.
+        `engine/deploy/chart/files/alerts.yaml` has these
+        [alerts for Prometheus](../operations/monitoring.md#dashboard-and-alerts),
+        listed by runbook. In parentheses are the severity, and the time for which the condition must last.
         """
     )
-    lines += table_head("alert", "severity", "after", "meaning", "runbook")
+    by_runbook: dict[str, list[Entry]] = {}
     rules = yaml.safe_load((ROOT / "engine/deploy/chart/files/alerts.yaml").read_text(encoding="utf-8"))
     for rule in rules["groups"][0]["rules"]:
         notes = rule["annotations"]
-        summary, description = (
-            re.sub(r"{{ \$labels\.(\w+) }}", lambda label: label[1].upper(), notes[name])
-            for name in ("summary", "description")
-        )
+        summary = re.sub(r"{{ \$labels\.(\w+) }}", lambda label: label[1].upper(), notes["summary"])
         summary = re.sub(r"{{ with .*? end }}", "", re.sub(r"{{ \$value.*? }}", "N", summary))
-        page = Path(notes["runbook_url"]).name
+        entry = Entry(rule["alert"], summary, f"{rule['labels']['severity']}, {rule['for']}")
+        by_runbook.setdefault(Path(notes["runbook_url"]).name, []).append(entry)
+    for page, entries in by_runbook.items():
         title = (DOCS / "operations/runbooks" / page).read_text(encoding="utf-8").partition("\n")[0].removeprefix("# ")
-        link = f"[{title}](../operations/runbooks/{page})"
-        lines.append(
-            table_row(f"`{rule['alert']}`", rule["labels"]["severity"], rule["for"], f"{summary} {description}", link)
-        )
+        lines += [f"## [{title}](../operations/runbooks/{page})", "", *definitions(entries)]
     return "Alerts", lines
 
 
@@ -295,20 +242,18 @@ def _terraform() -> tuple[str, list[str]]:
     provider = ClusterlinkProvider({})
     lines = paragraph(
         """
-        These pages are made from the schemas of the provider. A registry shows them too.
-        [Terraform](../concepts/terraform.md) explains how plan, apply and destroy behave.
+        Schemas of the [provider](../index.md). [Terraform](../concepts/terraform.md) explains how plan, apply and destroy
+        behave.
         """
     )
-    lines += [*table_head("page", "contents"), table_row("[provider](../index.md)", provider.schema.description)]
     for folder, kind, found in (
-        ("resources", "resource", provider.resources),
-        ("data-sources", "data source", provider.data_sources),
-        ("list-resources", "list resource", provider.list_resources),
-        ("actions", "action", provider.actions),
+        ("resources", "Resources", provider.resources),
+        ("data-sources", "Data sources", provider.data_sources),
+        ("list-resources", "List resources", provider.list_resources),
+        ("actions", "Actions", provider.actions),
     ):
-        for name, one in found.items():
-            link = f"[`{name}`](../{folder}/{name.removeprefix('clusterlink_')}.md) ({kind})"
-            lines.append(table_row(link, one.schema.description))
+        links = (f"[`{name}`](../{folder}/{name.removeprefix('clusterlink_')}.md)" for name in found)
+        lines.append(f"* **{kind}:** {', '.join(links)}")
     return "Terraform", lines
 
 
@@ -320,7 +265,7 @@ _PAGES: Mapping[str, Callable[[], tuple[str, list[str]]]] = {
     "reference/link-properties.md": _link_properties,
     "reference/topic-settings.md": _topic_settings,
     "reference/permissions.md": _permissions,
-    "reference/command-line.md": _command_line,
+    "reference/command-line.md": commands.page,
     "reference/metrics.md": _metrics,
     "reference/alerts.md": _alerts,
     "reference/rules.md": rules.page,
@@ -328,6 +273,7 @@ _PAGES: Mapping[str, Callable[[], tuple[str, list[str]]]] = {
     "reference/terraform.md": _terraform,
     "reference/rest-v3.md": rest.page,
     "reference/supported-versions.md": versions.page,
+    "contributing/phases.md": phases.page,
 }
 
 if __name__ == "__main__":

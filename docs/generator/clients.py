@@ -31,45 +31,40 @@ def page() -> tuple[str, list[str]]:
         """
     )
     lines += table_head("library", "Kafka", "exact", "[not exact](#clients-that-are-not-exact)")
-    details = []
     for result in results:
         library, roles = f"{result['name']} {result['version']}", result["roles"]
         inexact = {role.removesuffix(_LOSSY) for role, row in roles.items() if row["gateway"]}
         exact = {role.removesuffix(_LOSSY) for role in roles} - inexact
         lines.append(table_row(library, result["kafka"], _roles(exact), _roles(inexact)))
-        details += [_detail(library, role, row) for role, row in roles.items() if row["gateway"]]
     lines += ["", "## Clients that are not exact", ""]
     lines += paragraph(
         """
-        The last column explains what was worse than without a gateway. A code is the [finding](rules.md) with which the
-        checks of a switchover name such a client. Timing decides whether some of these faults occur.
+        These clients were worse than without a gateway. The others had their faults at a cluster, too. A code is the
+        [finding](rules.md) with which a switchover names such a client. Timing decides whether some faults occur, and
+        [tried-clients.json](../tried-clients.json) has each one.
         """
     )
-    head = table_head("library", "client", "directly", "through the gateway", "explanation")
-    return "Client libraries", [
-        *lines,
-        *head,
-        *details,
-        *_failovers([result for result in every if result not in results]),
-    ]
-
-
-def _failovers(results: Iterable[Mapping[str, Any]]) -> list[str]:
-    lines = ["", "## In a failover", ""]
+    lines += [*_by_reason(results), "", "## In a failover", ""]
     lines += paragraph(
         """
-        Each library also lost its cluster, [failed over and back](../how-to/fail-over-running-clients.md). No client
+        Each library also lost its cluster, [failed over and back](../how-to/fail-over.md#clients-of-a-route). No client
         needed a restart, no consumer skipped a record, and no idempotent producer doubled or reordered one, except these:
         """
     )
-    lines += table_head("library", "clients", "what happens")
+    return "Client libraries", [*lines, *_by_reason(result for result in every if result not in results)]
+
+
+def _by_reason(results: Iterable[Mapping[str, Any]]) -> list[str]:
+    """Return a list of the reasons why clients were worse than without a gateway, with these clients."""
+    found = defaultdict[str, defaultdict[str, set[str]]](lambda: defaultdict(set))
     for result in results:
-        by_reason = defaultdict[str, set[str]](set)
         for role, row in result["roles"].items():
             for reason in row["worse"].values():
-                by_reason[reason].add(role)
-        library = f"{result['name']} {result['version']}"
-        lines += [table_row(library, _roles(roles), reason) for reason, roles in sorted(by_reason.items())]
+                found[reason][f"{result['name']} {result['version']}"].add(role.removesuffix(_LOSSY))
+    lines = []
+    for reason, libraries in sorted(found.items()):
+        clients = ", ".join(f"{library} ({_roles(roles)})" for library, roles in libraries.items())
+        lines.append(f"* {f'`{reason}`:' if reason.isupper() else f'**{reason}**'} {clients}")
     return lines
 
 
@@ -79,9 +74,3 @@ def _roles(roles: Iterable[str]) -> str:
         work, _, mode = role.partition("-")
         modes[work] += [f"`{mode}`"] if mode else []
     return "; ".join(f"{work} {', '.join(names)}".strip() for work, names in modes.items())
-
-
-def _detail(library: str, role: str, row: Mapping[str, Any]) -> str:
-    client = _roles([role.removesuffix(_LOSSY)]) + (", after a lost response" if role.endswith(_LOSSY) else "")
-    reasons = sorted({f"`{why}`" if why.isupper() else why for why in row["worse"].values()})
-    return table_row(library, client, ", ".join(row["direct"]) or "exact", ", ".join(row["gateway"]), " ".join(reasons))

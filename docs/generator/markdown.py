@@ -1,7 +1,9 @@
-"""Parts of generated pages: wrapped paragraphs, and tables."""
+"""Parts of generated pages: wrapped paragraphs, lists and tables."""
 
 import re
 import textwrap
+from collections.abc import Iterable
+from typing import NamedTuple
 
 _WIDTH = 100
 
@@ -14,9 +16,34 @@ def paragraph(text: str | None) -> list[str]:
     return [*(line.replace("\0", " ") for line in lines), ""] if lines else []
 
 
+def codes(names: Iterable[str]) -> str:
+    """Return these names as code, separated by commas."""
+    return ", ".join(f"`{name}`" for name in names)
+
+
 def name_list(names: frozenset[str]) -> list[str]:
     """Return a paragraph with these names as code, sorted."""
-    return paragraph(", ".join(f"`{name}`" for name in sorted(names)))
+    return paragraph(codes(sorted(names)))
+
+
+class Entry(NamedTuple):
+    """Explanation of a name. `note` is a short fact such as its default, and stands in parentheses."""
+
+    name: str
+    text: str | None
+    note: str = ""
+
+
+def definitions(entries: Iterable[Entry]) -> list[str]:
+    """Return the lines of a list, and an empty line. Names with the same explanation share an item."""
+    names: dict[tuple[str, str], list[str]] = {}
+    for entry in entries:
+        names.setdefault((entry.note, " ".join((entry.text or "").split())), []).append(entry.name)
+    items = (
+        f"* {codes(group)}{f' ({note})' if note else ''}{f': {text}' if text else ''}"
+        for (note, text), group in names.items()
+    )
+    return [*items, ""]
 
 
 def table_head(*titles: str) -> list[str]:

@@ -2,7 +2,6 @@
 
 from clusterlink_engine.settings import Http
 from clusterlink_engine.web.rest.app import routes
-from generator.markdown import table_head, table_row
 
 _BEFORE = """\
 The engine serves Confluent's routes for links and mirror topics under `/kafka/v3`, at the address
@@ -71,5 +70,5 @@ def page() -> tuple[str, list[str]]:
     methods: dict[str, list[str]] = {}
     for method, path in map(str.split, routes(Http())):
         methods.setdefault(path, []).append(method)
-    rows = [table_row(f"`{path}`", ", ".join(names)) for path, names in methods.items()]
-    return "Kafka REST v3", [_BEFORE, *table_head("path", "methods"), *rows, _AFTER]
+    items = [f"* `{path}`: {', '.join(names)}" for path, names in methods.items()]
+    return "Kafka REST v3", [_BEFORE, *items, _AFTER]

@@ -28,7 +28,7 @@ terraform {
   required_providers {
     clusterlink = {
       source  = "clusterlink/clusterlink"
-      version = "0.1.0"
+      version = "0.2.0"
     }
   }
 }

@@ -89,6 +89,8 @@ def test_the_source_is_down(
         broker.kill()
         try:
             _follow_all(Runbook("source-is-down", shop, tmp_path, names))
+            _follow_all(Runbook("../../how-to/fail-over", shop, tmp_path, names))
+            assert shop.state(topic_name) == "STOPPED"
         finally:
             broker.start()
 
@@ -120,7 +122,6 @@ def test_the_engine_is_down(shop: EngineProcess, names: Mapping[str, str], tmp_p
     shop.kill()
     machine = {
         "systemctl start clusterlink@1": shop.start,
-        "systemctl status 'clusterlink@*'": lambda: None,
         "journalctl --unit 'clusterlink@*' --lines 20": shop.log,
     }
     _follow_all(Runbook("engine-is-down", shop, tmp_path, names, machine))
@@ -153,6 +154,8 @@ def test_go_back_after_a_disaster(
     shop.failover(topic_name)
     wait_until(lambda: shop.state(topic_name) == "STOPPED", 30, "the failover")
     _follow_all(Runbook("failback-after-a-disaster", shop, tmp_path, names))
+    _follow_all(Runbook("../../how-to/failback", shop, tmp_path, names))
+    assert len((tmp_path / "saved" / f"{topic_name}.jsonl").read_text().splitlines()) == 40
 
 
 @pytest.mark.slow

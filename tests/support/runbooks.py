@@ -70,8 +70,9 @@ class Runbook:
         self._names = {**names, "/etc/clusterlink/clusterlink.toml": str(engine.config_file)}
         self._instead = instead or {}
         programs = directory / "bin"
-        programs.mkdir()
-        kafka_scripts.install(programs)
+        if not programs.exists():  # a runbook can lead to another page
+            programs.mkdir()
+            kafka_scripts.install(programs)
         path = f"{programs}:{os.environ['PATH']}"
         self._directory = directory
         self._environment = {**os.environ, "PATH": path, "CLUSTERLINK_ENDPOINT": engine.endpoint, "COLUMNS": "1000"}

@@ -28,6 +28,18 @@ def test_a_table_has_medians_and_ranges_and_ratios_to_each_base() -> None:
     assert "| MirrorMaker 2, tuned, MB/s | 2.00 |  | 0.20 |" in lines
 
 
+def test_the_manual_has_one_table_for_a_case_and_names_the_usual_machine_once() -> None:
+    known = {case: _result() for case in ("w1", "w2", "w3")}
+    for result, machine in zip(
+        known.values(), ("Kafka 4, 2 cores", "Kafka 4, 2 cores", "Kafka 3, 1 core"), strict=True
+    ):
+        result.setup = f"today: {machine}; 8 partitions."
+        result.add(ENGINE, {"source_cpu_gb": 9.0})
+    page = report.fill("".join(f"<!-- results of {name} -->\n<!-- end -->\n" for name in ("machine", *known)), known)
+    assert page.count("|---|---|---|\n") == page.count("| engine | 200 [100-300] | 1.50 |\n") == 3
+    assert page.count("Kafka 4, 2 cores") == page.count("today: Kafka 3, 1 core; 8 partitions.") == 1
+
+
 def test_rows_are_compared_within_their_group() -> None:
     result = Result("w4", "W4", "today")
     for group, base in (("10 commits/s", 10.0), ("1,000 commits/s", 100.0)):

@@ -1,0 +1,31 @@
+"""The manual stays short, and describes the present product."""
+
+import re
+from pathlib import Path
+
+_ROOT = Path(__file__).resolve().parents[2]
+_MAX_WORDS = 75_000
+_MAX_CHANGELOG_LINES = 50
+
+_MANUAL = {str(path.relative_to(_ROOT)): path.read_text(encoding="utf-8") for path in _ROOT.glob("docs/**/*.md")}
+_PAGES = _MANUAL | {path.name: path.read_text(encoding="utf-8") for path in _ROOT.glob("*.md")}
+
+
+def test_the_manual_is_short() -> None:
+    """Words are counted as `wc -w` does, with the generated pages."""
+    words = sum(len(text.split()) for text in _MANUAL.values())
+    assert 0 < words <= _MAX_WORDS, f"docs/ has {words:,} words: shorten a page, or its generator"
+
+
+def test_each_version_fits_on_a_screen_of_the_changelog() -> None:
+    sections = _PAGES["CHANGELOG.md"].split("\n## ")[1:]
+    assert max(len(section.splitlines()) for section in sections) <= _MAX_CHANGELOG_LINES
+
+
+def test_only_the_upgrade_names_commits() -> None:
+    commit = re.compile(r"\b(?=[a-f]*\d)(?=\d*[a-f])[0-9a-f]{7,12}\b")
+    assert [name for name, text in _PAGES.items() if commit.search(text)] == ["docs/operations/upgrade.md"]
+
+
+def test_no_page_has_a_placeholder() -> None:
+    assert [name for name, text in _PAGES.items() if "to be filled in" in text] == []
