@@ -234,7 +234,7 @@ def _expect_found(terraform, tmp_path):
     assert (one["switchover"]["to"], one["switchover"]["result"]) == ("REMOTE", "COMPLETED")
 
 
-def test_an_action_fails_a_route_over(drill, tmp_path, resident, binary):
+def test_actions_fail_a_route_over_and_back(drill, tmp_path, resident, binary):
     terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", drill.engine.endpoint, resident.reattach, binary)
     drill.serve()
     terraform.write((EXAMPLES.parent / "actions/clusterlink_route_failover/action.tf").read_text())
@@ -244,3 +244,12 @@ def test_an_action_fails_a_route_over(drill, tmp_path, resident, binary):
     for _ in range(2):
         assert "leads to the LOCAL cluster. No acknowledged record is missing." in terraform.apply(invoke).output
     assert (drill.route()["active"], drill.route()["generation"]) == ("LOCAL", 2)
+
+    terraform.write(
+        (EXAMPLES.parent / "actions/clusterlink_failback/action.tf").read_text().replace("from-primary", LINK)
+    )
+    invoke = "-invoke=action.clusterlink_failback.example"
+    assert f"Failback of the link {LINK}" in _titles(terraform.plan(invoke))
+    assert "has failed back" in terraform.apply(invoke).output
+    assert (drill.route()["active"], drill.route()["generation"]) == ("REMOTE", 3)
+    assert "nothing to fail back" in terraform.apply(invoke).output

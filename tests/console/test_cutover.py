@@ -208,3 +208,27 @@ def test_a_command_without_effect_says_so_and_a_link_detaches_its_automatic_mirr
     browser.wait_for("There is no link yet.")
     assert topics.exists(destination_cluster.bootstrap_servers, topic_name)
     browser.errors()  # The browser reports the calls for the link that was deleted.
+
+
+@pytest.mark.slow
+def test_a_failback_takes_one_button(source_cluster, start_engine, topic_name, browser, tmp_path):
+    engine, source = start_engine(), source_cluster.bootstrap_servers
+    _mirror(engine, source_cluster, [topic_name], f"{topic_name}-group")
+    engine.run("failover", "dr", "--yes")
+    produce.write(source, topic_name, produce.varied(3))
+    browser.open(engine.http_address)
+    browser.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
+    browser.click("Fail back …")
+    browser.wait_for("This discards 3 offsets")
+    browser.click("Download the records")
+    browser.wait_for("The records are downloaded.")
+    browser.click("Discard them and fail back")
+    browser.wait_for("Now: ")
+    browser.click("Interrupt")
+
+    browser.click("Fail back …")
+    wait_until(lambda: browser.offers("Fail back") or browser.offers("Discard them and fail back"), 60, "the preview")
+    browser.click("Fail back" if browser.offers("Fail back") else "Discard them and fail back")
+    wait_until(lambda: "has failed back" in browser.text, 120, "the failback")
+    assert len((tmp_path / "dr.jsonl").read_text().splitlines()) == 3
+    assert engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL

@@ -101,8 +101,8 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.click("Fail over 5 mirror topics")
     wait_until(lambda: {engine.state(name) for name in _TOPICS} == {"STOPPED"}, 60, "the failover of all mirror topics")
     browser.wait_for("5 STOPPED")
-    browser.wait_for("what to do next")
-    for text in (_ADDRESS, 'status = "FAILED_OVER"', "Known to be missing: 1,234 records."):
+    browser.wait_for("Fail back when the remote cluster has returned.")
+    for text in (_ADDRESS, "clusterlink failback", "Known to be missing: 1,234 records."):
         assert text in browser.text
     assert not browser.offers("Fail over all …")
     browser.wait_until_gone("are being failed over.")

@@ -34,21 +34,30 @@ def fail_over(drill, *options):
 
 
 def fail_back(drill):
-    """Start or resume the remote cluster, restore its topics, and move the applications there."""
-    began = restore(drill)
-    drill.switch("remote")
-    print(f"The failback took {time.monotonic() - began:.1f} s.", flush=True)
+    """Start or resume the remote cluster, and run `clusterlink failback`."""
+    began = _revive(drill)
+    with drill.measuring():
+        result = cutover.as_json(drill.engine, "failback", LINK, "--yes", "--timeout", "100")
+    route = cutover.as_json(drill.engine, "route", "describe", ROUTE)
+    assert (result["is_done"], route["active"], route["phase"]) == (True, "REMOTE", "READY"), route
+    assert not route["switchover"]["warnings"], route
+    print(f"The failback took {time.monotonic() - began:.1f} s.", *result["warnings"], flush=True)
 
 
-def restore(drill):
-    """Do all of a failback but the switchover, and return the time at which the remote cluster was back."""
-    remote, names = drill.clusters["remote"], [each["name"] for each in _mirrors(drill)]
+def _revive(drill):
+    remote = drill.clusters["remote"]
     for node in remote.nodes:
         node.resume()
         node.launch()
     for node in remote.nodes:
         node.wait_ready(brokers=len(remote.nodes))
-    began = time.monotonic()
+    return time.monotonic()
+
+
+def restore(drill):
+    """Do all of a failback but the switchover, and return the time at which the remote cluster was back."""
+    remote, names = drill.clusters["remote"], [each["name"] for each in _mirrors(drill)]
+    began = _revive(drill)
     for name in names:
         wait_until(
             lambda name=name: BLOCK.items() <= topics.settings(remote.bootstrap_servers, name).items(), 60, "a block"

@@ -74,6 +74,11 @@ class LocalCluster(Security):
     """TLS certificates, for SSL and SASL_SSL only. By default the engine trusts the CAs of its machine
     and presents no client certificate."""
 
+    @property
+    def servers_for_clients(self) -> tuple[str, ...]:
+        """Addresses that applications use."""
+        return self.client_servers or self.bootstrap_servers
+
     @field_validator("bootstrap_servers", "client_servers", mode="before")
     @classmethod
     def _listed(cls, value: Any) -> Any:

@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 
 from clusterlink_proto import v1
 from clusterlink_proto.channel import PROVIDER, Tls, open_channel
+from clusterlink_proto.rpc import method_for
 from clusterlink_provider.engine_errors import EngineError, explain
 from clusterlink_provider.framework.diagnostics import Diagnostics
 
@@ -316,6 +317,16 @@ class EngineClient:
         response = self._call_routes(request, v1.SwitchoverResponse, action, seconds, retry=not validate_only)
         self._require_route(response.route, wanted.name, action)
         return response
+
+    def plan_failback(self, request: v1.PlanFailbackRequest, *, seconds: float) -> v1.RecoveryPlan:
+        """Return what is left of the failback of a link."""
+        return self._call(request, v1.RecoveryPlan, f"plan the failback of the link {request.link}", seconds)
+
+    def send_step(self, request: Message, *, seconds: float) -> Message:
+        """Send the request of a step of a plan. It is not repeated, because the next plan shows whether it is still needed."""
+        method = method_for(request.DESCRIPTOR)  # type: ignore[arg-type]
+        response: type[Message] = getattr(v1, method.output_type.name)
+        return self._call(request, response, f"call {method.name}", seconds, retry=False)
 
     def fail_route_over(
         self, wanted: v1.FailoverRouteRequest, *, seconds: float, validate_only: bool = False

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from threading import Thread
 from unittest.mock import patch
 
@@ -10,7 +11,10 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api.convert_problems import add_advice
+from clusterlink_engine.checks.actions import Action, advice, command_for_all
+from clusterlink_engine.checks.advice import KINDS, RUNBOOKS
 from clusterlink_engine.cli import main, status
+from clusterlink_engine.cli.shared.advice import action_lines
 from clusterlink_proto import v1
 from tests.support.commands import on_sleep
 
@@ -60,6 +64,8 @@ def test_the_command_has_an_exit_code_for_scripts(
         "slowed_partitions": 0,
         "shown_state": "",
         "failover": None,
+        "recovery": None,
+        "idle_reason": "",
     }
     text = capsys.readouterr().out
     assert text.startswith("Everything is healthy." if code == 0 else "1 problem, the worst first:")
@@ -96,7 +102,7 @@ def test_a_source_that_does_not_respond_to_needs_a_decision(capsys: pytest.Captu
         main.main(["status"])
     text = capsys.readouterr().out
     assert "If the source will be back soon, wait" in text
-    assert "  Try: clusterlink link check a\n  Or:  clusterlink mirror failover --link a --all --dry-run\n" in text
+    assert "  Try: clusterlink link check a\n  Or:  clusterlink failover a --dry-run\n" in text
 
 
 def test_what_is_paused_is_not_forgotten(capsys: pytest.CaptureFixture[str]) -> None:
@@ -157,3 +163,22 @@ def test_watching_continues_while_the_engine_is_away(
     assert capsys.readouterr().out.count("The engine at 127.0.0.1:1 does not respond") == 2
     assert main.main(["status", "--watch", "-o", "json"]) == 2
     assert "--watch shows a table" in capsys.readouterr().err
+
+
+def test_each_kind_of_problem_names_a_runbook_that_exists():
+    assert RUNBOOKS.keys() == KINDS.keys()
+    assert [page for page in RUNBOOKS.values() if not (Path(__file__).parents[3] / page).exists()] == []
+
+
+def test_the_advice_for_saving_records_deletes_nothing():
+    saving = "clusterlink mirror truncate-and-restore --dry-run --save-to discarded"
+    assert advice(Action.RESTORE, "dr", "t").command == f"{saving} t --link dr"
+    assert command_for_all(Action.RESTORE, "dr") == f"{saving} --link dr --all"
+    assert not command_for_all(Action.FAILOVER, "dr")
+
+
+@pytest.mark.parametrize("is_managed", [True, False])
+def test_advice_has_the_lines_for_terraform_only_if_that_manages_the_object(is_managed):
+    action = v1.Advice(command="clusterlink link pause a", terraform="paused = true")
+    lines = action_lines(v1.Problem(actions=[action], is_managed_by_terraform=is_managed))
+    assert ("     In Terraform: paused = true" in lines) is is_managed

@@ -33,6 +33,8 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "ListConsumerGroups": Role.VIEWER,
         "ListSourceTopics": Role.VIEWER,
         "GetLinkReadiness": Role.VIEWER,
+        "PlanFailover": Role.VIEWER,
+        "PlanFailback": Role.VIEWER,
     },
     "MirrorTopicService": {
         "CreateMirrorTopic": Role.ADMIN,

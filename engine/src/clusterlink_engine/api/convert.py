@@ -157,6 +157,7 @@ def link(
 ) -> v1.Link:
     """Describe a link. Without a runtime, the link was only validated and has no state."""
     message = v1.Link(link_id=stored.link_id, mirror_topic_count=mirror_topics, **_shown(LINK, stored))
+    message.is_managed_by_terraform = stored.is_managed_by_terraform
     if not stored.topic_config_sync.include:
         message.topic_config_sync.include.extend(sorted(CONFIGURABLE))
         message.topic_config_sync.include_is_default = True

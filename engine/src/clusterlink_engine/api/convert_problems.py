@@ -1,9 +1,9 @@
 """Convert the problems of `status` to messages, with their advice."""
 
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 
-from clusterlink_engine.checks.actions import Action, advice
-from clusterlink_engine.checks.advice import KINDS
+from clusterlink_engine.checks.actions import Action, advice, command_for_all
+from clusterlink_engine.checks.advice import KINDS, RUNBOOKS
 from clusterlink_engine.checks.facts.status import RouteNow, TopicStatus
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.problems import Problem, of_topic
@@ -11,6 +11,8 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_proto import v1
 
 Describe = Callable[[MirrorTopic], v1.MirrorTopic]
+
+_MAX_NAMES = 100
 
 _SEVERITIES = {
     Severity.ERROR: v1.SEVERITY_STOPPED,
@@ -25,13 +27,30 @@ def problems(found: Iterable[Problem], describe: Describe | None = None) -> Iter
     Thousands of mirror topics can have a problem. So only those that the caller takes are described, and judged again
     with that description for their texts.
     """
-    for shown in sorted(
-        found, key=lambda shown: (_severity(shown.finding), shown.rank, shown.link, shown.kind, shown.name)
-    ):
+    for shown in sorted(found, key=_order):
         if describe is not None and isinstance(facts := shown.facts, TopicStatus):
             yield problem(of_topic(facts._replace(described=describe(facts.topic.mirror))) or shown)
         else:
             yield problem(shown)
+
+
+def causes(groups: Iterable[Sequence[Problem]], describe: Describe) -> Iterator[v1.Problem]:
+    """Yield one message for each group of problems, the worst first. It has the details of the first one."""
+    for group in sorted(groups, key=lambda group: _order(group[0])):
+        message = next(problems(group[:1], describe))
+        if message.kind == "mirror topic":
+            message.names.extend(found.name for found in group[:_MAX_NAMES])
+            message.name_count = len(group)
+        if len(group) > 1:
+            message.title = f"{len(group):,} {message.plural_title}"
+            for action in message.actions:
+                action.command = command_for_all(Action(action.code), message.link) or action.command
+            message.command = message.actions[0].command if message.actions else ""
+        yield message
+
+
+def _order(found: Problem) -> tuple[object, ...]:
+    return _severity(found.finding), found.rank, found.link, found.kind, found.name
 
 
 def problem(found: Problem) -> v1.Problem:
@@ -60,6 +79,7 @@ def add_advice(message: v1.Problem, allowed: Container[str] | None = None) -> No
     kind = KINDS[message.code]
     name = f"{message.name} of the link {message.link}" if message.kind == "task" else message.name
     message.title, message.plural_title, message.help = kind.title.format(name), kind.plural_title, kind.help
+    message.runbook = RUNBOOKS[message.code]
     for action in kind.possible(allowed):
         message.actions.add(code=action, **advice(action, message.link, message.name)._asdict())
     message.command = message.actions[0].command if message.actions else ""

@@ -13,6 +13,7 @@ from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.doubts import Doubt
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient, Witness
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.routes import (
     DEFAULT_MAX_PAUSE_MS,
     HOLDING_WRITES,
@@ -54,7 +55,7 @@ def side(number: int) -> Side:
     raise InvalidArgumentError("The switchover has no valid target; set `to` to LOCAL or REMOTE.", field="to")
 
 
-def route(now: RouteNow) -> v1.Route:
+def route(now: RouteNow, link: Link | None = None) -> v1.Route:
     """Describe a route with its gateways and its problems."""
     stored = now.route
     return v1.Route(
@@ -78,6 +79,7 @@ def route(now: RouteNow) -> v1.Route:
         ],
         switchover=_switchover(now) if stored.switchover else None,
         problems=problems(of_route(now)),
+        is_managed_by_terraform=link is not None and link.is_managed_by_terraform,
     )
 
 

@@ -13,6 +13,8 @@ from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.previews import add_routes, add_texts, consequences
 from clusterlink_engine.api.readiness import get_link_readiness, preview_findings
+from clusterlink_engine.api.recovery.failback import plan_failback
+from clusterlink_engine.api.recovery.failover import plan_failover
 from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
@@ -44,7 +46,7 @@ Description = TypeVar("Description", v1.Link, v1.MirrorTopic, v1.MirrorTopicResu
 def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
     """Return all methods, by service and name."""
     overview = OverviewMethods(leader, partial(_mirror_topic, leader))
-    return {
+    methods: dict[str, dict[str, Method]] = {
         "EngineService": {
             "GetEngine": overview.engine,
             "GetStatus": overview.status,
@@ -65,6 +67,9 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
         },
         "RouteService": route_methods(leader),
     }
+    methods["LinkService"]["PlanFailover"] = partial(plan_failover, leader, methods)
+    methods["LinkService"]["PlanFailback"] = partial(plan_failback, leader, methods)
+    return methods
 
 
 def _link_methods(leader: Leader) -> dict[str, Method]:
@@ -390,6 +395,7 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
         source_is_mirror=leader.local_worker.source_is_mirror(mirror),
     )
     message = convert_mirrors.mirror_topic(mirror, now, partitions=partitions)
+    message.is_managed_by_terraform = mirror.is_managed_by_terraform
     link, is_marked = leader.state.links[mirror.link], bool(now.warnings or topic.lost)
     message.allowed_actions.extend(
         allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)

@@ -15,14 +15,15 @@ from clusterlink_engine.api.convert_problems import Describe
 from clusterlink_engine.api.routes import all_routes
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow
-from clusterlink_engine.checks.next_steps import next_steps
-from clusterlink_engine.checks.problems import Problem, find
+from clusterlink_engine.checks.problems import Problem, by_cause, find
+from clusterlink_engine.checks.recovery import idle_reason, recovery
 from clusterlink_engine.checks.rules.status_links import remote_responds
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
 from clusterlink_engine.lifecycle.status.samples import Point
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.states import LinkState
 from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.state.view import View
@@ -54,7 +55,7 @@ class OverviewMethods:
             version=__version__,
             local_cluster_id=leader.local.cluster_id,
             local_cluster_name=local.name,
-            local_bootstrap_servers=local.client_servers or local.bootstrap_servers,
+            local_bootstrap_servers=local.servers_for_clients,
             limits=v1.Limits(max_links=limits.max_links, min_sync_interval_ms=limits.min_sync_interval_ms),
             instance_id=leader.instance_id,
             processes=[
@@ -92,17 +93,30 @@ class OverviewMethods:
         turns = Turns()
         routes = all_routes(self._leader)
         found = await all_problems(self._leader, snapshot, routes)
-        problems = []
+        problems, causes = [], []
+        shared = by_cause(found)
         for problem in islice(convert_problems.problems(found, self._describe), _MAX_PROBLEMS):
             await turns.share()
-            problems.append(problem)
+            problems.append(self._marked(problem))
+        for problem in islice(convert_problems.causes(shared, self._describe), _MAX_PROBLEMS):
+            await turns.share()
+            causes.append(self._marked(problem))
+        stored = [now.route for now in routes]
         return v1.Status(
             engine=engine,
             problems=problems,
             problem_count=len(found),
-            links=[_summary(link, snapshot.at, engine.local_bootstrap_servers) for link in snapshot.links],
-            routes=map(convert_routes.route, routes),
+            causes=causes,
+            cause_count=len(shared),
+            links=[_summary(link, stored, snapshot.at, engine.local_bootstrap_servers) for link in snapshot.links],
+            routes=[convert_routes.route(now, self._leader.state.links.get(now.route.link)) for now in routes],
         )
+
+    def _marked(self, problem: v1.Problem) -> v1.Problem:
+        state = self._leader.state
+        owner = state.mirrors.get(problem.name) if problem.kind == "mirror topic" else state.links.get(problem.link)
+        problem.is_managed_by_terraform = owner is not None and owner.is_managed_by_terraform
+        return problem
 
     async def history(self, request: v1.GetHistoryRequest) -> v1.History:
         """Return the measurements of all links, of one link, or of one mirror topic."""
@@ -198,9 +212,10 @@ def _history(points: Sequence[tuple[int, Point]]) -> v1.History:
     return history
 
 
-def _summary(link: LinkNow, now: int, local_servers: Sequence[str]) -> v1.LinkSummary:
+def _summary(link: LinkNow, routes: Sequence[Route], now: int, local_servers: Sequence[str]) -> v1.LinkSummary:
     problem = next(iter(remote_responds.judge(LinkStatus(link, now))), None)
     live = [topic for topic in link.topics if topic.mirror.phase is not Phase.STOPPED]
+    mirrors = [topic.mirror for topic in link.topics]
     summary = v1.LinkSummary(
         name=link.link.name,
         state=v1.LinkState.Value(f"LINK_STATE_{link.entered.state}"),
@@ -208,18 +223,27 @@ def _summary(link: LinkNow, now: int, local_servers: Sequence[str]) -> v1.LinkSu
         mirror_topics=Counter(str(topic.entered.state) for topic in link.topics),
         directions=Counter(str(topic.mirror.direction) for topic in live),
         shown_state=problem.state if problem is not None else link.entered.state,
-        failover=_failover(link, local_servers),
+        failover=_failover(link),
+        idle_reason=idle_reason(link.link, mirrors),
         records_per_second=link.records_per_second,
         bytes_per_second=link.bytes_per_second,
         slowed_partitions=sum(topic.slowed for topic in link.topics),
         bootstrap_servers=link.link.remote.bootstrap_servers,
     )
+    if found := recovery(link.link, mirrors, [route for route in routes if route.link == summary.name], local_servers):
+        step = v1.NextStep(text=found.next_step, code=found.command)
+        summary.recovery.CopyFrom(
+            v1.Recovery(stage=found.stage, text=found.text, next_step=step, terraform=found.terraform)
+        )
+        if summary.HasField("failover"):
+            lines = [v1.NextStep(text="Change this in Terraform.", code=line) for line in found.terraform]
+            summary.failover.next_steps.extend([v1.NextStep(text=found.text), *lines, step])
     if link.lag is not None:
         summary.lag.CopyFrom(mirror_lag(link.lag, now))
     return summary
 
 
-def _failover(link: LinkNow, local_servers: Sequence[str]) -> v1.FailoverSummary | None:
+def _failover(link: LinkNow) -> v1.FailoverSummary | None:
     """Describe the topics of a link that were failed over. None if there are none."""
     stopped = [topic for topic in link.topics if topic.mirror.phase is Phase.STOPPED]
     sources = [(topic, source) for topic in stopped if (source := topic.mirror.stopping.source_at_failover)]
@@ -227,11 +251,9 @@ def _failover(link: LinkNow, local_servers: Sequence[str]) -> v1.FailoverSummary
         return None
     sources.sort(key=lambda found: -found[1].failed_over_at)
     lost = combined(topic.mirror.missing_of(source) for topic, source in sources)
-    steps = next_steps(link, [topic.mirror for topic, _ in sources], local_servers)
     summary = v1.FailoverSummary(
         mirror_topic_count=len(sources),
         missing_records=lost.records,
-        next_steps=[v1.NextStep(text=text, code=code) for text, code in steps],
         source_is_mirror=any(topic.lag.source_is_mirror for topic, _ in sources),
     )
     summary.time.FromMilliseconds(sources[0][1].failed_over_at)

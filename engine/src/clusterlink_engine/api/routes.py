@@ -29,7 +29,7 @@ def _look(leader: Leader, route: Route) -> RouteNow:
 
 
 def _described(leader: Leader, route: Route) -> v1.Route:
-    return convert_routes.route(_look(leader, route))
+    return convert_routes.route(_look(leader, route), leader.state.links.get(route.link))
 
 
 def _management_methods(leader: Leader) -> dict[str, Method]:
@@ -43,7 +43,7 @@ def _management_methods(leader: Leader) -> dict[str, Method]:
         return _described(leader, state.route(request.name))
 
     async def list_all(_: v1.ListRoutesRequest) -> v1.ListRoutesResponse:
-        return v1.ListRoutesResponse(routes=map(convert_routes.route, all_routes(leader)))
+        return v1.ListRoutesResponse(routes=[_described(leader, route) for _, route in sorted(state.routes.items())])
 
     async def update(request: v1.UpdateRouteRequest) -> v1.Route:
         spec, fields = convert_routes.route_spec(request.route), list(request.update_mask.paths)

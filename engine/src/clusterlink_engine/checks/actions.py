@@ -72,8 +72,8 @@ _OF_TOPICS: Mapping[Action, Advice] = {
     Action.ACKNOWLEDGE: Advice("Acknowledge", "accepts that these records stay behind", "mirror acknowledge"),
     Action.RESTORE: Advice(
         "Restore",
-        "saves these records, and makes the former source a mirror",
-        "mirror truncate-and-restore --save-to discarded",
+        "saves these records, and shows what a restore would discard",
+        "mirror truncate-and-restore --dry-run --save-to discarded",
     ),
 }
 
@@ -81,7 +81,7 @@ _OF_TOPICS: Mapping[Action, Advice] = {
 def advice(action: Action, link: str, name: str = "") -> Advice:
     """Describe an action for a link, or for its mirror topic or route with this name."""
     if action is Action.FAILOVER_ALL:
-        command = command_line("mirror failover", link=link, all=True, dry_run=True)
+        command = command_line("failover", [link], dry_run=True)
         return Advice("Fail over all", "shows what a failover would lose", command, _FAILED_OVER)
     if action is Action.LIST_MIRROR_TOPICS:
         return Advice(
@@ -99,6 +99,14 @@ def advice(action: Action, link: str, name: str = "") -> Advice:
         command_line(text.command, [link]) if action in _OF_LINKS else command_line(text.command, [name], link=link)
     )
     return text._replace(command=command)
+
+
+def command_for_all(action: Action, link: str) -> str:
+    """Return the command of an action for all mirror topics of a link. Empty if it could reach those without the problem."""
+    if action is Action.DESCRIBE:
+        return advice(Action.LIST_MIRROR_TOPICS, link).command
+    is_harmless = action in (Action.RESTORE, Action.ACKNOWLEDGE)
+    return command_line(_OF_TOPICS[action].command, link=link, all=True) if is_harmless else ""
 
 
 def allowed(

@@ -197,3 +197,27 @@ KINDS: Mapping[str, Kind] = {
     ),
 }
 """All kinds of problems, by their codes."""
+
+_RUNBOOKS: Mapping[str, tuple[str, ...]] = {
+    "engine-is-down": ("ENGINE_WARNING", "PROCESS_GONE", "ENGINE_RETRYING"),
+    "source-is-down": (
+        *("SOURCE_DOWN", "REMOTE_DOWN", "SOURCE_PARTLY_DOWN", "MIRROR_CLUSTER_DOWN", "SOURCE_UNREADABLE"),
+        *("LINK_FAILED", "LOGIN_REFUSED"),
+    ),
+    "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "UNSEALED"),
+    "former-source-has-records": ("FORMER_SOURCE_WRITTEN",),
+    "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING"),
+    "mirror-has-failed": (
+        *("MAY_BE_ONLY_COPY", "FOREIGN_WRITE", "MIRROR_CHANGED", "RECORDS_NOT_COPYABLE", "MAY_DIFFER"),
+        EXTRA_PARTITIONS,
+    ),
+    "lag-grows": ("WAITING", RETRYING, "STALLED", "LATE", "RECORDS_LOST"),
+    "route-needs-attention": (
+        *("GATEWAY_SILENT", "GATEWAY_CANNOT_CONNECT", "NO_GATEWAY", "ROUTE_LEFT_BEHIND", "WRITES_HELD"),
+        *("SWITCHOVER_STUCK", "SWITCHOVER_WAITING", "SWITCHOVER_WARNINGS"),
+    ),
+}
+RUNBOOKS: Mapping[str, str] = {
+    code: f"docs/operations/runbooks/{page}.md" for page, codes in _RUNBOOKS.items() for code in codes
+}
+"""Page of the manual for each kind of problem."""

@@ -67,6 +67,15 @@ def find(
             yield None if found and found.finding.code == "WAITING" and found.name in moving else found
 
 
+def by_cause(found: Iterable[Problem]) -> list[list[Problem]]:
+    """Group problems. Mirror topics of a link with the same kind of problem have one cause."""
+    groups: dict[object, list[Problem]] = {}
+    for number, problem in enumerate(found):
+        key = (problem.link, problem.finding.code) if problem.kind == "mirror topic" else number
+        groups.setdefault(key, []).append(problem)
+    return [sorted(group, key=lambda problem: problem.name) for group in groups.values()]
+
+
 def of_topic(facts: TopicStatus, rank: int = 0) -> Problem | None:
     """Return the most urgent problem of a mirror topic, or None."""
     findings, mirror = judge(facts), facts.topic.mirror

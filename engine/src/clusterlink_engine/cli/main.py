@@ -69,9 +69,13 @@ def make_parser() -> Parser:
     return parser
 
 
-def _of(module: str) -> Callable[[Parser], None]:
-    """Return the function `add` of a command's module, without importing it yet."""
-    return lambda parser: import_module(f"{__package__}.{module}").add(parser)
+def _of(module: str, function: str = "add") -> Callable[[Parser], None]:
+    """Return the function that adds the arguments of a command, without importing its module yet."""
+
+    def add(parser: Parser) -> None:
+        getattr(import_module(f"{__package__}.{module}"), function)(parser)
+
+    return add
 
 
 def _link(parser: Parser) -> None:
@@ -142,6 +146,8 @@ def _help(parser: Parser) -> None:
 # In the order in which the help lists them: what operators need first comes first.
 _COMMANDS = (
     ("status", "show what needs attention, the worst first", _of("status")),
+    ("failover", "go on without the remote cluster: all routes and topics of a link", _of("recovery", "add_failover")),
+    ("failback", "return to the remote cluster after a failover", _of("recovery", "add_failback")),
     ("events", "show what happened to links and mirror topics, and who did it", _of("events")),
     ("mirror", "create, show, pause, promote, fail over and reverse mirror topics", _mirror),
     ("link", "create, change, pause, delete and show links", _link),

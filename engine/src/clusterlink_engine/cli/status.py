@@ -25,6 +25,7 @@ _WATCH_SECONDS = 2.0
 
 # Further problems are only counted, so that everything fits on one screen.
 _MAX_PROBLEMS = 8
+_MAX_NAMES = 5
 
 _CLEAR_SCREEN = "\x1b[H\x1b[2J"
 
@@ -73,7 +74,7 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
     else:
         if status.engine.local_cluster_name:
             print(f"Cluster {printable(status.engine.local_cluster_name)}")
-        for line in (*_problem_lines(status), *_failover_lines(status.links)):
+        for line in (*_problem_lines(status), *_recovery_lines(status.links)):
             print(line)
         rows = [
             (
@@ -104,37 +105,58 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
 
 
 def _problem_lines(status: v1.Status) -> Iterator[str]:
-    """Yield the lines about all problems. Each problem has its state, its reason and the command that helps."""
+    """Yield the lines about all problems. Each has its state, its reason, the commands that help, and its runbook."""
     if not status.problem_count:
-        yield "Everything is healthy."
-        if paused := _paused(status.links):
+        idle = [f"Link {link.name} protects nothing: {link.idle_reason}." for link in status.links if link.idle_reason]
+        yield (
+            "Nothing has failed."
+            if idle or any(link.recovery.stage for link in status.links)
+            else "Everything is healthy."
+        )
+        yield from map(printable, idle)
+        if paused := _paused(link for link in status.links if not link.idle_reason):
             yield f"Paused, so they get no new records: {paused}."
         return
-    yield f"{counted(status.problem_count, 'problem')}, the worst first:"
-    for problem in status.problems[:_MAX_PROBLEMS]:
-        of_link = f" of link {problem.link}" if problem.kind in ("mirror topic", "task", "route") else ""
-        since = f", since {time_of(problem.since)}" if problem.HasField("since") else ""
+    count = status.cause_count or status.problem_count  # An older engine does not group them.
+    yield f"{counted(count, 'problem')}, the worst first:"
+    for problem in (status.causes or status.problems)[:_MAX_PROBLEMS]:
         yield ""
-        yield printable(f"{problem.state}  {problem.kind} {problem.name}".rstrip() + f"{of_link}{since}")
-        yield from wrapped(printable(problem.reason), "  ", "  ", sys.stdout)
-        if problem.help:
-            yield from wrapped(printable(problem.help), "  ", "  ", sys.stdout)
-        yield from (f"  {line}" for line in action_lines(problem))
-    if status.problem_count > _MAX_PROBLEMS:
+        yield from _lines_of(problem)
+    if count > _MAX_PROBLEMS:
         yield ""
-        yield f"{status.problem_count - _MAX_PROBLEMS} more; `clusterlink status -o json` lists up to 100."
+        yield f"{count - _MAX_PROBLEMS} more; `clusterlink status -o json` lists up to 100."
 
 
-def _failover_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
-    """Yield what to do after a failover. Pausing the link is the last urgent step, and ends these lines."""
+def _lines_of(problem: v1.Problem) -> Iterator[str]:
+    of_link = f" of link {problem.link}" if problem.kind in ("mirror topic", "task", "route") else ""
+    since = f", since {time_of(problem.since)}" if problem.HasField("since") else ""
+    subject, texts = f"{problem.kind} {problem.name}".rstrip(), [problem.reason, problem.help]
+    if problem.name_count > 1:
+        more = f" and {problem.name_count - _MAX_NAMES:,} more" if problem.name_count > _MAX_NAMES else ""
+        subject = counted(problem.name_count, problem.kind)
+        names = f"{problem.title}: {', '.join(problem.names[:_MAX_NAMES])}{more}."
+        texts = [names, f"{problem.name}: {problem.reason}", problem.help]
+    yield printable(f"{problem.state}  {subject}".rstrip() + f"{of_link}{since}")
+    for text in filter(None, texts):
+        yield from wrapped(printable(text), "  ", "  ", sys.stdout)
+    yield from (f"  {line}" for line in action_lines(problem))
+    if problem.runbook:
+        yield f"  Runbook: {printable(problem.runbook)}"
+
+
+def _recovery_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
+    """Yield where each link stands that is between a failover and a failback, and its next step."""
     for link in links:
-        if link.HasField("failover") and link.state != v1.LINK_STATE_PAUSED:
-            count = counted(link.failover.mirror_topic_count, "mirror topic")
+        if link.HasField("recovery"):
+            now = link.recovery
+            since = f", since {time_of(link.failover.time)}" if link.HasField("failover") else ""
             yield ""
-            yield f"{count} of link {printable(link.name)} failed over at {time_of(link.failover.time)}. Next:"
-            for number, step in enumerate(link.failover.next_steps, 1):
-                yield f"  {number}. {step.text}"
-                yield from [f"     {printable(step.code)}"] * bool(step.code)
+            yield printable(f"{now.stage}  link {link.name}{since}")
+            yield from wrapped(printable(now.text), "  ", "  ", sys.stdout)
+            yield from wrapped(printable(now.next_step.text), "  Next: ", "  ", sys.stdout)
+            yield from [f"    {printable(now.next_step.code)}"] * bool(now.next_step.code)
+            yield from ["  In Terraform:"] * bool(now.terraform)
+            yield from (f"    {printable(line)}" for line in now.terraform)
 
 
 def _slowed_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
@@ -163,6 +185,7 @@ def _for_scripts(status: v1.Status) -> dict[str, object]:
         "status": "NEEDS_ATTENTION" if status.problem_count else "HEALTHY",
         "problem_count": status.problem_count,
         "problems": [to_plain(problem) for problem in status.problems],
+        "causes": [to_plain(problem) for problem in status.causes],
         "links": [_link_summary(link) for link in status.links],
         "routes": [to_plain(route) for route in status.routes],
         "processes": [
@@ -187,4 +210,6 @@ def _link_summary(link: v1.LinkSummary) -> dict[str, object]:
         "slowed_partitions": link.slowed_partitions,
         "shown_state": link.shown_state,
         "failover": to_plain(link.failover) if link.HasField("failover") else None,
+        "recovery": to_plain(link.recovery) if link.HasField("recovery") else None,
+        "idle_reason": link.idle_reason,
     }

@@ -1,15 +1,11 @@
 """Demo of a disaster: the source cluster is killed under running applications, which fail over and back."""
 
 import json
-import time
 from collections.abc import Mapping
 
 from clusterlink_engine.devkit.journal import Tally
 from clusterlink_engine.devkit.stage import LINK, DemoError
 from clusterlink_engine.devkit.switchover_demo import ROUTE, Period, SwitchoverDemo
-
-# In this time the engine finds the old cluster, and removes the members of its groups.
-_TIDY_SECONDS = 10
 
 
 class DisasterDemo(SwitchoverDemo):
@@ -21,20 +17,17 @@ class DisasterDemo(SwitchoverDemo):
         stage = self._stage
         with self._console.step("Disaster: the source cluster is killed, while the applications run"):
             stage.source.nodes[0].kill()
-            self._console.say(stage.run("route", "failover", ROUTE, "--dry-run"))
+            self._console.say(stage.run("failover", LINK, "--dry-run"))
         with self._console.step("Failover to the destination cluster"):
-            period = self._move("route", "failover", ROUTE, "--yes")
+            period = self._move("failover", LINK, "--yes")
             route = json.loads(stage.run("route", "describe", ROUTE, "-o", "json"))
             self._max_lost = int(route["switchover"]["loss"]["records"])
             return period
 
     def _return(self) -> Period:
-        stage = self._stage
-        with self._console.step("The source cluster returns, and its topic becomes the mirror"):
-            stage.source.nodes[0].start()
-            time.sleep(_TIDY_SECONDS)
-            self._console.say(stage.run("mirror", "truncate-and-restore", "--link", LINK, "--all", "--yes"))
-        return super()._return()
+        with self._console.step("The source cluster returns, and the applications fail back"):
+            self._stage.source.nodes[0].start()
+            return self._move("failback", LINK, "--yes")
 
     def _judge(self, tallies: Mapping[str, Tally]) -> None:
         total = tallies["all"]

@@ -170,6 +170,11 @@ def left_behind(route: Route, mirrors: Mirrors) -> list[str]:
     return [] if route.is_switching else sorted({*stopped, *route.abandoned_topics})
 
 
+def has_open_old_cluster(route: Route) -> bool:
+    """Return whether the last failover has left the old cluster as it was."""
+    return route.is_failover and not route.is_switching and not failover_of(route).has_fenced_old_cluster
+
+
 def check_not_active(mirror: MirrorTopic, routes: Iterable[Route]) -> None:
     """Raise FailedPreconditionError if a restore would replace the topic to which a route leads."""
     for route in routes:

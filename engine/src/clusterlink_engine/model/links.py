@@ -136,6 +136,11 @@ class Link(LinkSpec):
     remote_producer_id: int = -1
     """Producer id from the remote cluster. It is -1 until the link writes there, and changes only with the cluster."""
 
+    @property
+    def is_managed_by_terraform(self) -> bool:
+        """Whether Terraform has created it. None of our other clients sends a token."""
+        return bool(self.client_token)
+
     def producer_id_of(self, direction: Direction) -> int:
         """Return the producer id for the cluster that has the mirror topics of a direction."""
         return self.producer_id if direction is Direction.REMOTE_TO_LOCAL else self.remote_producer_id

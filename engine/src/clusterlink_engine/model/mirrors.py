@@ -118,6 +118,17 @@ class Origin(Stored):
     when they were written. Aborted records exist there, too."""
     kept_retention: dict[str, str] = Field(default_factory=dict)
     """Retention that the topic had as the source, and keeps as the mirror. See `topic_settings.kept_retention`."""
+    is_restored: bool = False
+    """Whether a truncate-and-restore has made it the mirror."""
+
+    @model_serializer(mode="wrap")
+    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Leave out `is_restored` unless it is set, because earlier engines reject the field."""
+        return {name: value for name, value in dump(self).items() if value or name != "is_restored"}
+
+    def recreated(self, first_offsets: Mapping[int, int]) -> "Origin":
+        """Return the origin of a topic that is created again."""
+        return self.model_copy(update={"first_offsets": dict(first_offsets), "start_offsets": {}, "own_until": {}})
 
 
 class Seed(Stored):
@@ -285,6 +296,11 @@ class MirrorTopic(Named):
     """Record to restore if the cluster refuses to delete the topic."""
 
     @property
+    def is_managed_by_terraform(self) -> bool:
+        """Whether Terraform has created it. None of our other clients sends a token."""
+        return bool(self.client_token)
+
+    @property
     def overrides(self) -> dict[str, str]:
         """Settings of the mirror topic that the link does not synchronize."""
         kept, retention = self.origin.kept_retention, self.own_retention
@@ -321,6 +337,16 @@ class MirrorTopic(Named):
     def is_restoring(self) -> bool:
         """Whether a truncate-and-restore is in progress."""
         return self.replacement.restoring
+
+    @property
+    def has_left_remote(self) -> bool:
+        """Whether its topic on the local cluster is the source only until a failback.
+
+        That is so after a restore or a reverse, and for a topic that the link has found there meanwhile.
+        """
+        is_turned = self.origin.is_restored or bool(self.origin.own_until) or self.automatic
+        is_ending = self.phase in (Phase.STOPPED, Phase.DETACHING, Phase.DELETING)
+        return self.direction is Direction.LOCAL_TO_REMOTE and is_turned and not is_ending
 
     @property
     def needs_block(self) -> bool:

@@ -392,7 +392,7 @@ def _after(mirror: MirrorTopic, result: Result, **changes: Unpack[_Changes]) -> 
 def _without_records(mirror: MirrorTopic) -> MirrorTopic:
     """Return the record without what it knows about the records of its topic."""
     forgotten = ("failures", "desired", "producer_block", "end_offsets", "warnings")
-    origin = Origin(start=mirror.origin.start, kept_retention=mirror.origin.kept_retention)
+    origin = mirror.origin.recreated({})
     return mirror.model_copy(update={**{name: {} for name in forgotten}, "origin": origin, "knows_groups": True})
 
 
@@ -531,7 +531,7 @@ def restore(
         partition_count=partition_count,
         replication_factor=replication_factor,
         remote_config=remote_config,
-        origin=Origin(start=start, kept_retention=dict(kept_retention or {})),
+        origin=Origin(start=start, kept_retention=dict(kept_retention or {}), is_restored=True),
         replacement=Replacement(replaces=replaces, restoring=True, saved_ends=dict(saved_ends or {})),
         end_offsets=mirror.end_offsets,
         before=mirror,
@@ -572,9 +572,7 @@ def created(
         Result.CREATED if seed is None else Result.CREATED_WITH_FILLERS,
         topic_id=topic_id,
         replication_factor=replication_factor,
-        origin=Origin(
-            start=mirror.origin.start, first_offsets=first_offsets, kept_retention=mirror.origin.kept_retention
-        ),
+        origin=mirror.origin.recreated(first_offsets),
         desired=desired,
         seed=seed or Seed(),
         replacement=mirror.replacement if mirror.is_restoring else Replacement(),

@@ -170,12 +170,6 @@ def _last_batches(stage: Stage) -> tuple[dict[tuple[str, int], list[FetchedBatch
     return fetched, unknown
 
 
-def has_open_old_cluster(stage: Stage) -> bool:
-    """Return whether the last failover has left the old cluster as it was."""
-    route = stage.route
-    return route.is_failover and not route.is_switching and not failovers.failover_of(route).has_fenced_old_cluster
-
-
 async def fence_old_cluster(stage: Stage) -> str | None:
     """Block the old topics, and end the members and transactions there, as soon as their cluster responds: a side step.
 

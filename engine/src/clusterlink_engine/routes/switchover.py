@@ -16,6 +16,7 @@ from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import Step, alone
 from clusterlink_engine.model import failovers, switchovers
+from clusterlink_engine.model.failovers import has_open_old_cluster
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Loss, Route, RoutePhase
 from clusterlink_engine.model.stored import Stored
@@ -88,7 +89,12 @@ _STEPS = (
     _phase(RoutePhase.SETTLING, arrival.settle),
     _step(lambda stage: failovers.is_due(stage.route, stage.parts.state.mirrors), failover.follow_topics),
     _step(failover.has_topics_to_forget, failover.forget_topics),
-    _step(failover.has_open_old_cluster, failover.fence_old_cluster, 1.0, 'blocking the old topics of the route "{}"'),
+    _step(
+        lambda stage: has_open_old_cluster(stage.route),
+        failover.fence_old_cluster,
+        1.0,
+        'blocking the old topics of the route "{}"',
+    ),
     _step(lambda stage: stage.phase in TABLES_SECONDS, keep_tables, activity='reading the producers of the route "{}"'),
     _step(lambda stage: stage.phase in TABLES_SECONDS, look_up_batches, 0.01, 'finding batches of the route "{}"'),
 )

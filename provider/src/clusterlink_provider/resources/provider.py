@@ -17,6 +17,7 @@ from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Action, DataSource, ListResource, Resource
 from clusterlink_provider.framework.schema import Attribute, Schema, optional
 from clusterlink_provider.resources.actions.check_link import CheckLinkAction
+from clusterlink_provider.resources.actions.failback import FailbackAction
 from clusterlink_provider.resources.actions.failover import FailoverAction
 from clusterlink_provider.resources.actions.promote import PromoteAction
 from clusterlink_provider.resources.actions.reverse import ReverseAction
@@ -112,6 +113,7 @@ class ClusterlinkProvider:
         searches: tuple[ListResource[Session], ...] = (LinkSearch(), MirrorTopicSearch(), RouteSearch())
         actions: tuple[Action[Session], ...] = (
             CheckLinkAction(),
+            FailbackAction(),
             FailoverAction(),
             PromoteAction(),
             ReverseAction(),

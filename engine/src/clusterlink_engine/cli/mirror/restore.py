@@ -82,7 +82,7 @@ def _truncate_and_restore(channel: grpc.Channel, options: argparse.Namespace) ->
     if stopped and not options.dry_run and not _is_confirmed(options, stopped):
         return EXIT_FAILURE
     for found in stopped if options.save_to is not None else ():
-        _save(channel, found, options.save_to)
+        save(channel, found, options.save_to)
     if options.dry_run:
         return _show(options, previews)
     started = [
@@ -150,7 +150,7 @@ def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore]) -> 
     return is_confirmed(options, lost)
 
 
-def _save(channel: grpc.Channel, found: _Restore, folder: Path) -> None:
+def save(channel: grpc.Channel, found: _Restore, folder: Path) -> None:
     """Save the records that a restore would discard.
 
     Raises:

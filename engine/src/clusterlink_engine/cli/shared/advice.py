@@ -13,9 +13,11 @@ def ways_out(problem: v1.Problem) -> str:
 
 def action_lines(problem: v1.Problem) -> Iterator[str]:
     """Yield a line for each command that helps. An older engine has only one."""
-    for number, command in enumerate([action.command for action in problem.actions] or [problem.command]):
-        if command:
-            yield f"{'Or: ' if number else 'Try:'} {printable(command)}"
+    for number, action in enumerate(problem.actions or [v1.Advice(command=problem.command)]):
+        if action.command:
+            yield f"{'Or: ' if number else 'Try:'} {printable(action.command)}"
+        if action.terraform and problem.is_managed_by_terraform:
+            yield f"     In Terraform: {printable(action.terraform)}"
 
 
 def texts(consequences: Iterable[v1.Consequence]) -> list[str]:

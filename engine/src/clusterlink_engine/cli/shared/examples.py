@@ -86,6 +86,8 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "route update": ("clusterlink route update apps --max-pause 10s", "clusterlink route update shop --all-topics"),
     "route delete": ("clusterlink route delete apps",),
     "route failover": ("clusterlink route failover apps --dry-run", "clusterlink route failover apps --yes"),
+    "failover": ("clusterlink failover dr --dry-run", "clusterlink failover dr"),
+    "failback": ("clusterlink failback dr --dry-run", "clusterlink failback dr --save-to saved"),
     "switchover": (
         "clusterlink switchover apps --to local --dry-run",
         "clusterlink switchover apps --to local --max-pause 5s",

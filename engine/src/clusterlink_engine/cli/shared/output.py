@@ -112,7 +112,7 @@ def print_warning(text: str) -> None:
 def print_dry_run(text: str) -> None:
     """Say on standard error, below the result, that a command has changed nothing. `text` says what it has checked."""
     sys.stdout.flush()
-    print(f"Dry run: nothing was changed. {printable(text)}", file=sys.stderr)
+    print(f"Dry run: nothing was changed. {printable(text)}".rstrip(), file=sys.stderr)
 
 
 def name_of(enum: Any, value: int) -> str:

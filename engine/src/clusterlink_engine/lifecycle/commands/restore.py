@@ -89,21 +89,12 @@ class Restores:
             await prepare_failback(
                 self._parts, mirror, ignores_transactions=ignores_transactions, validate_only=validate_only
             )
-            flow = self._local_worker.flow(mirror)
-            old, new = flow.source, flow.destination  # Roles before the change. They are swapped from now on.
-            kept = await new.topics.visible(mirror.name)
-            if kept.topic_id != mirror.topic_id:
-                raise _replaced(mirror.name, new)
-            discarded = await old.topics.find(mirror.source_topic)
+            old = self._local_worker.flow(mirror).source
+            kept, discarded, truncations = await self.compare(mirror)
             is_replaced = discarded is not None and discarded.topic_id != mirror.source_topic_id
             await require_creation(old, mirror.source_topic)
-            truncations: list[Truncation] = []
             saved = SavedOffsets(name=name)
             if discarded is not None:
-                starts, ends = await old.topics.log_starts(discarded), await old.topics.log_ends(discarded)
-                if is_replaced and any(ends.values()):  # Tools create empty topics on a cluster that is built again.
-                    raise _has_other_records(mirror.source_topic, old)
-                truncations = _truncations(starts, ends, await new.topics.log_starts(kept), mirror.end_offsets)
                 committed = await committed_offsets(old.cluster, mirror.source_topic)
                 await self._check_idle(old, mirror.source_topic, committed)
                 _check_decided(mirror.source_topic, committed)
@@ -119,6 +110,27 @@ class Restores:
             await self._state.transact(lambda: _changes(turned(self._state.mirror(name)), saved))
             log.info("the former source of mirror topic %s is being deleted and re-created as its mirror", name)
             return Outcome(name, self._state.mirror(name), truncations=truncations)
+
+    async def compare(self, mirror: MirrorTopic) -> tuple[TopicInfo, TopicInfo | None, list[Truncation]]:
+        """Return the topic of a STOPPED mirror topic, its former source, and the records that only the latter has.
+
+        Raises:
+            FailedPreconditionError: One of the topics was replaced.
+            KafkaError: A cluster does not respond.
+        """
+        flow = self._local_worker.flow(mirror)
+        old, new = flow.source, flow.destination
+        kept = await new.topics.visible(mirror.name)
+        if kept.topic_id != mirror.topic_id:
+            raise _replaced(mirror.name, new)
+        discarded = await old.topics.find(mirror.source_topic)
+        if discarded is None:
+            return kept, None, []
+        starts, ends = await old.topics.log_starts(discarded), await old.topics.log_ends(discarded)
+        # Tools create empty topics on a cluster that is built again.
+        if discarded.topic_id != mirror.source_topic_id and any(ends.values()):
+            raise _has_other_records(mirror.source_topic, old)
+        return kept, discarded, _truncations(starts, ends, await new.topics.log_starts(kept), mirror.end_offsets)
 
     async def _turned(
         self,

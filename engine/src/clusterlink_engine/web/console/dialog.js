@@ -34,8 +34,10 @@ const PREVIEW_MS = 3_000;
  * @param {boolean} [command.isForm] Whether the user asks for the preview, because options have to be filled in first.
  * @param {Promise<void>} [command.loading] Settles when the fields have their choices.
  * @param {function(object, AbortSignal): Promise<Preview>} command.preview Finds out the effect.
- * @param {function(object): Promise<string|object>} command.run Runs the command. Returns a short message, or a
- *   description that stays until the user closes it.
+ * @param {function(object, {report: function(string): void, signal: AbortSignal}): Promise<string|object>} command.run
+ *   Runs the command, and may report its progress. Returns a short message, or a description that stays until the user
+ *   closes it.
+ * @param {boolean} [command.isInterruptible] Whether the user may close the dialog while the command runs.
  */
 export function openDialog(command) {
   new CommandDialog(command, document.getElementById("dialog")).open();
@@ -52,6 +54,8 @@ class CommandDialog {
     this._isBusy = false;
     this._isClosed = false;
     this._step = null; // Cancels the step in progress.
+    this._closed = new AbortController();
+    this._progress = "";
   }
 
   open() {
@@ -59,11 +63,12 @@ class CommandDialog {
       this._isClosed = true;
       this._feed?.stop();
       this._step?.abort();
+      this._closed.abort();
       render(this._element); // Nothing that was typed in stays, such as a password.
     };
     // While a command runs, its result must not get lost.
     this._element.oncancel = (event) => {
-      if (this._isBusy) event.preventDefault();
+      if (this._isBusy && !this._command.isInterruptible) event.preventDefault();
     };
     this._element.showModal();
     this._command.loading?.then(() => this._isClosed || this._draw());
@@ -121,8 +126,13 @@ class CommandDialog {
     this._isBusy = true;
     this._error = null;
     this._draw();
+    const report = (text) => {
+      this._feed.stop();
+      this._progress = text;
+      this._draw();
+    };
     try {
-      const result = await this._command.run(this._values);
+      const result = await this._command.run(this._values, { report, signal: this._closed.signal });
       this._feed.stop();
       if (typeof result === "string") {
         this._element.close();
@@ -132,15 +142,18 @@ class CommandDialog {
       }
     } catch (error) {
       this._error = error;
+      if (this._progress && !this._closed.signal.aborted) this._startPreview();
     }
+    if (this._closed.signal.aborted) return;
     this._isBusy = false;
+    this._progress = "";
     this._draw();
     // The button that was pressed was disabled meanwhile, and has lost the focus.
     if (this._element.open) this._element.querySelector(".cancel").focus();
   }
 
   _draw() {
-    if (!this._element.open) return;
+    if (!this._element.open || this._closed.signal.aborted) return;
     const { title, fields = [] } = this._command;
     const preview = this._feed?.value;
     const error = this._error ?? this._feed?.error;
@@ -162,6 +175,7 @@ class CommandDialog {
             !error &&
             h("p", { class: "quiet", role: "status" }, "Finding out what this does …"),
           preview && h("div", { class: "preview" }, preview.body),
+          this._progress && h("p", { role: "status" }, `Now: ${this._progress}`),
         ],
         h("div", { class: "buttons" }, error && problem(error.message), this._buttons(preview)),
       ),
@@ -169,10 +183,11 @@ class CommandDialog {
   }
 
   _buttons(preview) {
+    const isLocked = this._isBusy && !this._command.isInterruptible;
     const close = (text) =>
       h(
         "button",
-        { type: "button", key: "close", class: "cancel", disabled: this._isBusy, onclick: () => this._element.close() },
+        { type: "button", key: "close", class: "cancel", disabled: isLocked, onclick: () => this._element.close() },
         text,
       );
     if (this._result) return close("Close");
@@ -189,7 +204,7 @@ class CommandDialog {
     if (!preview?.confirm) return [close(preview ? "Close" : "Cancel"), step];
     const kind = preview.isDangerous ? "main dangerous" : "main";
     return [
-      close("Cancel"),
+      close(this._progress ? "Interrupt" : "Cancel"),
       step,
       h(
         "button",

@@ -120,7 +120,7 @@ function saving(role, saved, isSaved) {
 }
 
 /** Let the browser save the discarded records as one file. An error leaves no incomplete file. */
-async function download(link, results, file, signal) {
+export async function download(link, results, file, signal) {
   const parts = [];
   for (const { name, truncations } of results) {
     for (const { partition, offset_truncated_to: start, messages_truncated: count } of truncations) {

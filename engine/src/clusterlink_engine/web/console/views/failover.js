@@ -1,28 +1,38 @@
-/** What to do after a failover, as the engine lists it. */
+/** Where a link stands between a failover and its failback, as the engine says it. */
 
+import { failBack } from "../commands/failback.js";
+import { may } from "../commands/roles.js";
 import { h } from "../dom.js";
 import { SOURCE_IS_MIRROR, ago, counted, timeOfDay } from "../format.js";
 import { commandLine, to } from "../parts.js";
 
-/** Describe the next steps for a link of the status. Nothing if none of its mirror topics was failed over. */
-export function nextSteps(link) {
-  if (!link?.failover) return null;
-  const { mirror_topic_count: count, time, missing_records: missing, next_steps: steps } = link.failover;
+const STAGES = { RESTORING: "Failback: copying to the remote cluster", REVERSED: "Failback: ready to move back" };
+
+/** Describe the stage and the next step of a link of the status. Nothing unless it has one. */
+export function nextSteps(link, { role, refresh }) {
+  if (!link?.recovery) return null;
+  const { stage, text, next_step: next, terraform } = link.recovery;
+  const { failover, name } = link;
+  const title = STAGES[stage] ?? (failover ? `Failed over at ${timeOfDay(failover.time)}` : "Failed over");
+  const isOffered = may(role, "operator") && next.code.startsWith("clusterlink failback");
   return h(
     "section",
-    { class: "next-steps", key: `next steps ${link.name}` },
-    h("h2", null, `Failed over at ${timeOfDay(time)}: what to do next`),
-    h(
-      "p",
-      { class: "quiet" },
-      [`${counted(count, "mirror topic")} of `, to(["links", link.name], link.name), ", ", ago(time), ". "],
-      `Known to be missing: ${counted(missing, "record")}.`,
-      link.failover.source_is_mirror ? ` ${SOURCE_IS_MIRROR}` : null,
-    ),
-    h(
-      "ol",
-      null,
-      steps.map(({ text, code }) => h("li", null, h("div", null, h("p", null, text), commandLine(code)))),
-    ),
+    { class: "next-steps", key: `next steps ${name}` },
+    h("h2", null, title),
+    h("p", { class: "quiet" }, "Link ", to(["links", name], name), failover ? missing(failover) : null),
+    h("p", null, text),
+    h("p", null, h("strong", null, "Next: "), next.text),
+    commandLine(next.code),
+    isOffered &&
+      h("p", null, h("button", { type: "button", onclick: () => failBack(name, role, refresh) }, "Fail back\u00a0…")),
+    terraform.length > 0 && [
+      h("p", null, "In Terraform:"),
+      h("ul", null, terraform.map((line) => h("li", null, line))),
+    ],
   );
+}
+
+function missing({ mirror_topic_count: count, time, missing_records: records, source_is_mirror: isChain }) {
+  const known = `Known to be missing: ${counted(records, "record")}.`;
+  return `: ${counted(count, "mirror topic")}, ${ago(time)}. ${known}${isChain ? ` ${SOURCE_IS_MIRROR}` : ""}`;
 }

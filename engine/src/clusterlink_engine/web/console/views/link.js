@@ -45,7 +45,7 @@ export const link = {
     const routes = status.value?.routes.filter((entry) => entry.link === name);
     return [
       about(summary, problems, context),
-      nextSteps(summary),
+      nextSteps(summary, context),
       problemCards(problems, context),
       readiness(summary, context),
       routeSection(routes, query),

@@ -1,6 +1,5 @@
 /** First page: what is wrong, how much data is at risk, and what to do. */
 
-import { now } from "../api.js";
 import { may, missingRole } from "../commands/roles.js";
 import { createLink } from "../commands/link_form.js";
 import { h } from "../dom.js";
@@ -15,8 +14,6 @@ import { routeSection } from "./routes.js";
 import { byState, topology } from "./topology.js";
 
 const EVENTS = 8;
-// After this time, only the page of the link has the steps after a failover.
-const NEXT_STEPS_MS = 24 * 3_600_000;
 
 /** The overview. */
 export const overview = {
@@ -27,9 +24,9 @@ export const overview = {
     const { status, feeds, changed, query, role } = context;
     if (!status.value) return status.error ? null : missing(status);
     const { links, problems, routes } = status.value;
-    const failedOver = links.filter(({ failover }) => failover && now() - Date.parse(failover.time) < NEXT_STEPS_MS);
+    const failedOver = links.filter(({ recovery }) => recovery);
     const verdict = problems.length ? problemList(context) : healthy(status.value);
-    const steps = failedOver.map(nextSteps);
+    const steps = failedOver.map((link) => nextSteps(link, context));
     // A link that still waits for a decision is more urgent than one that was failed over.
     const isSettled = problems.every(({ link }) => failedOver.some(({ name, lag }) => name === link && !lag));
     return [
@@ -54,15 +51,18 @@ function healthy({ links, routes }) {
   for (const [name, count] of links.flatMap((link) => Object.entries(link.mirror_topics))) {
     counts[name] = (counts[name] ?? 0) + count;
   }
+  const idle = links.filter((link) => link.idle_reason);
+  const tone = idle.length ? "neutral" : "good";
   return h(
     "div",
-    { class: "verdict good", key: "verdict" },
-    icon("good"),
+    { class: `verdict ${tone}`, key: "verdict" },
+    icon(tone),
     h(
       "div",
       { class: "head" },
       h("p", { class: "title", role: "status" }, "No problems"),
       h("p", null, `${counted(links.length, "link")}${andRoutes}. Mirror topics: ${byState(counts)}.`),
+      idle.map(({ name, idle_reason: reason }) => h("p", null, `The link ${name} protects nothing: ${reason}.`)),
     ),
     lag.as_of &&
       h("div", { class: "risk" }, h("p", { class: "title" }, number(lag.records)), h("p", null, lagUnit)),

@@ -39,7 +39,7 @@ export const topic = {
       about(found),
       problemCards([found.problem, ...ofLink].filter(Boolean), context),
       commands(found, context),
-      found.missing_at_failover && nextSteps(link),
+      found.missing_at_failover && nextSteps(link, context),
       partitions(found, link, query),
       charts(feeds.history, query, changed),
       consumerGroups(feeds.groups, query, found.link),

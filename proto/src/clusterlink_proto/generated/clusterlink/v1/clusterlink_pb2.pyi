@@ -861,6 +861,7 @@ class Link(google.protobuf.message.Message):
     WRITE_GUARD_FIELD_NUMBER: builtins.int
     VALIDATION_NOTE_FIELD_NUMBER: builtins.int
     PROPERTY_TEXTS_FIELD_NUMBER: builtins.int
+    IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
     name: builtins.str
     link_id: builtins.str
     """Assigned by the engine and never reused."""
@@ -890,6 +891,8 @@ class Link(google.protobuf.message.Message):
     """What a request with `contact_remote_cluster` has checked, and what not. Output only, and empty in
     all other responses.
     """
+    is_managed_by_terraform: builtins.bool
+    """Whether it was created with a client token, as Terraform does. An import does not change this. Output only."""
     @property
     def remote_cluster(self) -> global___RemoteCluster: ...
     @property
@@ -943,9 +946,10 @@ class Link(google.protobuf.message.Message):
         write_guard: global___WriteGuard.ValueType = ...,
         validation_note: builtins.str = ...,
         property_texts: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
+        is_managed_by_terraform: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "consumer_offset_sync", b"consumer_offset_sync", "remote_cluster", b"remote_cluster", "state_since", b"state_since", "topic_config_sync", b"topic_config_sync"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consumer_offset_sync", b"consumer_offset_sync", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consumer_offset_sync", b"consumer_offset_sync", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
 
 global___Link = Link
 
@@ -1790,6 +1794,7 @@ class MirrorTopic(google.protobuf.message.Message):
     KEPT_RETENTION_FIELD_NUMBER: builtins.int
     SEALED_PARTITIONS_FIELD_NUMBER: builtins.int
     CUT_OFFSETS_FIELD_NUMBER: builtins.int
+    IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -1835,6 +1840,8 @@ class MirrorTopic(google.protobuf.message.Message):
     """Whether the first copy on the local cluster is incomplete, so that the topic is deleted even with
     KEEP_TOPIC. A state such as PAUSED or FAILED can hide that. Output only.
     """
+    is_managed_by_terraform: builtins.bool
+    """As in Link."""
     @property
     def config(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
         """Settings that the link does not copy from the source. Contains only settings that were set."""
@@ -1949,9 +1956,10 @@ class MirrorTopic(google.protobuf.message.Message):
         kept_retention: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
         sealed_partitions: collections.abc.Iterable[builtins.int] | None = ...,
         cut_offsets: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
+        is_managed_by_terraform: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "cut_offsets", b"cut_offsets", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "cut_offsets", b"cut_offsets", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_incomplete", b"_incomplete"]) -> typing.Literal["incomplete"] | None: ...
 
 global___MirrorTopic = MirrorTopic
@@ -3047,10 +3055,14 @@ class Status(google.protobuf.message.Message):
     LINKS_FIELD_NUMBER: builtins.int
     ROLE_FIELD_NUMBER: builtins.int
     ROUTES_FIELD_NUMBER: builtins.int
+    CAUSES_FIELD_NUMBER: builtins.int
+    CAUSE_COUNT_FIELD_NUMBER: builtins.int
     problem_count: builtins.int
     """Number of all problems. 0 if everything is healthy."""
     role: builtins.str
     """Role of the caller: viewer, operator or admin."""
+    cause_count: builtins.int
+    """Number of all causes."""
     @property
     def engine(self) -> global___Engine: ...
     @property
@@ -3065,6 +3077,10 @@ class Status(google.protobuf.message.Message):
     def routes(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Route]:
         """Routes, by name."""
 
+    @property
+    def causes(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Problem]:
+        """Like `problems`, but the mirror topics of a link that have the same kind of problem share one entry."""
+
     def __init__(
         self,
         *,
@@ -3074,9 +3090,11 @@ class Status(google.protobuf.message.Message):
         links: collections.abc.Iterable[global___LinkSummary] | None = ...,
         role: builtins.str = ...,
         routes: collections.abc.Iterable[global___Route] | None = ...,
+        causes: collections.abc.Iterable[global___Problem] | None = ...,
+        cause_count: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["engine", b"engine"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["engine", b"engine", "links", b"links", "problem_count", b"problem_count", "problems", b"problems", "role", b"role", "routes", b"routes"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["cause_count", b"cause_count", "causes", b"causes", "engine", b"engine", "links", b"links", "problem_count", b"problem_count", "problems", b"problems", "role", b"role", "routes", b"routes"]) -> None: ...
 
 global___Status = Status
 
@@ -3099,6 +3117,10 @@ class Problem(google.protobuf.message.Message):
     PLURAL_TITLE_FIELD_NUMBER: builtins.int
     HELP_FIELD_NUMBER: builtins.int
     ACTIONS_FIELD_NUMBER: builtins.int
+    RUNBOOK_FIELD_NUMBER: builtins.int
+    NAMES_FIELD_NUMBER: builtins.int
+    NAME_COUNT_FIELD_NUMBER: builtins.int
+    IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
     severity: global___Severity.ValueType
     kind: builtins.str
     """"engine", "link", "mirror topic", "task" or "route"."""
@@ -3125,6 +3147,11 @@ class Problem(google.protobuf.message.Message):
     """Headline for several mirror topics with this code, to follow their number: "mirror topics have failed"."""
     help: builtins.str
     """What happens by itself, and how to choose among the actions."""
+    runbook: builtins.str
+    """Page of the manual for this kind of problem, such as docs/operations/runbooks/source-is-down.md."""
+    name_count: builtins.int
+    is_managed_by_terraform: builtins.bool
+    """Only in `Status`. As in Link."""
     @property
     def since(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time at which the state began. Not set if it is unknown."""
@@ -3132,6 +3159,10 @@ class Problem(google.protobuf.message.Message):
     @property
     def actions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Advice]:
         """What an operator can do, the safest first."""
+
+    @property
+    def names(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Only in `Status.causes`: the first mirror topics that have this problem, and the number of all of them."""
 
     def __init__(
         self,
@@ -3149,9 +3180,13 @@ class Problem(google.protobuf.message.Message):
         plural_title: builtins.str = ...,
         help: builtins.str = ...,
         actions: collections.abc.Iterable[global___Advice] | None = ...,
+        runbook: builtins.str = ...,
+        names: collections.abc.Iterable[builtins.str] | None = ...,
+        name_count: builtins.int = ...,
+        is_managed_by_terraform: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["since", b"since"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["actions", b"actions", "code", b"code", "command", b"command", "help", b"help", "kind", b"kind", "link", b"link", "name", b"name", "plural_title", b"plural_title", "reason", b"reason", "severity", b"severity", "since", b"since", "state", b"state", "title", b"title"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["actions", b"actions", "code", b"code", "command", b"command", "help", b"help", "is_managed_by_terraform", b"is_managed_by_terraform", "kind", b"kind", "link", b"link", "name", b"name", "name_count", b"name_count", "names", b"names", "plural_title", b"plural_title", "reason", b"reason", "runbook", b"runbook", "severity", b"severity", "since", b"since", "state", b"state", "title", b"title"]) -> None: ...
 
 global___Problem = Problem
 
@@ -3240,6 +3275,8 @@ class LinkSummary(google.protobuf.message.Message):
     DIRECTIONS_FIELD_NUMBER: builtins.int
     FAILOVER_FIELD_NUMBER: builtins.int
     SLOWED_PARTITIONS_FIELD_NUMBER: builtins.int
+    RECOVERY_FIELD_NUMBER: builtins.int
+    IDLE_REASON_FIELD_NUMBER: builtins.int
     name: builtins.str
     state: global___LinkState.ValueType
     error_message: builtins.str
@@ -3253,6 +3290,8 @@ class LinkSummary(google.protobuf.message.Message):
     """Number of partitions whose backlog is slowed down at the moment, because other clients write to the
     destination. See the link property destination.clients.first.
     """
+    idle_reason: builtins.str
+    """Why the link copies no topic at all, as a part of a sentence. Empty if it does."""
     @property
     def mirror_topics(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.int]:
         """Number of mirror topics by the short name of their state, such as ACTIVE."""
@@ -3271,6 +3310,10 @@ class LinkSummary(google.protobuf.message.Message):
     def failover(self) -> global___FailoverSummary:
         """Only if mirror topics of the link were failed over."""
 
+    @property
+    def recovery(self) -> global___Recovery:
+        """Only from a failover until the end of its failback."""
+
     def __init__(
         self,
         *,
@@ -3286,11 +3329,213 @@ class LinkSummary(google.protobuf.message.Message):
         directions: collections.abc.Mapping[builtins.str, builtins.int] | None = ...,
         failover: global___FailoverSummary | None = ...,
         slowed_partitions: builtins.int = ...,
+        recovery: global___Recovery | None = ...,
+        idle_reason: builtins.str = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["failover", b"failover", "lag", b"lag"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["failover", b"failover", "lag", b"lag", "recovery", b"recovery"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "idle_reason", b"idle_reason", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "recovery", b"recovery", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
 
 global___LinkSummary = LinkSummary
+
+@typing.final
+class Recovery(google.protobuf.message.Message):
+    """Where a link stands between a failover and the end of its failback."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    STAGE_FIELD_NUMBER: builtins.int
+    TEXT_FIELD_NUMBER: builtins.int
+    NEXT_STEP_FIELD_NUMBER: builtins.int
+    TERRAFORM_FIELD_NUMBER: builtins.int
+    stage: builtins.str
+    """FAILED_OVER, RESTORING or REVERSED."""
+    text: builtins.str
+    """Sentences that say where applications work, and in which direction records are copied."""
+    @property
+    def next_step(self) -> global___NextStep: ...
+    @property
+    def terraform(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """What to change in Terraform, so that its configuration matches this stage. Empty if it manages nothing of this."""
+
+    def __init__(
+        self,
+        *,
+        stage: builtins.str = ...,
+        text: builtins.str = ...,
+        next_step: global___NextStep | None = ...,
+        terraform: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["next_step", b"next_step"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["next_step", b"next_step", "stage", b"stage", "terraform", b"terraform", "text", b"text"]) -> None: ...
+
+global___Recovery = Recovery
+
+@typing.final
+class PlanFailoverRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    DEAD_GATEWAYS_FIELD_NUMBER: builtins.int
+    SKIP_OFFSETS_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    skip_offsets: builtins.int
+    """As in FailoverRouteRequest, and for mirror topics without a route as in StopOptions."""
+    @property
+    def dead_gateways(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """As in FailoverRouteRequest. Each route gets the names of its own gateways."""
+
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+        dead_gateways: collections.abc.Iterable[builtins.str] | None = ...,
+        skip_offsets: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["dead_gateways", b"dead_gateways", "link", b"link", "skip_offsets", b"skip_offsets"]) -> None: ...
+
+global___PlanFailoverRequest = PlanFailoverRequest
+
+@typing.final
+class PlanFailbackRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
+    ACCEPT_RISKS_FIELD_NUMBER: builtins.int
+    ACCEPTED_CODES_FIELD_NUMBER: builtins.int
+    CONFIRMED_AT_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    ignore_transactions: builtins.bool
+    """As in ReverseMirrorTopicRequest."""
+    accept_risks: builtins.bool
+    """As in SwitchoverRequest."""
+    @property
+    def accepted_codes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """`risk_codes` of the plan that the user has confirmed."""
+
+    @property
+    def confirmed_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """`time` of that plan. If it is not set, the plan has a preview, and the remote cluster must respond."""
+
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+        ignore_transactions: builtins.bool = ...,
+        accept_risks: builtins.bool = ...,
+        accepted_codes: collections.abc.Iterable[builtins.str] | None = ...,
+        confirmed_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["confirmed_at", b"confirmed_at"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "accepted_codes", b"accepted_codes", "confirmed_at", b"confirmed_at", "ignore_transactions", b"ignore_transactions", "link", b"link"]) -> None: ...
+
+global___PlanFailbackRequest = PlanFailbackRequest
+
+@typing.final
+class RecoveryPlan(google.protobuf.message.Message):
+    """What is left of the failover or the failback of a link. The caller sends the steps, and asks again until it is done. The
+    engine stores nothing about this, so any caller can take over at any time.
+    """
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    IS_DONE_FIELD_NUMBER: builtins.int
+    NEEDS_USER_FIELD_NUMBER: builtins.int
+    TEXT_FIELD_NUMBER: builtins.int
+    PREVIEW_FIELD_NUMBER: builtins.int
+    WARNINGS_FIELD_NUMBER: builtins.int
+    STEPS_FIELD_NUMBER: builtins.int
+    DISCARDS_FIELD_NUMBER: builtins.int
+    RISK_CODES_FIELD_NUMBER: builtins.int
+    TIME_FIELD_NUMBER: builtins.int
+    is_done: builtins.bool
+    needs_user: builtins.bool
+    """Whether it cannot go on before the user has done what `text` says."""
+    text: builtins.str
+    """The result, what the user has to do, or what it waits for."""
+    @property
+    def preview(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """All that is left to do, and what it costs, as sentences for the user who confirms it."""
+
+    @property
+    def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """What the user should know besides."""
+
+    @property
+    def steps(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecoveryStep]:
+        """Requests to send now, in this order. Empty while it waits."""
+
+    @property
+    def discards(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TruncateAndRestoreMirrorTopicResponse]:
+        """With the preview of a failback: the records that it discards."""
+
+    @property
+    def risk_codes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Codes of the risks of switchovers that the preview names."""
+
+    @property
+    def time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
+    def __init__(
+        self,
+        *,
+        is_done: builtins.bool = ...,
+        needs_user: builtins.bool = ...,
+        text: builtins.str = ...,
+        preview: collections.abc.Iterable[builtins.str] | None = ...,
+        warnings: collections.abc.Iterable[builtins.str] | None = ...,
+        steps: collections.abc.Iterable[global___RecoveryStep] | None = ...,
+        discards: collections.abc.Iterable[global___TruncateAndRestoreMirrorTopicResponse] | None = ...,
+        risk_codes: collections.abc.Iterable[builtins.str] | None = ...,
+        time: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["discards", b"discards", "is_done", b"is_done", "needs_user", b"needs_user", "preview", b"preview", "risk_codes", b"risk_codes", "steps", b"steps", "text", b"text", "time", b"time", "warnings", b"warnings"]) -> None: ...
+
+global___RecoveryPlan = RecoveryPlan
+
+@typing.final
+class RecoveryStep(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    FAILOVER_ROUTE_FIELD_NUMBER: builtins.int
+    CHANGE_MIRROR_TOPICS_FIELD_NUMBER: builtins.int
+    RESUME_LINK_FIELD_NUMBER: builtins.int
+    UPDATE_LINK_FIELD_NUMBER: builtins.int
+    TRUNCATE_AND_RESTORE_FIELD_NUMBER: builtins.int
+    SWITCHOVER_FIELD_NUMBER: builtins.int
+    DISCARDS_FIELD_NUMBER: builtins.int
+    @property
+    def failover_route(self) -> global___FailoverRouteRequest: ...
+    @property
+    def change_mirror_topics(self) -> global___ChangeMirrorTopicsRequest: ...
+    @property
+    def resume_link(self) -> global___ResumeLinkRequest: ...
+    @property
+    def update_link(self) -> global___UpdateLinkRequest: ...
+    @property
+    def truncate_and_restore(self) -> global___TruncateAndRestoreMirrorTopicRequest: ...
+    @property
+    def switchover(self) -> global___SwitchoverRequest: ...
+    @property
+    def discards(self) -> global___TruncateAndRestoreMirrorTopicResponse:
+        """With `truncate_and_restore`: what it discards. A caller that saves these records puts `partitions` into `saved`."""
+
+    def __init__(
+        self,
+        *,
+        failover_route: global___FailoverRouteRequest | None = ...,
+        change_mirror_topics: global___ChangeMirrorTopicsRequest | None = ...,
+        resume_link: global___ResumeLinkRequest | None = ...,
+        update_link: global___UpdateLinkRequest | None = ...,
+        truncate_and_restore: global___TruncateAndRestoreMirrorTopicRequest | None = ...,
+        switchover: global___SwitchoverRequest | None = ...,
+        discards: global___TruncateAndRestoreMirrorTopicResponse | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["change_mirror_topics", b"change_mirror_topics", "discards", b"discards", "failover_route", b"failover_route", "request", b"request", "resume_link", b"resume_link", "switchover", b"switchover", "truncate_and_restore", b"truncate_and_restore", "update_link", b"update_link"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["change_mirror_topics", b"change_mirror_topics", "discards", b"discards", "failover_route", b"failover_route", "request", b"request", "resume_link", b"resume_link", "switchover", b"switchover", "truncate_and_restore", b"truncate_and_restore", "update_link", b"update_link"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["request", b"request"]) -> typing.Literal["failover_route", "change_mirror_topics", "resume_link", "update_link", "truncate_and_restore", "switchover"] | None: ...
+
+global___RecoveryStep = RecoveryStep
 
 @typing.final
 class FailoverSummary(google.protobuf.message.Message):
@@ -4040,6 +4285,7 @@ class Route(google.protobuf.message.Message):
     GATEWAYS_FIELD_NUMBER: builtins.int
     SWITCHOVER_FIELD_NUMBER: builtins.int
     PROBLEMS_FIELD_NUMBER: builtins.int
+    IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """A link of the mode BIDIRECTIONAL. Immutable."""
@@ -4053,6 +4299,8 @@ class Route(google.protobuf.message.Message):
     """Output only."""
     generation: builtins.int
     """Output only: 1, plus the number of completed switchovers and failovers."""
+    is_managed_by_terraform: builtins.bool
+    """Output only: that of its link."""
     @property
     def topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Mirror topics that move together. Empty for all of the link."""
@@ -4088,9 +4336,10 @@ class Route(google.protobuf.message.Message):
         gateways: collections.abc.Iterable[global___Gateway] | None = ...,
         switchover: global___Switchover | None = ...,
         problems: collections.abc.Iterable[global___Problem] | None = ...,
+        is_managed_by_terraform: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["switchover", b"switchover"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["active", b"active", "advertise", b"advertise", "broker_ports", b"broker_ports", "gateways", b"gateways", "generation", b"generation", "link", b"link", "max_pause_ms", b"max_pause_ms", "name", b"name", "phase", b"phase", "problems", b"problems", "switchover", b"switchover", "topics", b"topics"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["active", b"active", "advertise", b"advertise", "broker_ports", b"broker_ports", "gateways", b"gateways", "generation", b"generation", "is_managed_by_terraform", b"is_managed_by_terraform", "link", b"link", "max_pause_ms", b"max_pause_ms", "name", b"name", "phase", b"phase", "problems", b"problems", "switchover", b"switchover", "topics", b"topics"]) -> None: ...
 
 global___Route = Route
 

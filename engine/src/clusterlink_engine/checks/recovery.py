@@ -1,0 +1,99 @@
+"""Where a link stands between a failover and the end of its failback, and what comes next. Pure."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from clusterlink_engine.errors import Side
+from clusterlink_engine.model.links import Direction, Link, LinkMode
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
+from clusterlink_engine.model.routes import Route
+from clusterlink_engine.printable import command_line, counted, some_of
+
+
+class Recovery(NamedTuple):
+    """See the message of this name in the API. `next_step` and `command` belong together."""
+
+    stage: str
+    text: str
+    next_step: str
+    command: str
+    terraform: list[str]
+
+    def lines(self) -> list[str]:
+        """Return all of it as text."""
+        return [
+            self.text,
+            f"Next: {self.next_step}",
+            *[f"  {self.command}"] * bool(self.command),
+            *["In Terraform:"] * bool(self.terraform),
+            *(f"  {line}" for line in self.terraform),
+        ]
+
+
+def recovery(
+    link: Link, mirrors: Sequence[MirrorTopic], routes: Sequence[Route], local_servers: Sequence[str]
+) -> Recovery | None:
+    """Describe a link with its mirror topics and routes. None unless it is between a failover and a failback."""
+    failed_over = [mirror for mirror in mirrors if mirror.stop is Stop.FAILOVER and mirror.phase is Phase.STOPPED]
+    restored = [mirror for mirror in mirrors if mirror.has_left_remote and mirror.origin.is_restored]
+    terraform = _terraform(link, failed_over, restored, routes)
+    if failed_over:
+        # If both directions were failed over, those on the local cluster come first.
+        inbound = [mirror for mirror in failed_over if mirror.direction is Direction.REMOTE_TO_LOCAL]
+        side, servers = (Side.LOCAL, local_servers) if inbound else (Side.REMOTE, link.remote.bootstrap_servers)
+        topics = inbound or failed_over
+        text = f"Applications write to {counted(len(topics), 'topic')} on the {side} cluster, and nothing copies them."
+        if not all(any(route.covers(mirror) for route in routes) for mirror in topics):
+            text += (
+                f" Without a gateway, start consumers and then producers at {','.join(servers)}, and keep them away from "
+                "the former source."
+            )
+        return Recovery("FAILED_OVER", text, *_after_failover(link, topics, side), terraform)
+    if not restored:
+        return None
+    text = f"Applications write to {counted(len(restored), 'topic')} on the local cluster. The link copies from local to remote"
+    command = command_line("failback", [link.name])
+    if any(mirror.is_restoring for mirror in restored):
+        next_step = "Go on with the failback. It waits for the copies."
+        return Recovery("RESTORING", f"{text}, and the copies are not complete yet.", next_step, command, terraform)
+    return Recovery("REVERSED", f"{text}.", "Move the applications back to the remote cluster.", command, terraform)
+
+
+def _after_failover(link: Link, topics: Sequence[MirrorTopic], side: Side) -> tuple[str, str]:
+    if link.topic_prefix or all(mirror.renamed for mirror in topics):
+        text = (
+            "Topics with a prefix or a name of their own cannot fail back. Delete their mirror topics; the topics stay."
+        )
+        return text, command_line("mirror delete", [mirror.name for mirror in topics[:5]])
+    if side is Side.REMOTE:
+        command = command_line("mirror truncate-and-restore", link=link.name, all=True, dry_run=True)
+        return "Make the topics of the local cluster mirrors again.", command
+    return "Fail back when the remote cluster has returned.", command_line("failback", [link.name], save_to="saved")
+
+
+def _terraform(
+    link: Link, failed_over: Sequence[MirrorTopic], restored: Sequence[MirrorTopic], routes: Sequence[Route]
+) -> list[str]:
+    lines = []
+    for mirrors, settings in (
+        (failed_over, 'status = "FAILED_OVER"'),
+        (restored, 'status = "ACTIVE" and direction = "LOCAL_TO_REMOTE"'),
+    ):
+        if names := sorted(mirror.name for mirror in mirrors if mirror.is_managed_by_terraform):
+            lines.append(f"{settings} in the clusterlink_mirror_topic of {some_of(names)}")
+    if link.is_managed_by_terraform:
+        if restored and link.mode is LinkMode.BIDIRECTIONAL:
+            lines.append(f'mode = "BIDIRECTIONAL" in the clusterlink_link {link.name}')
+        moved = [route.name for route in routes if route.active is Side.LOCAL]
+        lines += [f'active = "LOCAL" in the clusterlink_route {name}, if it sets `active`' for name in moved]
+    return lines
+
+
+def idle_reason(link: Link, mirrors: Sequence[MirrorTopic]) -> str:
+    """Return why a link copies no topic at all, or an empty text."""
+    live = [mirror for mirror in mirrors if mirror.phase is not Phase.STOPPED]
+    if not live:
+        return "its mirror topics are stopped" if mirrors else "it has no mirror topics"
+    if link.paused:
+        return "it is paused"
+    return "its mirror topics are paused" if all(mirror.paused for mirror in live) else ""

@@ -1,0 +1,6 @@
+action "clusterlink_failback" "example" {
+  config {
+    link    = "from-primary"
+    save_to = "saved"
+  }
+}

@@ -1,0 +1,108 @@
+"""`clusterlink failover` and `clusterlink failback` for applications without a gateway, with what `status` says meanwhile."""
+
+import json
+
+import pytest
+from confluent_kafka import Consumer
+
+from tests.support import reading, topics
+from tests.support.cutover import add_records, wait_for_state
+from tests.support.waiting import wait_until
+
+
+def _mirrored(engine, source, names, *options):
+    engine.run("link", "create", "dr", "--remote-bootstrap-server", source.bootstrap_servers, *options)
+    for name in names:
+        topics.create(source.bootstrap_servers, name, is_empty=True)
+        add_records(source, name, 20)
+        engine.run("mirror", "create", name, "--link", "dr")
+    for name in names:
+        engine.wait_until_caught_up(name, source)
+
+
+def _status(engine, text, code):
+    return wait_until(lambda: (shown := engine.run("status", code=code).stdout) and text in shown and shown, 60, text)
+
+
+def _directions(engine):
+    found = json.loads(engine.run("mirror", "list", "-o", "json").stdout)["mirror_topics"]
+    return [(each["state"], each["direction"]) for each in found]
+
+
+def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, start_engine, topic_name, tmp_path):
+    engine, names = start_engine(), [f"{topic_name}-{suffix}" for suffix in "ab"]
+    _mirrored(engine, source_cluster, names)
+    assert "nothing to fail back" in engine.run("failback", "dr").stdout
+    assert "Mirroring ends for 2 mirror topics" in engine.run("failover", "dr", "--dry-run").stdout
+    assert "add --yes" in engine.run("failover", "dr", code=2).stderr
+    assert _directions(engine) == [("ACTIVE", "REMOTE_TO_LOCAL")] * 2
+
+    result = engine.run("failover", "dr", "--yes").stdout
+    assert "clusterlink failback dr --save-to saved" in result
+    assert engine.run("failover", "dr").stdout == result
+    engine.run("link", "pause", "dr")
+    shown = _status(engine, "Link dr protects nothing", 0)
+    assert "Everything is healthy" not in shown
+    assert "FAILED_OVER  link dr" in shown
+
+    for name in names:
+        add_records(source_cluster, name, 3)
+        add_records(destination_cluster, name, 5)
+    shown = _status(engine, "2 former sources have records that are not here", 1)
+    assert shown.startswith("1 problem,")
+    assert "clusterlink mirror acknowledge --link dr --all" in shown
+    assert "Runbook: docs/operations/runbooks/former-source-has-records.md" in shown
+    assert "discards 6 offsets" in engine.run("failback", "dr", "--dry-run").stdout
+
+    consumer = Consumer(
+        {
+            "bootstrap.servers": destination_cluster.bootstrap_servers,
+            "group.id": topic_name,
+            "auto.offset.reset": "earliest",
+        }
+    )
+    try:
+        consumer.subscribe(names[:1])
+        wait_until(lambda: consumer.poll(0.2), 60, "the consumer to work")
+        stopped = engine.run("failback", "dr", "--yes", "--save-to", str(tmp_path / "saved"), code=3).stdout
+    finally:
+        consumer.close()
+    assert f'the consumers of the group "{topic_name}"' in stopped
+    assert [len(path.read_text().splitlines()) for path in (tmp_path / "saved").iterdir()] == [3, 3]
+    assert "clusterlink failback dr\n" in _status(engine, "REVERSED  link dr", 0)
+
+    assert json.loads(engine.run("failback", "dr", "--yes", "-o", "json").stdout)["is_done"]
+    assert _directions(engine) == [("ACTIVE", "REMOTE_TO_LOCAL")] * 2
+    assert "Next:" not in _status(engine, "Everything is healthy.", 0)
+    for name in names:
+        add_records(source_cluster, name, 1)
+        engine.wait_until_caught_up(name, source_cluster)
+        assert len(reading.keys_and_values(destination_cluster.bootstrap_servers, name)) == 26
+
+
+@pytest.mark.slow
+def test_a_failback_waits_for_its_cluster_and_survives_interruptions(
+    start_cluster, destination_cluster, start_engine, topic_name
+):
+    source, engine = start_cluster(), start_engine()
+    names = promoted, _, _ = [f"{topic_name}-{suffix}" for suffix in "abc"]
+    own = f"{topic_name}-own"
+    _mirrored(engine, source, names, "--mode", "BIDIRECTIONAL")
+    topics.create(destination_cluster.bootstrap_servers, own)
+    engine.run("mirror", "create", own, "--link", "dr", "--direction", "LOCAL_TO_REMOTE")
+    wait_for_state(engine, [own], "ACTIVE")
+    engine.run("mirror", "promote", promoted, "--yes")
+    source.nodes[0].kill()
+    engine.run("failover", "dr", "--yes")
+    assert "needs both clusters, so nothing was changed" in engine.run("failback", "dr", "--yes", code=1).stderr
+
+    source.nodes[0].start()
+    engine.run("failback", "dr", "--yes", "--timeout", "1", code=3)
+    engine.kill()
+    engine.start()
+    assert f"Left as they are: 2 mirror topics ({promoted}, {own})" in engine.run("failback", "dr", "--yes").stdout
+    assert _directions(engine) == [
+        ("STOPPED", "REMOTE_TO_LOCAL"),
+        *[("ACTIVE", "REMOTE_TO_LOCAL")] * 2,
+        ("ACTIVE", "LOCAL_TO_REMOTE"),
+    ]
