@@ -18,13 +18,13 @@ def page() -> tuple[str, list[str]]:
     """Return the title and the lines of the page."""
     lines = ["## Errors of a FAILED mirror topic", ""]
     lines += paragraph("The [runbook](../operations/runbooks/mirror-has-failed.md) says what to do.")
-    lines += _described(states, "MirrorError")
+    lines += definitions(_described(states, "MirrorError"))
     lines += ["## Warnings of a mirror topic", ""]
     lines += paragraph("`clusterlink mirror clear-warnings TOPIC` removes them.")
-    lines += _described(states, "MirrorWarning")
+    lines += definitions(_described(states, "MirrorWarning"))
     lines += ["## Errors of tasks", ""]
     lines += paragraph("`clusterlink link task list LINK` shows these, and errors of clusters.")
-    lines += _described(task, "")
+    lines += definitions(_described(task, ""))
     lines += ["## Errors of clusters and of the engine", "", "The gRPC code is in parentheses.", ""]
     lines += definitions(Entry(reason, text, code) for reason, (code, text) in sorted(_classes().items()))
     lines += ["## Reasons why the engine refuses a request", ""]
@@ -37,8 +37,16 @@ def page() -> tuple[str, list[str]]:
     return "Errors", lines + [f"* **{code}:** {codes(sorted(names))}" for code, names in sorted(_refusals().items())]
 
 
-def _described(module: ModuleType, name: str) -> list[str]:
-    """Return the list of the texts that a class, or else a module, assigns, with the docstrings below them."""
+def every_reason() -> Iterator[tuple[str, str]]:
+    """Yield each name of the page with its gRPC code, which is empty for those of mirror topics and tasks."""
+    for module, name in ((states, "MirrorError"), (states, "MirrorWarning"), (task, "")):
+        yield from ((entry.name, "") for entry in _described(module, name))
+    yield from ((reason, code) for reason, (code, _) in _classes().items())
+    yield from ((reason, code) for code, names in _refusals().items() for reason in sorted(names))
+
+
+def _described(module: ModuleType, name: str) -> list[Entry]:
+    """Return the texts that a class, or else a module, assigns, with the docstrings below them."""
     tree = ast.parse(inspect.getsource(getattr(module, name) if name else module))
     body = tree.body[0].body if name else tree.body  # type: ignore[attr-defined]
     entries = []
@@ -50,7 +58,7 @@ def _described(module: ModuleType, name: str) -> list[str]:
         ):
             has_text = isinstance(after, ast.Expr) and isinstance(after.value, ast.Constant)
             entries.append(Entry(entry.value.value, str(after.value.value) if has_text else ""))
-    return definitions(entries)
+    return entries
 
 
 def _leaves(kind: type[errors.ClusterlinkError]) -> Iterator[type[errors.ClusterlinkError]]:

@@ -58,9 +58,8 @@ def api():
         for field in message.field:
             kind = field.type_name or FieldDescriptorProto.Type.Name(field.type)
             yield f"field {message.name}.{field.name} = {field.number} {FieldDescriptorProto.Label.Name(field.label)} {kind}"
-    for line in errors.page()[1]:
-        if found := re.match(r"\| `(\w+)` \|(?: `([A-Z_]+)` \|)?", line):
-            yield f"reason {found[1]} {found[2] or ''}".strip()
+    for reason, code in errors.every_reason():
+        yield f"reason {reason} {code}".strip()
 
 
 def commands(parser=None):
