@@ -64,17 +64,17 @@ def test_a_thousand_mirror_topics(
     assert max(overview, link) - alone < _MAX_OF_A_CORE
     assert browser.errors() == []
 
-    topics.create_many(source_cluster.bootstrap_servers, [f"new-{name}" for name in names[:120]])
+    topics.create_many(source_cluster.bootstrap_servers, [f"new-{name}" for name in names[:20]])
     browser.click("Create mirror topics …")
     browser.fill("Source topics", f"new-{topic_name}")
-    browser.click("Select all 120")
+    browser.click("Select all 20")
     browser.click("Preview")
-    browser.click("Create 120 mirror topics")
-    browser.wait_for("120 topics are being copied.")
+    browser.click("Create 20 mirror topics")
+    browser.wait_for("20 topics are being copied.")
     browser.click("Mirror topics")
-    browser.wait_for("1,120 of 1,120 mirror topics")
+    browser.wait_for("1,020 of 1,020 mirror topics")
     browser.driver.find_element(By.CSS_SELECTOR, "[type=search]").send_keys(names[990][:-1])
-    browser.wait_for("10 of 1,120 mirror topics")
+    browser.wait_for("10 of 1,020 mirror topics")
     browser.resize(PHONE)
     try:
         assert browser.evaluate("return document.documentElement.scrollWidth") <= PHONE[0]

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from clusterlink_proto import v1
 from clusterlink_provider.framework.cty import SetValue
 from clusterlink_provider.resources.provider import ClusterlinkProvider
 from tests.support.fake_engine import FakeEngine
@@ -44,3 +45,20 @@ def test_replacement_at_the_limit(engine: FakeEngine, returns_plans: bool) -> No
     assert core.plan(stored, new).action == "no-op"
     refused = core.plan(Stored(), _link(core, "other"))
     assert [message.summary for message in refused.diagnostics] == ["Too many cluster links"]
+
+
+@pytest.mark.parametrize(("is_managed", "warnings"), [(True, []), (False, ["Link has live mirror topics"])])
+def test_destroy_warns_only_of_mirror_topics_outside_terraform(
+    engine: FakeEngine, is_managed: bool, warnings: list[str]
+) -> None:
+    core = TerraformCore(ProviderCalls(ClusterlinkProvider({})), "clusterlink_link", engine.endpoint)
+    link = _link(core, "dr")
+    stored, _ = core.apply(core.plan(Stored(), link), link)
+    engine.topics["orders"] = v1.MirrorTopic(
+        link="dr",
+        name="orders",
+        source_topic="orders",
+        state=v1.MIRROR_TOPIC_STATE_ACTIVE,
+        is_managed_by_terraform=is_managed,
+    )
+    assert [message.summary for message in core.plan(stored, None).diagnostics] == warnings

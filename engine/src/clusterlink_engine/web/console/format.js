@@ -77,7 +77,8 @@ export function ago(time) {
 /** Describe since when something is so: "since 03:02:11 UTC (4 min)". */
 export function since(time) {
   if (!time) return null;
-  return h("time", { datetime: time }, `since ${timeOfDay(time)} (${duration(now() - Date.parse(time))})`);
+  const age = duration(now() - Date.parse(time)).replace(" ", "\u00a0");
+  return h("time", { datetime: time }, `since ${timeOfDay(time)} (${age})`);
 }
 
 /** Return whether a lag is from some time ago, because the source does not respond. */

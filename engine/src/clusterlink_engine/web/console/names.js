@@ -2,11 +2,15 @@
 
 import { h } from "./dom.js";
 
-const NAMES = {
+const TASKS = {
   AclSync: "Copy ACLs",
   AutoCreateMirror: "Mirror new topics",
   ConsumerOffsetSync: "Copy consumer offsets",
   TopicConfigsSync: "Copy topic settings",
+};
+
+const NAMES = {
+  ...TASKS,
 
   AUTHENTICATION_ERROR: "Login refused",
   AUTHORIZATION_ERROR: "Permission missing",
@@ -33,6 +37,11 @@ const LEADING_CODE = /^([A-Z]+(?:_[A-Z]+)+): (.*)$/s;
 export function plainName(code) {
   const words = code.replace(/_ERROR$/, "").replace(/([a-z])([A-Z])/g, "$1 $2").replaceAll("_", " ");
   return Object.hasOwn(NAMES, code) ? NAMES[code] : words.slice(0, 1) + words.slice(1).toLowerCase();
+}
+
+/** Return the title of a problem. If it begins with the code of a task, the plain name comes first. */
+export function plainTitle(title) {
+  return title.replace(/^\w+/, (word) => (Object.hasOwn(TASKS, word) ? `The task "${TASKS[word]}" (${word})` : word));
 }
 
 /** Describe a code, for the place beside its name. */

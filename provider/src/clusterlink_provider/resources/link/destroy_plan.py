@@ -62,8 +62,10 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
             '"REFUSE"), unless it destroys them as resources. To end their mirroring and keep their data, first apply '
             'on_destroy = "DETACH" in a run of its own, with -target for the link.',
         )
-    if len(live) > len(automatic):
-        _warn_of_others(context, name, len(live) - len(automatic), disposal)
+    # Terraform destroys its own mirror topics before their link, but does not always replace them with it.
+    is_destroy = context.planned is None
+    if others := [one for one in live if not one.automatic and not (is_destroy and one.is_managed_by_terraform)]:
+        _warn_of_others(context, name, len(others), disposal)
 
 
 def _warn_of_detach(

@@ -67,8 +67,8 @@ export function createTopics(link, existing, done) {
       const confirm = count > 1 ? `Create ${number(count)} mirror topics` : "Create the mirror topic";
       return { body: effect(topics), confirm, isFinal: true };
     },
-    run: async (values) => {
-      const { topics, failures } = await createAll(link, values, false).finally(done);
+    run: async (values, { report }) => {
+      const { topics, failures } = await createAll(link, values, false, undefined, report).finally(done);
       const created = h("p", null, `${counted(topics.length, "mirror topic")} created.`);
       if (failures.length) return [created, refusals(failures)];
       return `${topics.length > 1 ? `${number(topics.length)} topics are` : `${topics[0].name} is`} being copied.`;
@@ -95,7 +95,7 @@ function refusals(failures) {
 }
 
 /** Create or validate all selected topics. The error of a single topic is thrown, so that its field is marked. */
-async function createAll(link, values, isPreview, signal) {
+async function createAll(link, values, isPreview, signal, report) {
   const common = {
     link: link.name,
     name: isOne(values) ? (values.name ?? "").trim() : "",
@@ -114,6 +114,7 @@ async function createAll(link, values, isPreview, signal) {
         if (isOne(values)) throw error;
         failures.push({ source, error });
       }
+      report?.(`${topics.length + failures.length} of ${picked(values.sources).length} topics`);
     }
   };
   await Promise.all(Array.from({ length: AT_ONCE }, work));

@@ -3,6 +3,7 @@
 import { call } from "../api.js";
 import { h } from "../dom.js";
 import { ago, counted, timeOfDay } from "../format.js";
+import { codeTag, plainName } from "../names.js";
 import { announce, icon, missing, prose, state, to, toTopic } from "../parts.js";
 import { table } from "../table.js";
 
@@ -129,10 +130,15 @@ function list(found, query) {
         value: (event) => event.mirror_topic || event.link,
         cell: (event) => subjectOf(event) || "engine",
       },
-      { title: "State", value: (event) => event.state, cell: (event) => state(event.state) },
+      { title: "State", value: (event) => event.state, cell: stateOf },
       { title: "What happened", cell: (event) => prose(said(event)) },
     ],
   });
+}
+
+function stateOf({ state: code, kind }) {
+  const isError = code.endsWith("_ERROR") || (kind === "FAILURE" && code.includes("_"));
+  return isError ? [plainName(code), " ", codeTag(code)] : state(code);
 }
 
 const identities = new WeakMap();

@@ -14,6 +14,7 @@ export function nextSteps(link, { role, refresh }) {
   const { stage, text, next_step: next, terraform } = link.recovery;
   const { failover, name } = link;
   const title = STAGES[stage] ?? (failover ? `Failed over at ${timeOfDay(failover.time)}` : "Failed over");
+  const onclick = () => failBack(name, role, refresh);
   const isOffered = may(role, "operator") && next.code.startsWith("clusterlink failback");
   return h(
     "section",
@@ -23,8 +24,7 @@ export function nextSteps(link, { role, refresh }) {
     h("p", null, text),
     h("p", null, h("strong", null, "Next: "), next.text),
     commandLine(next.code),
-    isOffered &&
-      h("p", null, h("button", { type: "button", onclick: () => failBack(name, role, refresh) }, "Fail back\u00a0…")),
+    isOffered && h("p", null, h("button", { type: "button", class: "destructive", onclick }, "Fail back\u00a0…")),
     terraform.length > 0 && [
       h("p", null, "In Terraform:"),
       h("ul", null, terraform.map((line) => h("li", null, line))),

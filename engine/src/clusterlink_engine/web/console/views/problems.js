@@ -3,6 +3,7 @@
 import { advice } from "../advice.js";
 import { h } from "../dom.js";
 import { counted, isOld, number, since, timeOfDay, totalLag } from "../format.js";
+import { plainTitle } from "../names.js";
 import { errorText, icon, section, to, toTopic, toneOf } from "../parts.js";
 import { address } from "../router.js";
 
@@ -105,7 +106,9 @@ function subject(group, size, { path }) {
   const [first] = group;
   const isAlone = group.length === 1;
   const page = first.link && (isAlone ? pageOf(first) : ["links", first.link]);
-  const title = isAlone ? first.title : `${number(group.length)} ${first.plural_title} (link ${first.link})`;
+  const title = isAlone
+    ? plainTitle(first.title)
+    : `${number(group.length)} ${first.plural_title} (link ${first.link})`;
   return [
     h("h2", { class: size }, page && address(page) !== address(path) ? to(page, title) : title),
     isAlone && first.since && h("p", { class: "help" }, since(first.since)),
