@@ -87,7 +87,7 @@ def _fail_back(channel: grpc.Channel, options: argparse.Namespace) -> int:
         for discards in plan.discards if keep else ():
             save(channel, discards, options.save_to)
         return _show_preview(options, plan)
-    note = "Their records are saved first." if keep else "--save-to DIR would keep the discarded records."
+    note = "Discarded records are saved first." if keep else "--save-to DIR would keep the discarded records."
     is_losing = any(discards.messages_truncated for discards in plan.discards)
     if plan.preview and not _is_confirmed(options, plan, note if is_losing else ""):
         return EXIT_FAILURE

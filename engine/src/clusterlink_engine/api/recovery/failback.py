@@ -37,7 +37,11 @@ class _Failback(Planner):
         self._request = request
         self._is_confirmed = request.HasField("confirmed_at")
         self._began_at = (request.confirmed_at if self._is_confirmed else self.plan.time).ToMilliseconds()
-        inbound = [mirror for mirror in self.mirrors if mirror.direction is Direction.REMOTE_TO_LOCAL]
+        self._inbound = inbound = [
+            mirror
+            for mirror in self.mirrors
+            if mirror.direction is Direction.REMOTE_TO_LOCAL and mirror.phase not in (Phase.DETACHING, Phase.DELETING)
+        ]
         failed_over = [mirror for mirror in inbound if mirror.stop is Stop.FAILOVER and not mirror.renamed]
         self._away = [mirror for mirror in self.mirrors if mirror.has_left_remote]
         self._moving = [
@@ -65,6 +69,7 @@ class _Failback(Planner):
                 field="link",
                 reason="LINK_NOT_BIDIRECTIONAL",
             )
+        self._check_preview_is_complete()
         if not self._is_confirmed:
             await self._preview()
         for stage in (self._prepare, self._settle, self._restore, self._catch_up, self._switch_over, self._reverse):
@@ -79,6 +84,34 @@ class _Failback(Planner):
             del self.plan.steps[:]
         return self.plan
 
+    def _check_preview_is_complete(self) -> None:
+        """Raise FailedPreconditionError rather than undo a move to the local cluster that the preview cannot have shown."""
+        leaving = [
+            f'the route "{route.name}"'
+            for route in self.routes
+            if route.is_switching and route.switchover and route.switchover.to is Side.LOCAL
+        ] + [
+            f'the mirror topic "{mirror.name}"'
+            for mirror in self._inbound
+            if mirror.is_being_reversed or (mirror.stop is Stop.FAILOVER and mirror.phase is not Phase.STOPPED)
+        ]
+        later = [
+            mirror
+            for mirror in self._stopped
+            if (source := mirror.stopping.source_at_failover) and source.failed_over_at > self._began_at
+        ]
+        if leaving:
+            why = f"{leaving[0]} is moving to the local cluster. Repeat it when that is complete"
+        elif later and self._is_confirmed:
+            why = f"a failover of {listed(later)} came after it was confirmed. Repeat it to see what it discards now"
+        else:
+            return
+        raise FailedPreconditionError(
+            f'The failback of the link "{self.link.name}" cannot go on, because {why}.',
+            field="link",
+            reason="MIRROR_TOPIC_NOT_READY",
+        )
+
     async def _preview(self) -> None:
         link, lines = self.link, self.plan.preview
         if not (self._stopped or self._away):
@@ -87,6 +120,8 @@ class _Failback(Planner):
             lines.append("The link is resumed.")
         if link.mode is not LinkMode.BIDIRECTIONAL:
             lines.append("The link becomes BIDIRECTIONAL.")
+        if paused := [mirror for mirror in self._away if mirror.paused]:
+            lines.append(f"Mirroring is resumed for {listed(paused)}.")
         if self._stopped:
             await self._preview_restores()
         lines.extend(
@@ -99,7 +134,7 @@ class _Failback(Planner):
             )
 
     async def _preview_restores(self) -> None:
-        stopped = [mirror for mirror in self._stopped if mirror.phase is Phase.STOPPED]
+        stopped = self._stopped
         described = {topic.name: topic for topic in await self.described(stopped)}
         for mirror in stopped:
             failovers.check_not_active(mirror, self.routes)
@@ -143,17 +178,18 @@ class _Failback(Planner):
 
     async def _settle(self) -> None:
         """Wait for what is in progress, also if another command has started it."""
-        stopping = [mirror for mirror in self._stopped if mirror.phase is not Phase.STOPPED]
         reversing = [mirror for mirror in self.mirrors if mirror.is_being_reversed or mirror.phase is Phase.REVERSING]
         if switching := [route for route in self.routes if route.is_switching]:
             self.wait_for_route(switching[0])
-        elif stopping or reversing:
-            await self.wait_for(stopping or reversing, "failing over" if stopping else "reversing")
+        elif reversing:
+            await self.wait_for(reversing, "reversing")
         elif self._stopped and any(map(failovers.has_open_old_cluster, self._moving)):
             self.plan.text = "blocking the former sources, and ending their group members and transactions"
 
     async def _restore(self) -> None:
         obstacles = await asyncio.gather(*map(self._add_restore, self._stopped[:_RESTORES_AT_ONCE]))
+        if not self._is_confirmed:
+            self.plan.warnings.extend(dict.fromkeys(filter(None, obstacles)))
         if self.plan.steps:
             self.plan.text = f"restoring {counted(len(self._stopped), 'mirror topic')}"
         elif obstacles:

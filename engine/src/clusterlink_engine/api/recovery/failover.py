@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.recovery.planner import Methods, Planner, listed, without_route
 from clusterlink_engine.checks.recovery import recovery
+from clusterlink_engine.errors import Side
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model import failovers
 from clusterlink_engine.model.links import Direction
@@ -40,6 +41,10 @@ async def plan_failover(leader: Leader, methods: Methods, request: v1.PlanFailov
 
 async def _add_route(planner: Planner, route: Route, request: v1.PlanFailoverRequest) -> bool:
     """Add the failover of a route if it needs one, and return whether its clients still have to move."""
+    if not route.mirrors_among(planner.mirrors):  # Its refusal must not block the rest of the link.
+        if route.active is Side.REMOTE:
+            planner.plan.warnings.append(f'The route "{route.name}" has no mirror topics, so its clients do not move.')
+        return False
     dead = [name for name in request.dead_gateways if name in route.gateways]
     wanted = v1.FailoverRouteRequest(name=route.name, dead_gateways=dead, skip_offsets=request.skip_offsets)
     response = await planner.ask(wanted)

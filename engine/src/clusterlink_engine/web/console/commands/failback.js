@@ -31,14 +31,18 @@ export function failBack(link, role, done) {
       plan = await call("LinkService/PlanFailback", { link, ...values }, signal);
       const all = plan.discards.map((entry) => ({ name: entry.mirror_topic.name, truncations: entry.partitions }));
       const isLosing = plan.discards.some((entry) => entry.messages_truncated);
+      const isSaved = plan.discards.every(
+        ({ mirror_topic: { name }, messages_truncated: count, partitions }) =>
+          !count || JSON.stringify(partitions) === JSON.stringify(saved?.get(name)),
+      );
       const run = async (cancelled) => {
         await download(link, all, `${link}.jsonl`, cancelled);
         saved = new Map(all.map(({ name, truncations }) => [name, truncations]));
       };
       return {
-        body: [described(plan), saved && h("p", { role: "status" }, "The records are downloaded.")],
+        body: [described(plan), saved && downloaded(isSaved)],
         step: isLosing && may(role, "admin") && { label: "Download the records", run },
-        confirm: !plan.is_done && (isLosing ? "Discard them and fail back" : "Fail back"),
+        confirm: !plan.is_done && (!saved || isSaved) && (isLosing ? "Discard them and fail back" : "Fail back"),
         isDangerous: plan.discards.length > 0,
       };
     },
@@ -47,6 +51,11 @@ export function failBack(link, role, done) {
       return follow(plan, (signal) => call("LinkService/PlanFailback", request, signal), saved, done, progress);
     },
   });
+}
+
+function downloaded(isSaved) {
+  if (isSaved) return h("p", { role: "status" }, "The records are downloaded.");
+  return caution("The remote cluster has more records now. Stop its producers, and download the records again.");
 }
 
 function described({ preview, text, warnings }) {
@@ -74,8 +83,14 @@ async function follow(first, ask, saved, done, { report, signal }) {
 
 async function take(step, saved, signal) {
   const kind = Object.keys(METHODS).find((name) => name in step);
-  const request = step.discards && saved ? { ...step[kind], saved: saved.get(step[kind].name) } : step[kind];
+  const request = step.discards && saved ? { ...step[kind], saved: savedOf(step, saved) } : step[kind];
   const { results = [] } = await call(METHODS[kind], request, signal);
   const failed = results.find(({ reason }) => !["", "UNFINISHED", "NOT_TOGETHER"].includes(reason));
   if (failed) throw new ApiError(failed.message);
+}
+
+/** Return what was downloaded for a restore. An empty list would let the engine discard anything. */
+function savedOf(step, saved) {
+  const found = saved.get(step.truncate_and_restore.name);
+  return found?.length ? found : step.discards.partitions.map((entry) => ({ ...entry, messages_truncated: 0 }));
 }
