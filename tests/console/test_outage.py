@@ -104,6 +104,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.wait_for("Fail back when the remote cluster has returned.")
     for text in (_ADDRESS, "clusterlink failback", "Known to be missing: 1,234 records."):
         assert text in browser.text
+    assert " s ago. Known to be missing" in browser.text or " min ago. Known to be missing" in browser.text
     assert not browser.offers("Fail over all …")
     browser.wait_until_gone("are being failed over.")
     picture(browser, "next-steps", has_phone=False)

@@ -34,5 +34,5 @@ export function nextSteps(link, { role, refresh }) {
 
 function missing({ mirror_topic_count: count, time, missing_records: records, source_is_mirror: isChain }) {
   const known = `Known to be missing: ${counted(records, "record")}.`;
-  return `: ${counted(count, "mirror topic")}, ${ago(time)}. ${known}${isChain ? ` ${SOURCE_IS_MIRROR}` : ""}`;
+  return [`: ${counted(count, "mirror topic")}, `, ago(time), `. ${known}${isChain ? ` ${SOURCE_IS_MIRROR}` : ""}`];
 }
