@@ -22,6 +22,7 @@ from benchmarks.cases.proxies import proxies
 from benchmarks.cases.round_trip import far
 from benchmarks.cases.scale import scale
 from benchmarks.cases.switchover import disaster, switchover
+from benchmarks.cases.synchronous import synchronous
 from benchmarks.cases.syncs import syncs
 from benchmarks.cases.throughput import compressed, large, tiny
 from benchmarks.cases.tls import tls
@@ -51,6 +52,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "proxies": proxies,
     "switchover": switchover,
     "disaster": disaster,
+    "synchronous": synchronous,
     "provider": provider,
 }
 

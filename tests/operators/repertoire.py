@@ -35,6 +35,9 @@ FLAGS_LEFT_OUT = {
     "--acl-filters-json-file": _SPELLING,
     "--dry-run": "precedes every command that has it",
     "--yes": "is given to every command that has it",
+    **dict.fromkeys(
+        ("--acknowledge", "--sync-timeout", "--allow-release"), "needs running clients; see `test_synchronous`"
+    ),
     "--dead-gateway": "needs a gateway that has been silent for long; see the tests of switchovers",
 }
 ATTRIBUTES_LEFT_OUT = {

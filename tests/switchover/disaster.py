@@ -14,6 +14,29 @@ from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.roles import Work
 
 
+def protect(drill, *options):
+    """Make the route synchronous, and wait until it is in sync."""
+    drill.engine.run("route", "update", ROUTE, "--acknowledge", "sync", *options)
+    wait_until_in_sync(drill)
+
+
+def wait_until_in_sync(drill):
+    def is_in_sync():
+        protection = drill.route()["protection"]
+        assert protection["state"] == "IN_SYNC", protection
+        return True
+
+    wait_until(is_in_sync, 90, "the route to be in sync", 0.3)
+
+
+def read_and_gone(drill, side):
+    """Return the records that a consumer has read, and that a cluster lacks."""
+    log = set(map(judge.Record._make, drill.records(side, drill.inputs)))
+    readers = [seen for _, role, seen in drill.histories() if not role.writes]
+    records = (record for seen in readers for run in seen.runs for record in run.records())
+    return [record for record in records if record not in log]
+
+
 def strike(drill):
     """Kill the remote cluster while the engine stands still, so that it takes acknowledged records with it."""
     with drill.engine.asleep():

@@ -88,6 +88,9 @@ class GatewayProcess:
     def terminate(self):
         self._process.terminate()
 
+    def signal(self, number):
+        self._process.send_signal(number)
+
     def exit_code(self):
         return self._process.wait(MAX_WAIT)
 

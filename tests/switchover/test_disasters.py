@@ -67,7 +67,8 @@ def line(clusters, log_directory):
 
 
 @pytest.mark.parametrize("series", range(_SERIES))
-def test_applications_survive_disasters(clusters, line, new_drill, series):
+@pytest.mark.parametrize("is_synchronous", [False, True], ids=["async", "sync"])
+def test_applications_survive_disasters(clusters, line, new_drill, series, is_synchronous):
     drill = new_drill(*clusters, settings=_ENGINE, workers=2)
     drill.allows_reading_again = True
     drill.link(bootstrap=line.bootstrap_servers)
@@ -84,6 +85,8 @@ def test_applications_survive_disasters(clusters, line, new_drill, series):
     with WordCount(drill).running(is_exact=False) as words:
         drill.start(*applications)
         for number, kind in enumerate(_KINDS):
+            if is_synchronous:
+                disaster.protect(drill)
             has_gateway_died = bool((number + series) % 2)
             print(f"{time.strftime('%T')} The cluster is {kind}{', with a gateway' * has_gateway_died}.", flush=True)
             with drill.measuring():
@@ -99,7 +102,11 @@ def test_applications_survive_disasters(clusters, line, new_drill, series):
         drill.stop_writers()
     lost = disaster.finish(drill, "remote")
     disaster.assert_losses_are_reported(drill, lost, results)
-    assert lost, "no disaster has taken a record with it"
+    if is_synchronous:
+        assert (lost, disaster.read_and_gone(drill, "remote")) == ([], [])
+        assert [result["loss"]["summary"] for result in results] == ["No acknowledged record was lost."] * len(results)
+    else:
+        assert lost, "no disaster has taken a record with it"
     assert not [text for result in results for text in result["warnings"] if "doubled" in text]
 
 

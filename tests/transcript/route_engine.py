@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock, patch
 
 from clusterlink_engine.aio import Tasks, now_ms
 from clusterlink_engine.api.routes import gateway_methods
+from clusterlink_engine.coordination.mirror_ends import End, MirrorEnds
 from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.leader.launch import Launch
 from clusterlink_engine.model import switchovers, transitions
@@ -16,6 +17,7 @@ from clusterlink_engine.model.mirrors import MIRRORED, PartitionProgress, Phase,
 from clusterlink_engine.model.routes import ProducerTables, other_side, source_side
 from clusterlink_engine.replication.recent_batches import RecentBatches
 from clusterlink_engine.routes import departure, failover, groups, producers, switchover
+from clusterlink_engine.routes.commands import Routes
 from clusterlink_engine.routes.enrollment import Enrollment
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.routes.stage import ClientCheck, RouteParts
@@ -65,7 +67,9 @@ class Engine:
         self._tasks = Tasks(world.crashes.append)
         flows = {direction: self._flow(source_side(direction)) for direction in Direction}
         worker = SimpleNamespace(find=lambda _: SimpleNamespace(flow=flows.get))
-        coordinator = SimpleNamespace(statuses=self._statuses, wait_until=_wait_until)
+        coordinator = SimpleNamespace(
+            statuses=self._statuses, wait_until=_wait_until, mirror_ends=MirrorEnds(lambda: 2)
+        )
         newcomers = SimpleNamespace(check=AsyncMock(return_value=ClientCheck(None, ())), warnings=lambda _: [])
         gateways = Gateways(self.state, time.monotonic)
         self.parts = RouteParts(
@@ -74,6 +78,7 @@ class Engine:
         self.enrollment = Enrollment(self.state, gateways)
         self.switchovers = switchover.Switchovers(self.parts, self._tasks)
         self.launch = Launch(self.state, self.enrollment, None, None, self.switchovers, gateways)
+        self.routes = Routes(self.state, SimpleNamespace(informed=lambda route, _: route))
         self.methods = gateway_methods(self)
         self.switchovers.reconciler.start()
         self._tasks.start("mirroring", self._mirror())
@@ -104,7 +109,16 @@ class Engine:
 
     def _statuses(self, name):
         log = self._world.logs[other_side(source_side(self.state.mirrors[name].direction))]
-        return {0: SimpleNamespace(log_end=len(log), is_copying=True, waits_for_transaction=False)}
+        return {
+            0: SimpleNamespace(
+                log_end=len(log),
+                is_copying=True,
+                waits_for_transaction=False,
+                heard_at=1,
+                behind_since=0,
+                blocked_by=None,
+            )
+        }
 
     async def _mirror(self):
         while True:
@@ -115,6 +129,8 @@ class Engine:
             if mirror.phase in MIRRORED and side not in world.dead and world.is_copying:
                 copy += source[len(copy) :]
                 self._heard = SourceAtFailover(ends={0: len(source)}, heard_at=now_ms())
+                if side is Side.REMOTE:
+                    await self.parts.coordinator.mirror_ends.take([End("t", 0, mirror.topic_id, len(copy))])
             await self.state.transact(lambda: self._changes(self.state.mirrors["t"]))
 
     def _changes(self, mirror):

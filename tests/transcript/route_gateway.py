@@ -11,10 +11,12 @@ from clusterlink_engine.errors import ClusterlinkError, Side
 from clusterlink_engine.gateway import engine_calls
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Request
+from clusterlink_engine.gateway.outbox import Outbox
 from clusterlink_engine.gateway.pipeline import Pipeline
 from clusterlink_engine.gateway.route import FENCED_PHASES, RouteView
 from clusterlink_engine.gateway.rules.reads import MAX_PARTITIONS
 from clusterlink_engine.gateway.rules.requests import exchange_of
+from clusterlink_engine.gateway.standby_feed import StandbyFeed
 from clusterlink_engine.gateway.traffic import Traffic
 from clusterlink_proto import rpc, v1
 from tests.support.gateway import frame_of
@@ -36,7 +38,8 @@ class Gateway:
         self._world, self._incarnation = world, incarnation
         self._requests = []
         covering = engine_calls.cover_witness("apps", self.route, self._call, lambda: None)
-        self._tasks = [world.start(work) for work in (self._follow(), self._watch_time(), covering)]
+        feed = StandbyFeed("apps", self.route, self._call, lambda: None)
+        self._tasks = [world.start(work) for work in (self._follow(), self._watch_time(), covering, feed.run())]
 
     def die(self):
         for task in (*self._tasks, *self._requests):
@@ -64,18 +67,22 @@ class Gateway:
             else:
                 pipeline.receive(memoryview(frame_of(found, version)))
 
+        client = Client("app")
+        outbox = Outbox(self.route, client, response.extend)
         pipeline = Pipeline(
-            self.route.holds, Traffic(), lambda frame: self._world.start(pass_on(bytes(frame))), response.extend
+            self.route.holds, Traffic(), lambda frame: self._world.start(pass_on(bytes(frame))), outbox.send
         )
         self._requests.append(task)
         try:
             frame = frame_of(message, version)
-            pipeline.start(exchange_of(Request(frame, MAX_PARTITIONS), self.route, Client("app")), len(frame))
+            pipeline.start(exchange_of(Request(frame, MAX_PARTITIONS), self.route, client), len(frame))
             while not response or len(response) < 4 + struct.unpack_from(">i", response)[0]:
                 await asyncio.sleep(_WAY_SECONDS if pipeline.awaits_broker else _STEP_SECONDS)
+                outbox.flush()
                 pipeline.wake()
         finally:
             self._requests.remove(task)
+            outbox.drop()
             pipeline.cancel()
         return side, bytes(response)
 

@@ -9,12 +9,14 @@ from itertools import count
 
 from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
+from kafka.protocol.producer.transaction import EndTxnRequest, EndTxnResponse
 
 from clusterlink_engine.errors import RequestError, Side
 from clusterlink_engine.gateway.rules.requests import APIS
 from clusterlink_engine.model import failovers
 from clusterlink_engine.model.mirrors import MIRRORED, Phase
-from clusterlink_engine.model.routes import Route, RoutePhase, TopicIds, source_side
+from clusterlink_engine.model.routes import Acknowledge, Route, RoutePhase, TopicIds, source_side
+from clusterlink_engine.routes import protection
 from clusterlink_engine.wire.error_codes import Code
 from tests.support.gateway import batch, produce, produced
 from tests.support.stored import mirror_topic
@@ -24,7 +26,7 @@ from tests.transcript.route_gateway import Gateway
 
 _COMMAND_SECONDS = 0.3
 _INDENT = "    "
-_PRODUCE, _LIST_OFFSETS = 9, 5
+_PRODUCE, _LIST_OFFSETS, _END_TXN = 9, 5, 3
 
 _ROUTE = Route(
     name="apps",
@@ -78,7 +80,11 @@ class World:
         if (route := self.route).phase is not before.phase:
             self.tell(f"route: {route.phase} on {route.active}")
             if route.phase is RoutePhase.READY:
-                loss = [failovers.describe_loss(route.failover.loss)] if route.is_failover else []
+                loss = (
+                    [failovers.describe_loss(route.failover.loss, is_synchronous=route.is_synchronous)]
+                    if route.is_failover
+                    else []
+                )
                 for text in filter(None, (route.switchover.message, *loss)):
                     self.tell(f"result: {text}")
 
@@ -87,6 +93,8 @@ class World:
         if side in self.dead:
             return None
         log, mirror = self.logs[side], self.stored["mirror/t"]
+        if isinstance(request, EndTxnRequest):
+            return EndTxnResponse()
         if not isinstance(request, ProduceRequest):
             topic = ListOffsetsResponse.ListOffsetsTopicResponse
             end = topic.ListOffsetsPartitionResponse(partition_index=0, offset=len(log))
@@ -128,6 +136,27 @@ class World:
             f"record {number}", gateway, produce(batch(-1, sequence=number)), _PRODUCE, acknowledged, float(delay)
         )
 
+    async def do_transact(self, gateway, other):
+        """Send a record of a transaction through one gateway, and its commit through another."""
+        number, message = next(self._numbers), EndTxnRequest(transactional_id="x", producer_id=1, committed=True)
+        record = produce(batch(1, sequence=number))
+        record.transactional_id = "x"
+
+        def written(side, frame):
+            response = ProduceResponse.decode(frame, version=_PRODUCE, header=True, framed=True)
+            (part,) = response.responses[0].partition_responses
+
+            def committed(where, _):
+                self.seen.update([(side, part.base_offset, number)] * (where is side))
+                return f"committed at {where}"
+
+            if not part.error_code:
+                self._ask(f"transaction {number}", other, message, _END_TXN, committed)
+            return "refused" if part.error_code else f"written at {side} {part.base_offset}"
+
+        if self.route.generation == 1:  # The stories have no producer ids that could move.
+            self._ask(f"transaction {number}", gateway, record, _PRODUCE, written)
+
     async def do_read(self, gateway):
         """Let a consumer go to the end of the log."""
         topic = ListOffsetsRequest.ListOffsetsTopic
@@ -162,6 +191,32 @@ class World:
     async def do_failover(self, *dead):
         """Fail over. The named gateways are declared dead, and 10 further offsets are skipped for them."""
         await self._command(lambda: self.engine.launch.fail_over("apps", dead, 10 * bool(dead), validate_only=False))
+
+    async def do_acknowledge(self, mode, timeout="0", release=""):
+        """Set the mode of the route, its timeout in seconds, and whether it allows a release."""
+        values = {
+            "acknowledge": Acknowledge(mode.upper()),
+            "sync_timeout_ms": int(timeout) * 1000,
+            "allow_release": bool(release),
+        }
+        await self._command(
+            lambda: self.engine.routes.update(_ROUTE.model_copy(update=values), values, validate_only=False)
+        )
+
+    async def do_release(self, name):
+        if name in self.gateways and not self.gateways[name].route.standby.release():
+            self.tell("refused")
+
+    async def do_status(self):
+        """Tell the protection. IN_SYNC without a way to degrade must be true at once."""
+        if self.engine:
+            state, reason, *_ = protection.look(self.engine.parts, self.route)
+            self.tell(": ".join(filter(None, (state, reason))))
+            local = self.logs[Side.LOCAL]
+            if state == "IN_SYNC" and not self.route.may_degrade and not self.route.failover:
+                assert all(local[offset : offset + 1] == [record] for _, offset, record in self.seen), "\n".join(
+                    self.told
+                )
 
     async def _command(self, run):
         try:

@@ -51,3 +51,43 @@ def test_no_order_of_faults_breaks_a_promise(seeds):
     told = "".join(play(_random_story(seed)) for seed in seeds)
     for outcome in ("route: REVERSING", "result: At most", "result: The loss is unknown", "result: No acknowledged"):
         assert outcome in told
+
+
+_SYNCHRONOUS = [
+    *(f"transact {first} {second}" for first in ("g1", "g2") for second in ("g1", "g2")),
+    *("release g1", "release g2", "status", "status"),
+]
+_MODES = ("sync", "sync", "sync 1", "sync 0 release", "async")
+
+
+def _synchronous_story(seed):
+    """Return crashes, cuts, releases and changes of the mode before a disaster."""
+    choose = random.Random(seed)
+    modes = [f"acknowledge {mode}" for mode in _MODES]
+
+    def some(count):
+        return [
+            choose.choice(choose.choice((_CLIENTS, _CLIENTS, _FAULTS, _FAULTS, _SYNCHRONOUS, modes)))
+            for _ in range(count)
+        ]
+
+    start = [
+        f"acknowledge {choose.choice(_MODES[:-1])}",
+        "wait 1",
+        *some(10),
+        "cut mirror",
+        *some(4),
+        "kill remote",
+        *some(2),
+    ]
+    failover = [f"failover {dead}" for dead in ("", "g1", "g2", "g1 g2")]
+    return "\n".join([*start, "start engine", "wait 11", *failover, *some(4), "start engine", "wait 20"])
+
+
+@pytest.mark.parametrize(
+    "seeds", [range(20), pytest.param(range(20, 500), marks=pytest.mark.slow)], ids=["few", "many"]
+)
+def test_no_order_of_faults_makes_the_claim_of_zero_loss_false(seeds):
+    told = "".join(play(_synchronous_story(seed)) for seed in seeds)
+    for outcome in ("result: No acknowledged record was lost", "result: The loss is unknown", "IN_SYNC", "DEGRADED"):
+        assert outcome in told

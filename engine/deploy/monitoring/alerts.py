@@ -231,6 +231,27 @@ ALERTS = [
         "route-needs-attention",
     ),
     Alert(
+        "ClusterlinkClientsWaitForStandby",
+        "critical",
+        "30s",
+        # From the gateways, because the engine may be what they wait for.
+        "max by (job, route) (clusterlink_gateway_sync_wait_seconds) > 5",
+        "Clients of route {{ $labels.route }} keep waiting for the standby.",
+        "They soon reach their time limits. `clusterlink route describe {{ $labels.route }}` names the cause.",
+        "route-needs-attention",
+    ),
+    Alert(
+        "ClusterlinkRouteDegraded",
+        "warning",
+        "2m",
+        """
+        max by (job, route) (clusterlink_route_protection{state="DEGRADED"} == 1 or clusterlink_gateway_released == 1)
+        """,
+        "The synchronous route {{ $labels.route }} goes on without the standby.",
+        "A disaster may lose acknowledged records. `clusterlink route describe {{ $labels.route }}` names the cause.",
+        "route-needs-attention",
+    ),
+    Alert(
         "ClusterlinkGatewayCannotReachCluster",
         "critical",
         "1m",

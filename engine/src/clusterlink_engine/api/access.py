@@ -71,6 +71,7 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "FailoverRoute": Role.OPERATOR,
         "SyncGateway": Role.GATEWAY,
         "ReadRouteEnds": Role.GATEWAY,
+        "WatchMirrorEnds": Role.GATEWAY,
     },
 }
 

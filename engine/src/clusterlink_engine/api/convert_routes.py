@@ -18,6 +18,7 @@ from clusterlink_engine.model.routes import (
     DEFAULT_MAX_PAUSE_MS,
     HOLDING_WRITES,
     SELF_RELEASING,
+    Acknowledge,
     GroupHandover,
     Loss,
     MovedTransactionalId,
@@ -40,7 +41,16 @@ def route_spec(message: v1.Route) -> RouteSpec:
         advertise=message.advertise,
         topics=tuple(sorted(set(message.topics))),
         max_pause_ms=message.max_pause_ms or DEFAULT_MAX_PAUSE_MS,
+        acknowledge=_acknowledge(message.acknowledge),
+        sync_timeout_ms=message.sync_timeout_ms,
+        allow_release=message.allow_release,
     )
+
+
+def _acknowledge(number: int) -> Acknowledge:
+    if number not in v1.Acknowledge.values():
+        raise InvalidArgumentError(f"The mode {number} is unknown; use ASYNC or SYNC.", field="route.acknowledge")
+    return Acknowledge.SYNC if number == v1.ACKNOWLEDGE_SYNC else Acknowledge.ASYNC
 
 
 def side(number: int) -> Side:
@@ -79,6 +89,15 @@ def route(now: RouteNow, link: Link | None = None) -> v1.Route:
         ],
         switchover=_switchover(now) if stored.switchover else None,
         problems=problems(of_route(now)),
+        acknowledge=v1.Acknowledge.Value(f"ACKNOWLEDGE_{stored.acknowledge}"),
+        sync_timeout_ms=stored.sync_timeout_ms,
+        allow_release=stored.allow_release,
+        protection=v1.RouteProtection(
+            state=now.protection.state,
+            reason=now.protection.reason,
+            since=_time(now.protection.since),
+            unprotected=now.protection.unprotected,
+        ),
         is_managed_by_terraform=link is not None and link.is_managed_by_terraform,
     )
 
@@ -98,13 +117,15 @@ def _switchover(now: RouteNow) -> v1.Switchover:
         holds_writes=now.route.phase in HOLDING_WRITES,
         can_cancel=now.can_cancel,
         is_failover=now.route.is_failover,
-        loss=loss(failovers.failover_of(now.route).loss) if now.route.is_failover else None,
+        loss=loss(failovers.failover_of(now.route).loss, now.route) if now.route.is_failover else None,
     )
 
 
-def loss(found: Loss | None) -> v1.RouteLoss | None:
+def loss(found: Loss | None, of: Route) -> v1.RouteLoss | None:
     """Describe the loss of a failover, if there is one."""
-    return None if found is None else v1.RouteLoss(**found._asdict(), summary=failovers.describe_loss(found))
+    if found is None:
+        return None
+    return v1.RouteLoss(**found._asdict(), summary=failovers.describe_loss(found, is_synchronous=of.is_synchronous))
 
 
 def _time(milliseconds: int) -> Timestamp | None:
@@ -139,6 +160,10 @@ def report(message: v1.GatewayReport) -> GatewayReport:
             for batch in message.doubts
         ),
         witness=_witness(message.witness),
+        sync_wait_ms=message.sync_wait_ms,
+        sync_wait_topic=printable(message.sync_wait_topic),
+        sync_wait_partition=message.sync_wait_partition,
+        released_ms=message.released_ms,
     )
 
 
@@ -211,6 +236,10 @@ def desired_state(stored: Route, now_ms: int) -> v1.GatewayOrders:
         ],
         abandoned_topics=stored.abandoned_topics,
         processes=sha256(repr(sorted(stored.gateways.items())).encode()).hexdigest(),
+        protected_topics=sorted(stored.protected_topics),
+        protection_revision=stored.protection_revision,
+        sync_timeout_ms=stored.sync_timeout_ms,
+        allow_release=stored.allow_release,
     )
 
 

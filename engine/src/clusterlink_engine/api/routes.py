@@ -13,6 +13,8 @@ from clusterlink_engine.printable import printable
 from clusterlink_engine.routes import source_ends
 from clusterlink_proto import v1
 
+_MAX_WAIT_MS = 2500
+
 
 def route_methods(leader: Leader) -> dict[str, Method]:
     """Return the methods of RouteService by name."""
@@ -25,7 +27,8 @@ def all_routes(leader: Leader) -> list[RouteNow]:
 
 
 def _look(leader: Leader, route: Route) -> RouteNow:
-    return look(route, leader.routing.gateways, leader.state.mirrors, now_ms())
+    now = look(route, leader.routing.gateways, leader.state.mirrors, now_ms())
+    return now._replace(protection=leader.routing.protection(route))
 
 
 def _described(leader: Leader, route: Route) -> v1.Route:
@@ -103,7 +106,7 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         return v1.FailoverRouteResponse(
             route=_described(leader, launched.route),
             is_started=launched.is_started,
-            expected_loss=convert_routes.loss(launched.expected_loss),
+            expected_loss=convert_routes.loss(launched.expected_loss, launched.route),
         )
 
     return {"Switchover": switch_over, "CancelSwitchover": cancel, "FailoverRoute": fail_over}
@@ -119,6 +122,18 @@ def gateway_methods(routing: Routing) -> dict[str, Method]:
         return convert_routes.desired_state(route, now_ms())
 
     async def read_ends(request: v1.ReadRouteEndsRequest) -> v1.RouteEnds:
-        return convert_routes.ends(await source_ends.of_route(routing.parts, request.route, request.generation))
+        return convert_routes.ends(
+            await source_ends.of_route(routing.parts, request.route, request.generation, set(request.topics))
+        )
 
-    return {"SyncGateway": sync, "ReadRouteEnds": read_ends}
+    async def watch_ends(request: v1.WatchMirrorEndsRequest) -> v1.MirrorEnds:
+        table = routing.parts.coordinator.mirror_ends
+        is_known = request.leader == table.leader
+        if is_known:
+            await table.wait_for(request.awaited_version, min(request.wait_ms, _MAX_WAIT_MS) / 1000)
+        route = source_ends.on_remote(routing.parts, request.route, request.generation)
+        changed = table.after(request.known_version if is_known else 0, route.protected_topics)
+        ends = [v1.MirrorEnd(topic=end.topic, partition=end.partition, end=end.end) for end in changed]
+        return v1.MirrorEnds(leader=table.leader, version=table.version, ends=ends)
+
+    return {"SyncGateway": sync, "ReadRouteEnds": read_ends, "WatchMirrorEnds": watch_ends}

@@ -11,7 +11,7 @@ from clusterlink_engine.observability.exposition import USAGE, render
 from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.metrics import describe
 from clusterlink_engine.observability.problems import problem_metric
-from clusterlink_engine.observability.routes import route_metrics
+from clusterlink_engine.observability.routes import protection_metric, route_metrics
 from clusterlink_engine.runtime.link import Local
 
 
@@ -24,6 +24,7 @@ async def metrics_text(
     if leader is not None:
         families += former_source_metrics(leader.status.former_sources.all())
         families += route_metrics(leader.state.routes.values(), leader.routing.gateways)
+        families.append(protection_metric(leader.state.routes.values(), leader.routing.protection))
         found = await all_problems(leader, await leader.status.overview.look(), all_routes(leader))
         families.append(problem_metric((problem.link, problem.finding.code) for problem in found))
     return await asyncio.to_thread(render, families, worker)

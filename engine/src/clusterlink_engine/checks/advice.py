@@ -174,6 +174,17 @@ KINDS: Mapping[str, Kind] = {
         "Move all its clients, or take these topics out of the route if the clients are to stay.",
         (Action.DESCRIBE_ROUTE,),
     ),
+    "ROUTE_WAITING": Kind(
+        "The clients of route {} wait for the standby",
+        "They go on as soon as the mirror has their records. If the remote cluster is lost, fail over. To go on without the "
+        "standby, set `acknowledge` of the route to async.",
+        (Action.DESCRIBE_ROUTE, Action.CHECK_LINK),
+    ),
+    "ROUTE_DEGRADED": Kind(
+        "Route {} is not in sync",
+        "Its clients work. It is in sync again as soon as the cause is gone, and the mirror topics have caught up.",
+        (Action.DESCRIBE_ROUTE,),
+    ),
     "WRITES_HELD": Kind(
         "A switchover of route {} holds the writes",
         "This is part of every switchover, and normally ends within seconds.",
@@ -214,7 +225,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
     "lag-grows": ("WAITING", RETRYING, "STALLED", "LATE", "RECORDS_LOST"),
     "route-needs-attention": (
         *("GATEWAY_SILENT", "GATEWAY_CANNOT_CONNECT", "NO_GATEWAY", "ROUTE_LEFT_BEHIND", "WRITES_HELD"),
-        *("SWITCHOVER_STUCK", "SWITCHOVER_WAITING", "SWITCHOVER_WARNINGS"),
+        *("SWITCHOVER_STUCK", "SWITCHOVER_WAITING", "SWITCHOVER_WARNINGS", "ROUTE_WAITING", "ROUTE_DEGRADED"),
     ),
 }
 RUNBOOKS: Mapping[str, str] = {

@@ -18,7 +18,8 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model.active_side import following
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
-from clusterlink_engine.model.routes import other_side, source_side
+from clusterlink_engine.model.protection import Protection
+from clusterlink_engine.model.routes import Route, other_side, source_side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.sync.source_offsets import group_prefix
 
@@ -49,10 +50,12 @@ class Readiness:
         *,
         turns: CallerTurns,
         tasks: Tasks,
+        protection: Callable[[Route], Protection] = lambda _: Protection(),
     ) -> None:
         """Start without any knowledge. `tasks` continue the readings that take longer than a caller waits."""
         self._state, self._local_worker, self._coordinator = parts
         self._lags = lags
+        self._protection = protection
         self._missing_for_failback = missing_for_failback
         self._local_security = local_security
         self._turns = turns
@@ -169,6 +172,7 @@ class Readiness:
         if lacking := self._missing_for_failback(name):
             failback = replace(failback, value=sorted({*lacking, *(failback.value or ())}))
         others = (mirror for mirror in state.mirrors_of(name) if mirror.name not in lags)
+        routes = [route for route in state.routes.values() if route.link == name and only is None]
         return Failover(
             link,
             topics,
@@ -182,5 +186,6 @@ class Readiness:
             ],
             copied_groups=await copied_groups(state, self._local_worker, copying, lags),
             failback_needs=failback,
-            routes=[route for route in state.routes.values() if route.link == name and only is None],
+            routes=routes,
+            protections={route.name: self._protection(route) for route in routes},
         )

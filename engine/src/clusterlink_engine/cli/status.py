@@ -92,6 +92,9 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
         if status.routes:
             print()
             table([("ROUTE", *route_commands.COLUMNS), *route_commands.table_rows(status.routes)])
+        for route in status.routes:
+            for text in route.protection.unprotected:
+                print(printable(f"Not protected by route {route.name}: {text}."))
         for line in _slowed_lines(status.links):
             print(line)
         print()

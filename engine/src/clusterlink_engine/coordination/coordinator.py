@@ -27,6 +27,7 @@ from clusterlink_engine.coordination.group import Membership
 from clusterlink_engine.coordination.lost_processes import LostProcess, LostProcesses
 from clusterlink_engine.coordination.members import MemberProcess, ThisProcess
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, WorkerReport
+from clusterlink_engine.coordination.mirror_ends import MirrorEnds
 from clusterlink_engine.coordination.shared_records import SharedRecords, encoded, is_for_all, shard_of_progress
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, KafkaError, NotLeadingError, StateFencedError, is_retriable
@@ -66,6 +67,7 @@ class Coordinator:
 
     Attributes:
         problem: Sentence about a problem that an operator must solve. None if there is none.
+        mirror_ends: Ends of the partitions for which clients wait.
     """
 
     def __init__(
@@ -97,6 +99,9 @@ class Coordinator:
         self._state_topic = state_topic
         self._initial = initial
         self.problem: str | None = None
+        self.mirror_ends = MirrorEnds(
+            lambda: sum(len(route.gateways) for route in state.routes.values() if route.is_synchronous)
+        )
         self._self = ThisProcess(about, local_worker)
         self._members: dict[str, MemberProcess] = {self._self.member_id: self._self}
         # Both on the clock of the lease: when a disconnected member was last heard from, and until

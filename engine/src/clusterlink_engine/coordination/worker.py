@@ -6,11 +6,13 @@ from collections.abc import Callable, Iterator, Mapping
 from clusterlink_engine.aio import Tasks, now_ms
 from clusterlink_engine.coordination.assignment import shard_of
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant
+from clusterlink_engine.coordination.mirror_ends import OwnEnds
 from clusterlink_engine.coordination.partition_counts import PartitionCounts
 from clusterlink_engine.coordination.shared_records import decoded
 from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase, Stop
+from clusterlink_engine.model.protection import is_synchronous
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
@@ -38,6 +40,7 @@ class LocalWorker:
         number: Number of the last command that was applied.
         on_change: Called when there may be something new to report. Set by the part that reports.
         said_goodbye: Set when the leader has allowed the process to end.
+        ends: Ends of the partitions for which clients wait.
     """
 
     def __init__(
@@ -63,6 +66,7 @@ class LocalWorker:
         self.on_change: Callable[[], None] = lambda: None
         self.said_goodbye = asyncio.Event()
         self.gaps = gaps
+        self.ends = OwnEnds()
         self._make = make
         self._limit = limit
         self._lease = lease
@@ -76,7 +80,7 @@ class LocalWorker:
         # The mirror topics whose metadata the leader watches, each with its link, direction and source topic.
         self._watched: dict[str, tuple[str, Direction, str]] = {}
         self._doubts: dict[str, dict[str, str]] = {}
-        self._routed: set[tuple[str, tuple[str, ...]]] = set()  # Link and topics of each route.
+        self._routed: set[tuple[object, ...]] = set()  # What matters of each route.
         self.use(self.view)
 
     def __getitem__(self, link: str) -> LinkRuntime:
@@ -190,8 +194,8 @@ class LocalWorker:
             self._lead(link)
         self._share_limits()
 
-    def _routes_now(self) -> set[tuple[str, tuple[str, ...]]]:
-        return {(route.link, route.topics) for route in self.view.routes.values()}
+    def _routes_now(self) -> set[tuple[object, ...]]:
+        return {(route.link, route.topics, route.acknowledge) for route in self.view.routes.values()}
 
     def _watch(self, name: str) -> set[str]:
         """Note whether the leader has to watch a mirror topic, and return the links for which that is a change."""
@@ -307,6 +311,7 @@ class LocalWorker:
                     grants[index] = grant
         runtime.mirror(mirror, grants)
         self._track_batches(mirror, runtime.cursors(mirror.name))
+        self._track_ends(mirror, runtime.cursors(mirror.name))
         if mirror.phase is Phase.SEALING:
             for cursor in runtime.cursors(mirror.name):
                 cursor.seal()
@@ -330,6 +335,13 @@ class LocalWorker:
             if mirror.stop is Stop.FAILOVER and not cursor.is_ending:
                 cursor.store_recent_batches()
 
+    def _track_ends(self, mirror: MirrorTopic, cursors: list[Cursor]) -> None:
+        """Let the cursors of a topic for which clients wait tell each new end."""
+        is_awaited = mirror.phase in MIRRORED and is_synchronous(mirror, self.view.routes)
+        for cursor in cursors:
+            cursor.on_end = self.ends.note if is_awaited else None
+            (self.ends.note if is_awaited else self.ends.forget)(cursor)
+
     async def watch_silent_sources(self) -> None:
         """Store the last batches of routes' topics when their source falls silent, because this process may die too."""
         while True:
@@ -343,6 +355,7 @@ class LocalWorker:
 
     def retired(self, cursor: Cursor) -> None:
         """Continue after a cursor has stopped and has no more requests in flight."""
+        self.ends.forget(cursor)
         mirror = self.view.mirrors.get(cursor.topic)
         if mirror is not None and not self._stopped:
             if shard_of(*cursor.key) in self._grants:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from time import monotonic
 from typing import NamedTuple
 
+from clusterlink_engine.gateway.awaited import Awaited, Transaction
 from clusterlink_engine.model.gateway_reports import VERSIONS_PER_KEY
 from clusterlink_proto import v1
 
@@ -45,6 +46,8 @@ class Client:
         has_gone: Whether it has closed the connection.
         has_partitions: Whether it may have partitions as a member of a KIP-848 group.
         may_be_stuck: Whether the connection is closed unless a transaction ends soon. See `transactions.add_offsets`.
+        awaited: What the next bytes for it have to wait for. See `gateway.outbox`.
+        transaction: Its transaction, if the route is synchronous, and that has begun on this connection.
     """
 
     def __init__(self, host: str, broker_id: int | None = None) -> None:
@@ -61,6 +64,8 @@ class Client:
         self.transactional_ids: set[str] = set()
         self.uses_acks_zero = self.lacks_idempotence = self.has_added_offsets = self.may_be_stuck = False
         self.has_gone, self.has_partitions = False, True
+        self.awaited: Awaited = []
+        self.transaction: Transaction | None = None
 
     @property
     def identity(self) -> _Identity:

@@ -16,6 +16,7 @@ from clusterlink_engine.address import format_address
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.connection_states import TRANSITIONS, Event, State
 from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, RefusalError, Request
+from clusterlink_engine.gateway.outbox import Outbox
 from clusterlink_engine.gateway.pipeline import Pipeline
 from clusterlink_engine.gateway.route import Address, RouteView
 from clusterlink_engine.gateway.rules import logins
@@ -62,6 +63,7 @@ class Owner(ABC):
     Attributes:
         progressed: Called when something may have happened that the engine waits for.
         has_spare_memory: Whether a connection may have several requests in memory.
+        has_room_to_hold: Whether further Fetch responses may be read, which may have to wait for the standby.
     """
 
     def __init__(
@@ -72,7 +74,7 @@ class Owner(ABC):
         self.progressed = progressed
         self.max_request_bytes = max_request_bytes
         self.traffic = Traffic()
-        self.has_spare_memory = True
+        self.has_spare_memory = self.has_room_to_hold = True
 
     @abstractmethod
     def entered(self, connection: "Connection") -> None:
@@ -117,7 +119,8 @@ class Connection:
         self._downstream = Stream(accepted, Events(self._from_client, self._go_on, self._client_ended))
         self._upstream: Stream | None = None
         self._address: Address | None = None  # Of the broker.
-        self._pipeline = Pipeline(owner.route.holds, owner.traffic, self._to_broker, self._to_client)
+        self._outbox = Outbox(owner.route, client, self._to_client)
+        self._pipeline = Pipeline(owner.route.holds, owner.traffic, self._to_broker, self._outbox.send)
         self._input = bytearray()
         self._opening: asyncio.Future[None] | None = None  # TLS handshake of the client, or the connecting.
         self._timer: asyncio.TimerHandle | None = None
@@ -137,6 +140,7 @@ class Connection:
     def wake(self) -> None:
         """Continue a held request, because what it waits for may have changed."""
         try:
+            self._outbox.flush()
             self._pipeline.wake()
         except Exception as error:
             self._refuse(error)
@@ -198,6 +202,7 @@ class Connection:
             if self._opening is not None:
                 self._opening.cancel()
             self._input = bytearray()
+            self._outbox.drop()
             self._pipeline.cancel()
             if self.is_logged_in:
                 self._downstream.close()
@@ -220,12 +225,11 @@ class Connection:
         if self.state is State.ORPHANED:
             if pipeline.is_held or pipeline.is_polling or (pipeline.is_empty and not self._has_request()):
                 self._on(Event.CLOSE)
-        elif self.state is State.DRAINING and not pipeline.awaits_broker:
+        elif self.state is State.DRAINING and not pipeline.awaits_broker and self._outbox.is_empty:
             self._on(Event.CLOSE)
         if self.state is State.CLOSING:
             self._close_upstream()
-        elif self.state is not State.HANDSHAKING:
-            self._apply_back_pressure()
+        self.apply_back_pressure()
         self._tell_owner()
 
     def _close_upstream(self) -> None:
@@ -249,12 +253,13 @@ class Connection:
 
     def _tell_owner(self) -> None:
         pipeline, owner = self._pipeline, self._owner
-        if pipeline.is_held != self._is_held:
-            self._is_held = pipeline.is_held
+        is_held = pipeline.is_held or not self._outbox.is_empty
+        if is_held != self._is_held:
+            self._is_held = is_held
             owner.set_held(self, is_held=self._is_held)
         # What waits for the broker belongs to unfinished requests, unless these need no response.
         outgoing = max(pipeline.request_bytes, 0 if self._upstream is None else self._upstream.unsent)
-        size = len(self._input) + outgoing + pipeline.response_bytes + self._downstream.unsent
+        size = len(self._input) + outgoing + pipeline.response_bytes + self._outbox.size + self._downstream.unsent
         names = 0 if self.state is State.CLOSING or self.state is State.CLOSED else self.client.names
         if size != self.buffered_bytes or names != self.names:
             more_bytes, more_names = size - self.buffered_bytes, names - self.names
@@ -267,11 +272,20 @@ class Connection:
     def _can_start(self) -> bool:
         """Return whether the next request can start, or has to wait for a response or for a side that does not read."""
         pipeline, upstream = self._pipeline, self._upstream
-        if self._downstream.unsent or (upstream is not None and upstream.unsent):
+        if self._downstream.unsent or (upstream is not None and upstream.unsent) or self._outbox.is_full:
             return False
-        return pipeline.is_empty or (self.is_logged_in and self._owner.has_spare_memory and pipeline.has_room)
+        is_idle = pipeline.is_empty and self._outbox.is_empty
+        return is_idle or (self.is_logged_in and self._owner.has_spare_memory and pipeline.has_room)
 
-    def _apply_back_pressure(self) -> None:
+    def _lacks_room(self) -> bool:
+        """Return whether a Fetch response has to stay in the socket, because it could not be held."""
+        is_tight = self._outbox.is_full or not self._owner.has_room_to_hold
+        return is_tight and self._pipeline.is_polling and self.state is not State.CLOSING
+
+    def apply_back_pressure(self) -> None:
+        """Read from each side only while there is room for more."""
+        if self.state is State.HANDSHAKING or self.state is State.CLOSING:
+            return
         wants_request = self.state is State.NEW or self.state is State.LOGGING_IN or self.state is State.SERVING
         # A short way ahead, so that the end of the connection is seen. Before the login, that would drop a request.
         reads_ahead = self.is_logged_in and len(self._input) < _READ_AHEAD_BYTES
@@ -279,7 +293,9 @@ class Connection:
         self._downstream.set_reading(is_reading=is_reading)
         if self._upstream is not None:
             # A client that does not read must not keep a write in flight, because a hold would wait for it.
-            self._upstream.set_reading(is_reading=not self._downstream.unsent or self._pipeline.writes > 0)
+            self._upstream.set_reading(
+                is_reading=not (self._downstream.unsent or self._lacks_room()) or self._pipeline.writes > 0
+            )
 
     # Requests.
 
@@ -394,6 +410,7 @@ class Connection:
 
     def _client_ended(self) -> None:
         self.client.has_gone = True
+        self._outbox.drop()
         self._on(Event.CLIENT_GONE)
         self._go_on()
 

@@ -4,6 +4,7 @@ import platform
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import accumulate
+from math import inf
 
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
@@ -49,7 +50,17 @@ def describe(gateway: Gateway, settings: GatewaySettings, *, hears_engine: bool)
             "state",
         ),
         families.gauge("max_connections", "Value of `limits.max_connections`.", settings.limits.max_connections),
-        families.gauge("held_requests", "Requests that wait for a switchover.", gateway.held_requests),
+        families.gauge(
+            "held_requests", "Requests that wait for a switchover, or for the standby.", gateway.held_requests
+        ),
+        families.gauge(
+            "sync_wait_seconds",
+            "Time for which the oldest response has waited for the standby.",
+            route.sync_wait_seconds,
+        ),
+        families.gauge(
+            "released", "1 while a synchronous route goes on without the standby.", int(route.standby.released_at < inf)
+        ),
         families.gauge("buffered_bytes", "Memory that counts for `limits.max_buffered_bytes`.", gateway.buffered_bytes),
         *_totals(gateway.traffic, families),
     ]
@@ -86,14 +97,14 @@ class _Families:
     def __init__(self, route: str) -> None:
         self.route = route
 
-    def gauge(self, name: str, text: str, values: int | Mapping[str, int], *label: str) -> Metric:
+    def gauge(self, name: str, text: str, values: float | Mapping[str, int], *label: str) -> Metric:
         return self._filled(GaugeMetricFamily(_PREFIX + name, text, labels=["route", *label]), values)
 
     def counter(self, name: str, text: str, values: int | Mapping[str, int], *label: str) -> Metric:
         return self._filled(CounterMetricFamily(_PREFIX + name, text, labels=["route", *label]), values)
 
-    def _filled(self, family: GaugeMetricFamily | CounterMetricFamily, values: int | Mapping[str, int]) -> Metric:
-        if isinstance(values, int):
+    def _filled(self, family: GaugeMetricFamily | CounterMetricFamily, values: float | Mapping[str, int]) -> Metric:
+        if isinstance(values, int | float):
             family.add_metric([self.route], values)
         else:
             for key, value in values.items():

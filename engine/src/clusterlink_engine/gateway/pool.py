@@ -25,6 +25,9 @@ _REMEMBER_TRANSACTIONAL_SECONDS: Final = 35.0
 # Requests are pipelined only within this part of the memory, so that pipelining never costs a connection.
 _PIPELINING_PART: Final = 4
 
+# Likewise for reading responses that may have to wait for the standby.
+_HOLDING_PART: Final = 2
+
 # Each fault is logged this often within this time. The metrics count all.
 _LOG_LINES: Final = 10
 _LOG_SECONDS: Final = 10.0
@@ -117,6 +120,7 @@ class Pool(Owner):
         self.buffered_bytes += buffered_bytes
         self._names += names
         self.has_spare_memory = self.buffered_bytes * _PIPELINING_PART < self._max_buffered_bytes
+        self._slow_down_reads()
         while buffered_bytes > 0 and self.buffered_bytes > self._max_buffered_bytes:
             reason = "the messages of all clients take more memory than limits.max_buffered_bytes allows"
             largest = max(self.open | self.closing, key=_dispensability)
@@ -126,6 +130,14 @@ class Pool(Owner):
                 largest.evict(Fault.MEMORY_LIMIT, reason)
         if names > 0:
             self._limit_names(connection)
+
+    def _slow_down_reads(self) -> None:
+        """Leave Fetch responses in their sockets while held ones take much memory, so that no connection is closed for it."""
+        had_room = self.has_room_to_hold
+        self.has_room_to_hold = not self.route.waits or self.buffered_bytes * _HOLDING_PART < self._max_buffered_bytes
+        if self.has_room_to_hold != had_room:
+            for connection in self.open:
+                connection.apply_back_pressure()
 
     def set_held(self, connection: Connection, *, is_held: bool) -> None:
         """See `Owner`."""

@@ -20,6 +20,7 @@ from clusterlink_engine.gateway.endpoints import endpoints
 from clusterlink_engine.gateway.metrics import describe
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
+from clusterlink_engine.gateway.standby_feed import StandbyFeed
 from clusterlink_engine.model.gateway_workers import of_worker
 from clusterlink_engine.observability.exposition import USAGE, render
 from clusterlink_engine.retries import Delays
@@ -112,6 +113,7 @@ class _Process:
             await self._gateway.check_port()
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._stopping.set)
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, self._gateway.release)
         if self._supervised is None:
             async with endpoints(self._settings.http, self._metrics, self._is_ready):
                 await self._serve()
@@ -127,7 +129,8 @@ class _Process:
         """Follow the engine until the connections are drained, because a switchover may hold or wait for their requests."""
         gateway = self._gateway
         covering = engine_calls.cover_witness(self._settings.route, gateway.route, self._call_engine, gateway.news.set)
-        tasks = [asyncio.create_task(work) for work in (self._follow(), self._drain_at_stop(), covering)]
+        feed = StandbyFeed(self._settings.route, gateway.route, self._call_engine, gateway.wake)
+        tasks = [asyncio.create_task(work) for work in (self._follow(), self._drain_at_stop(), covering, feed.run())]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:

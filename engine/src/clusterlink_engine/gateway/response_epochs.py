@@ -8,11 +8,10 @@ Epochs are overwritten with a constant, so no size changes. The checksum of a ba
 """
 
 import struct
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH
 from clusterlink_engine.gateway.patching import NO_EPOCH
-from clusterlink_engine.gateway.witness import Witness
 from clusterlink_engine.wire.framing import SIZE
 from clusterlink_engine.wire.records.layout import HEADER_BYTES, PREFIX_BYTES
 
@@ -25,7 +24,7 @@ _BATCH = struct.Struct(">8xi4xb")
 _FORMAT, _OLD_FORMATS = 2, (0, 1)
 _MIN_LENGTH, _MIN_OLD_LENGTH = HEADER_BYTES - PREFIX_BYTES, 14
 
-_PARTITION = struct.Struct(">ihq")  # Index, error code and high watermark.
+_PARTITION = struct.Struct(">ihqq")  # Index, error code, high watermark and last stable offset.
 
 _ABORTED_TRANSACTION_BYTES = 16
 
@@ -39,7 +38,8 @@ _Number = Generator[None, None, int]
 class FetchEpochs:
     """Rewriter of one response of versions 4 to 12. Its batches get `batch_epoch`.
 
-    The set `accepted` gets the topics of which a partition has no error. `witness` gets their high watermarks.
+    The set `accepted` gets the topics of which a partition has no error. `show` gets the topic, index and high watermark
+    of each such partition, or with `is_stable` its last stable offset, before these bytes are returned.
 
     Between two chunks it keeps only the part of a batch before its format, or the name of a topic.
 
@@ -48,13 +48,19 @@ class FetchEpochs:
     """
 
     def __init__(
-        self, version: int, batch_epoch: int = -1, accepted: set[str] | None = None, witness: Witness | None = None
+        self,
+        version: int,
+        batch_epoch: int = -1,
+        accepted: set[str] | None = None,
+        show: Callable[[str, int, int], None] | None = None,
+        *,
+        is_stable: bool = False,
     ) -> None:
         self._version = version
         self._is_flexible = version >= FLEXIBLE_FETCH_SINCE
         self._batch_epoch = _INT32.pack(batch_epoch)
         self._accepted = accepted
-        self._witness = witness
+        self._show, self._is_stable = show, is_stable
         self._data = bytearray()  # Bytes that have not been returned yet.
         self._at = 0  # Position of the parser, from the start of `_data`.
         self._end = SIZE.size  # End of the response, likewise. At first only its size is certain to come.
@@ -89,21 +95,21 @@ class FetchEpochs:
 
     def _topics(self) -> _Parsing:
         for _ in range((yield from self._length())):
-            accepted, witness, name = self._accepted, self._witness, ""
+            accepted, show, name = self._accepted, self._show, ""
             size = yield from self._length(_INT16)
             # A broker has no topic with a longer name.
-            if (accepted is not None or witness is not None) and size <= MAX_NAME_LENGTH:
+            if (accepted is not None or show is not None) and size <= MAX_NAME_LENGTH:
                 yield from self._wait(size)
                 name = self._data[self._at : self._at + size].decode(errors="replace")
             self._at += size
             for _ in range((yield from self._length())):
                 if name:
                     yield from self._wait(_PARTITION.size)
-                    index, error, high_watermark = _PARTITION.unpack_from(self._data, self._at)
+                    index, error, high_watermark, stable = _PARTITION.unpack_from(self._data, self._at)
                     if accepted is not None and not error:
                         accepted.add(name)
-                    if witness is not None and not error:
-                        witness.saw(name, index, high_watermark)
+                    if show is not None and not error:
+                        show(name, index, stable if self._is_stable else high_watermark)
                 yield from self._partition()
             yield from self._tags()
 

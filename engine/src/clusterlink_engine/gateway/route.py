@@ -3,12 +3,15 @@
 from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
+from math import inf
 from typing import Any
 from uuid import UUID
 
 from clusterlink_engine.address import parse_address
+from clusterlink_engine.gateway.awaited import Awaited, Offset
 from clusterlink_engine.gateway.holds import Holds
 from clusterlink_engine.gateway.sequences import Sequences
+from clusterlink_engine.gateway.standby import Standby
 from clusterlink_engine.gateway.witness import Witness
 from clusterlink_proto import v1
 
@@ -97,6 +100,9 @@ class RouteView:
         active_ids: The reverse.
         sequences: Last sequence numbers from before the switchover.
         witness: What the clients have seen, while the route can fail over.
+        standby: What the standby has, if the route is synchronous.
+        waits: For each outbox with held responses, the time since which the first one waits, and for what.
+        on_standby_work: See `Standby`. Set by the part that asks the engine.
         abandoned_topics: See `v1.GatewayOrders`.
         open_transactions: Transactional ids whose transaction has begun through this gateway, and has not ended.
             A transaction that times out stays, so only the latest are kept.
@@ -120,6 +126,9 @@ class RouteView:
         self.active_ids: dict[bytes, bytes] = {}
         self.sequences = Sequences()
         self.witness = Witness()
+        self.on_standby_work: Callable[[], None] = lambda: None
+        self.standby = self._new_standby()
+        self.waits: dict[object, tuple[float, Awaited]] = {}
         self.abandoned_topics: frozenset[str] = frozenset()
         self.lost_ids: dict[str, v1.MovedTransactionalId] = {}
         self.moved_ids: dict[str, v1.MovedTransactionalId] = {}
@@ -134,6 +143,9 @@ class RouteView:
         self._short_heartbeats_until = 0.0
         self._left = RecentNames()
 
+    def _new_standby(self) -> Standby:
+        return Standby(self.witness, self.clock, lambda: self.on_standby_work())  # noqa: PLW0108 - it is set later
+
     def is_switched_by(self, desired: v1.GatewayOrders) -> bool:
         """Return whether a desired state leads to another cluster, after a switchover or because the route was re-created."""
         return (desired.generation, desired.active_cluster_id) != (self.generation, self.desired.active_cluster_id)
@@ -146,6 +158,8 @@ class RouteView:
             self.active_problem = self.target_problem = None
             self.sequences = Sequences(has_gaps=desired.generation == desired.failover_generation)
             self.witness, self.open_transactions = Witness(), RecentNames()
+            self.standby = self._new_standby()
+            self.on_standby_work()
             self.arrived_members = {
                 member
                 for handover in desired.handovers
@@ -170,6 +184,7 @@ class RouteView:
         self.sequences.follow(desired.sequences)
         watched = (topic.name for topic in desired.topics if desired.active == v1.ROUTE_SIDE_REMOTE)
         self.witness.follow(watched, desired.processes)
+        self.standby.follow(desired)
         self.abandoned_topics = frozenset(desired.abandoned_topics)
         self.lost_ids = {lost.name: lost for lost in desired.lost_transactional_ids}
         self.moved_ids = {moved.name: moved for moved in desired.transactional_ids}
@@ -206,9 +221,15 @@ class RouteView:
         if self.desired.phase == v1.ROUTE_PHASE_PREPARING:
             is_reachable = self.tried_attempt == self.desired.attempt and not self.target_problem
             return is_reachable and self.clock() >= self.slow_heartbeats_until
-        return (
-            self.is_fenced or self.holds.is_complete
-        )  # No client gets the response to a write that is still in flight.
+        if self.desired.phase == v1.ROUTE_PHASE_HOLDING and self.waits:
+            return False  # The switch would drop these responses, and their producers would send the records again.
+        # After a fence, no client gets the response to a write that is still in flight.
+        return self.is_fenced or self.holds.is_complete
+
+    @property
+    def sync_wait_seconds(self) -> float:
+        """Time for which the oldest held response has waited for the standby."""
+        return self.clock() - min(since for since, _ in self.waits.values()) if self.waits else 0.0
 
     def report(self, **connections: Any) -> v1.GatewayReport:
         """Return the report to the engine, with these fields about the connections."""
@@ -223,9 +244,20 @@ class RouteView:
             doubts=self.sequences.report(self.clock()),
             **connections,
         )
+        self._add_standby(report)
         if self.witness.ends:
             report.witness.CopyFrom(self.witness.report(self.generation, _REPORT_BYTES - report.ByteSize()))
         return report
+
+    def _add_standby(self, report: v1.GatewayReport) -> None:
+        standby, self.standby.has_news = self.standby, False
+        if standby.released_at < inf:
+            report.released_ms = max(round((self.clock() - standby.released_at) * 1000), 1)
+        if self.waits:
+            _, awaited = min(self.waits.values(), key=lambda wait: wait[0])
+            report.sync_wait_ms = round(self.sync_wait_seconds * 1000)
+            if isinstance(last := awaited[-1], Offset):
+                report.sync_wait_topic, report.sync_wait_partition = last.topic, last.partition
 
     def virtual_topic_id(self, active: bytes) -> bytes:
         """Return the id that clients see for a topic id of the active cluster."""

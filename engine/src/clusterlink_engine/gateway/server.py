@@ -145,10 +145,18 @@ class Gateway:
             connection.interrupt()
             connection.abort()
 
+    def release(self) -> None:
+        """Let the clients go on without the standby, if the route allows that."""
+        if self.route.standby.release():
+            log.warning("the clients go on without the standby, until it has caught up")
+            self.wake()
+        else:
+            log.error("no client was released: the route must be synchronous, and allow a release beforehand")
+
     def progressed(self) -> None:
         """Register that something may have happened that the engine waits for."""
         route = self.route
-        if route.sequences.has_news:
+        if route.sequences.has_news or route.standby.has_news:
             self.news.set()
         if route.desired.phase != v1.ROUTE_PHASE_READY and self._reported != (
             route.confirms,
@@ -194,18 +202,20 @@ class Gateway:
             due = monotonic() + _TICK_SECONDS
             await asyncio.sleep(_TICK_SECONDS)
             self.traffic.loop_delay = max(monotonic() - due - _TIMER_SECONDS, 0.0)
-            self._wake()
+            self.wake()
 
-    def _wake(self) -> None:
+    def wake(self) -> None:
+        """Continue the held requests and responses that need not wait any more."""
         for connection in list(self._pool.held):
             connection.wake()
+        self.progressed()
 
     def _holds_changed(self) -> None:
         if self._release is not None:
             self._release.cancel()
         at = self.route.holds.release_at
         self._release = asyncio.get_running_loop().call_at(at, self._abandon) if at < inf else None
-        self._wake()
+        self.wake()
 
     def _abandon(self) -> None:
         log.warning("the time limit of the switchover has passed, so the clients continue on the same cluster")

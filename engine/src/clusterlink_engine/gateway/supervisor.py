@@ -53,6 +53,7 @@ class _Supervisor:
 
     async def run(self) -> int:
         workers = self._workers
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, self._release)
         async with endpoints(self._settings.http, workers.metrics, self._is_ready):
             workers.tasks.start("watch the workers", self._watch())
             try:
@@ -61,6 +62,10 @@ class _Supervisor:
                 was_clean = await stop(list(workers.running.values()), stop_seconds(self._settings))
                 await workers.tasks.cancel()
         return code if code or was_clean else 1
+
+    def _release(self) -> None:
+        for worker in self._ready:  # The signal would end one that is still starting.
+            worker.signal(signal.SIGUSR1)
 
     async def _is_ready(self) -> bool:
         return not self._workers.is_ending and not self._ready.isdisjoint(self._workers.running.values())

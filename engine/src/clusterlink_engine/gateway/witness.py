@@ -41,6 +41,10 @@ class Witness:
             self.scope += 1
         self.ends, self._processes = ends, processes
 
+    def doubt(self) -> None:
+        """Register that a client may have seen offsets that are unknown here."""
+        self.scope += 1
+
     @property
     def needs_ends(self) -> bool:
         """Whether `cover` is due."""

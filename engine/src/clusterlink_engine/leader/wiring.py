@@ -40,12 +40,15 @@ from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.table import all_steps
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.events import Event, EventKind
+from clusterlink_engine.model.protection import Protection
+from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.commands import Routes
 from clusterlink_engine.routes.enrollment import Enrollment
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.routes.history import RouteHistory
+from clusterlink_engine.routes.protection import look
 from clusterlink_engine.routes.stage import RouteParts
 from clusterlink_engine.routes.switchover import Switchovers
 from clusterlink_engine.settings import Settings
@@ -108,10 +111,16 @@ class Routing:
         self.switchovers = Switchovers(self.parts, tasks)
         self.launch = Launch(state, self.enrollment, self._clusters, self.checks, self.switchovers, self.gateways)
 
+    def protection(self, route: Route) -> Protection:
+        """Return the state of a route's synchronous acknowledgements."""
+        return look(self.parts, route)
+
     def start(self, tasks: Tasks) -> None:
         """Continue the unfinished switchovers, and start the loops."""
         tasks.start("watching the clusters of routes", self._clusters.run())
         self.switchovers.reconciler.start()
+        own_ends = self.parts.local_worker.ends.send_to(self.parts.coordinator.mirror_ends.take)
+        tasks.start("publishing the ends of mirror topics", own_ends)
         tasks.start("watching the gateways", self._history.watch(self.gateways))
 
 
@@ -189,6 +198,7 @@ class Leader:
             settings.local_cluster,
             turns=turns,
             tasks=tasks,
+            protection=self.routing.protection,
         )
 
     def _commands(self, parts: Parts, mirror_topics: MirrorTopics) -> Commands:

@@ -232,14 +232,16 @@ def loss(seen: Mapping[str, Sequence[int]], mirrored: Ends, reason: str) -> Loss
     return Loss(sum(count for count in missing if count > 0), sum(count > 0 for count in missing), reason)
 
 
-def describe_loss(found: Loss) -> str:
+def describe_loss(found: Loss, *, is_synchronous: bool = False) -> str:
     """Return the sentences for a user."""
     amount = f"{counted(found.records, 'acknowledged record')} of {counted(found.partitions, 'partition')}"
     verb = "is" if found.records == 1 else "are"
     if found.unknown_reason:
         known = f" As far as is known, {amount} {verb} missing." if found.records else ""
         return f"The loss is unknown, because {found.unknown_reason}.{known}"
-    return f"At most {amount} {verb} missing." if found.records else "No acknowledged record is missing."
+    if found.records:
+        return f"At most {amount} {verb} missing."
+    return "No acknowledged record was lost." if is_synchronous else "No acknowledged record is missing."
 
 
 # The phases.

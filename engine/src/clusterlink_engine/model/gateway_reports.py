@@ -72,3 +72,7 @@ class GatewayReport:
     active_problem: str = ""
     doubts: tuple[Doubt, ...] = ()
     witness: Witness = Witness()
+    sync_wait_ms: int = 0
+    sync_wait_topic: str = ""
+    sync_wait_partition: int = 0
+    released_ms: int = 0

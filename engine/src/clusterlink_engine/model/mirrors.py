@@ -121,11 +121,6 @@ class Origin(Stored):
     is_restored: bool = False
     """Whether a truncate-and-restore has made it the mirror."""
 
-    @model_serializer(mode="wrap")
-    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Leave out `is_restored` unless it is set, because earlier engines reject the field."""
-        return {name: value for name, value in dump(self).items() if value or name != "is_restored"}
-
     def recreated(self, first_offsets: Mapping[int, int]) -> "Origin":
         """Return the origin of a topic that is created again."""
         return self.model_copy(update={"first_offsets": dict(first_offsets), "start_offsets": {}, "own_until": {}})

@@ -65,6 +65,13 @@ FENCED = frozenset({RoutePhase.FENCING, RoutePhase.FAILING_OVER})
 IRREVERSIBLE = FENCED | frozenset({RoutePhase.REVERSING, RoutePhase.COPYING_GROUPS, RoutePhase.SETTLING})
 
 
+class Acknowledge(StrEnum):
+    """When clients learn of a record. The .proto file describes the values."""
+
+    ASYNC = "ASYNC"
+    SYNC = "SYNC"
+
+
 class SwitchoverResult(StrEnum):
     """Outcome of a switchover."""
 
@@ -239,6 +246,19 @@ class RouteSpec(Named):
     topics: tuple[str, ...] = ()
     """Sorted names of mirror topics. Empty for all of the link."""
     max_pause_ms: int = DEFAULT_MAX_PAUSE_MS
+    acknowledge: Acknowledge = Acknowledge.ASYNC
+    sync_timeout_ms: int = 0
+    allow_release: bool = False
+
+    @property
+    def is_synchronous(self) -> bool:
+        """Whether clients are to wait for the standby."""
+        return self.acknowledge is Acknowledge.SYNC
+
+    @property
+    def may_degrade(self) -> bool:
+        """Whether a gateway may go on without the standby, and so without the engine's knowledge."""
+        return bool(self.sync_timeout_ms) or self.allow_release
 
     def covers(self, mirror: MirrorTopic) -> bool:
         """Return whether a mirror topic moves with the route."""
@@ -268,6 +288,9 @@ class RouteChanges(TypedDict, total=False):
     handovers: tuple[GroupHandover, ...]
     failover: Failover
     abandoned_topics: tuple[str, ...]
+    protected_topics: dict[str, str]
+    protection_revision: int
+    is_proven: bool
 
 
 class Route(RouteSpec):
@@ -305,6 +328,12 @@ class Route(RouteSpec):
     failover: Failover | None = None
     abandoned_topics: tuple[str, ...] = ()
     """Topics that were failed over without the route, or are still mirrors after its failover. They get no records."""
+    protected_topics: dict[str, str] = Field(default_factory=dict)
+    """Ids of the mirror topics for which clients wait, by name. See `model.protection`."""
+    protection_revision: int = 0
+    """Revision at which these topics, or the conditions of a release, have last changed."""
+    is_proven: bool = False
+    """Whether these mirror topics have all that clients have seen, and no gateway can show them more."""
 
     @property
     def is_failover(self) -> bool:
@@ -335,6 +364,10 @@ class Route(RouteSpec):
         if phase not in NEXT_PHASES[self.phase]:
             raise ValueError(f"the phase {phase} cannot follow {self.phase}")
         return self.changed(**changes).model_copy(update={"phase": phase, "phase_revision": self.revision + 1})
+
+    def protecting(self, topics: dict[str, str]) -> "Route":
+        """Return the next revision with these protected topics. The gateways have to confirm them before they count."""
+        return self.changed(protected_topics=topics, protection_revision=self.revision + 1, is_proven=False)
 
     def with_gateways(self, gateways: dict[str, str], abort_reason: str = "") -> "Route":
         """Return the next revision with other gateways, and give a running switchover a reason to abort."""

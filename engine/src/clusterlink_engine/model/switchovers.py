@@ -286,6 +286,7 @@ def switched(
     """Send the clients to the target, with all that the gateways need there."""
     switchover = switchover_of(route)
     there = route.changed(active=switchover.to, generation=route.generation + 1)
+    there = there.protecting({}) if there.protected_topics else there
     there = there.changed(
         topic_ids=route_rules.topic_ids(there, mirrors.values(), is_switched=True),
         served_ids={},

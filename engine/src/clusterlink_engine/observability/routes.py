@@ -1,9 +1,10 @@
 """Prometheus metrics about routes."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
+from clusterlink_engine.model.protection import Protection, ProtectionState
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.routes.gateways import Gateways
 
@@ -31,3 +32,15 @@ def route_metrics(routes: Iterable[Route], gateways: Gateways) -> list[Metric]:
         phase.add_metric([route.link, route.name, route.phase, route.active], 1)
         silent.add_metric([route.link, route.name], len(gateways.silent(route)))
     return [phase, silent, lost]
+
+
+def protection_metric(routes: Iterable[Route], look: Callable[[Route], Protection]) -> Metric:
+    """Return the metric for the synchronous acknowledgements of some routes."""
+    family = GaugeMetricFamily(
+        "clusterlink_route_protection",
+        f"1 for the current state of a route's acknowledgements: {', '.join(ProtectionState)}.",
+        labels=["link", "route", "state"],
+    )
+    for route in routes:
+        family.add_metric([route.link, route.name, look(route).state], 1)
+    return family

@@ -14,7 +14,7 @@ Each loop calls the cursor for its part of the work:
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from time import monotonic, time_ns
 
 from clusterlink_engine.aio import Turns, wait_for
@@ -80,6 +80,7 @@ class Cursor:
         fillers_may_return: Whether a crash of the mirror's brokers could restore deleted fillers. Set by
             the replicator.
         recent: Last batches of the source's producers, if a route may fail over to this mirror. Set by the worker.
+        on_end: Called when the mirror's log end may have changed, if clients wait for it. Set by the worker.
     """
 
     def __init__(
@@ -135,6 +136,7 @@ class Cursor:
         self.fillers_may_return = False
         self.lag = Lag()
         self.recent: RecentBatches | None = None
+        self.on_end: Callable[[Cursor], None] | None = None
         self._watcher = watcher
         self._splitter = splitter
         self._merging = Merging(is_wanted=merges)
@@ -577,6 +579,8 @@ class Cursor:
 
     def _carry_out(self, step: PartitionStep | None) -> None:
         """Carry out a step of the core."""
+        if self.on_end is not None:
+            self.on_end(self)
         if step is None:
             return
         for piece in step.plan:
@@ -604,6 +608,8 @@ class Cursor:
             self.probe.wanted = None
             log.error("FAILED %s: %s", step.failure.error, step.failure.message)
             self._watcher.failed(self, step.failure)
+            if self.on_end is not None:
+                self.on_end(self)
         elif step.probe is not None:
             self._request_probe(step.probe)
 

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping
 
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, InvalidArgumentError
-from clusterlink_engine.model import route_rules
+from clusterlink_engine.model import protection, route_rules
 from clusterlink_engine.model.routes import Route, RouteSpec
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes.clusters import RouteClusters
@@ -14,7 +14,8 @@ from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
 
-_CHANGEABLE = ("topics", "max_pause_ms")
+_OF_PROTECTION = ("acknowledge", "sync_timeout_ms", "allow_release")
+_CHANGEABLE = ("topics", "max_pause_ms", *_OF_PROTECTION)
 
 
 class Routes:
@@ -34,6 +35,7 @@ class Routes:
             KafkaError: A cluster does not respond.
         """
         route_rules.check_route(spec)
+        protection.check_spec(spec)
         route = self._new(spec)
         if validate_only:
             return route
@@ -64,6 +66,7 @@ class Routes:
             )
         route_rules.check_link(self._state.link(spec.link, "route.link"))
         route_rules.check_beside(spec, self._state.routes.values())
+        protection.check_can_wait(spec, self._state.links[spec.link], self._state.mirrors.values())
         active = route_rules.active_side(spec, self._state.mirrors.values())
         # What a gateway knows of an earlier route of this name must not count as a confirmation.
         revision = now_ms()
@@ -73,7 +76,7 @@ class Routes:
         """Change the listed fields of a route."""
         if not fields or not set(fields).issubset(_CHANGEABLE):
             raise InvalidArgumentError(
-                f"The update lists {some_of(list(fields)) or 'no fields'}; list topics, max_pause_ms or both. For "
+                f"The update lists {some_of(list(fields)) or 'no fields'}; list some of {', '.join(_CHANGEABLE)}. For "
                 "another link or address, create a new route.",
                 field="update_mask",
             )
@@ -86,6 +89,10 @@ class Routes:
                 others = [other for other in self._state.routes.values() if other.name != route.name]
                 route_rules.check_beside(route, others)
                 route_rules.active_side(route, self._state.mirrors.values(), route.active)
+            if any(getattr(route, field) != getattr(stored, field) for field in _OF_PROTECTION):
+                protection.check_spec(route)
+                protection.check_can_wait(route, self._state.links[route.link], self._state.mirrors.values())
+                route = route.protecting(route.protected_topics if route.is_synchronous else {})
             return self._clusters.informed(route, {})
 
         route = updated(self._state.route(wanted.name, "route.name"))

@@ -87,7 +87,9 @@ class Enrollment:
                     "dead ones with a switchover. Give a gateway the same name after each restart."
                 )
             if report.known_revision:  # It was taken for dead, so it has not held its clients.
-                return route.with_gateways(gateways, f'The gateway "{report.name}" has returned.')
+                return route.with_gateways(gateways, f'The gateway "{report.name}" has returned.').changed(
+                    is_proven=False
+                )
             return route.changed(gateways=gateways)
         if report.known_revision:
             raise FailedPreconditionError(

@@ -9,7 +9,7 @@ from clusterlink_engine.aio import all_of, now_ms
 from clusterlink_engine.errors import KafkaError, RequestError, Side, is_retriable
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
-from clusterlink_engine.model import failovers, route_tables, switchovers, transitions
+from clusterlink_engine.model import failovers, protection, route_tables, switchovers, transitions
 from clusterlink_engine.model.doubts import FetchedBatch
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Loss, Route
@@ -48,6 +48,8 @@ def _unknown_reason(parts: RouteParts, route: Route, silent: Collection[str]) ->
     copied = {mirror.name for mirror in mirrors if not parts.state.failures(mirror)}
     written = {topic for client in parts.gateways.clients(route) for topic in client.written_topics}
     uncopied = written.union(mirror.name for mirror in mirrors) - copied
+    if not uncopied and protection.is_proven(route, mirrors):
+        return ""
     return failovers.unknown_reason(route, silent, witnesses, uncopied)
 
 

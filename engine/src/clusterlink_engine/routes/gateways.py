@@ -17,7 +17,7 @@ from clusterlink_engine.state.view import View
 SILENT_SECONDS = 5.0
 
 # Gateways report every second.
-_OVERDUE_SECONDS = 1.5
+OVERDUE_SECONDS = 1.5
 
 # Time in which gateways find a new engine leader.
 _FINDING_SECONDS = 2 * SILENT_SECONDS
@@ -92,8 +92,8 @@ class Gateways:
 
     async def wait_for_late(self, route: Route) -> None:
         """Wait until each gateway whose report is overdue has reported, or is silent."""
-        while any(_OVERDUE_SECONDS < age <= SILENT_SECONDS for age in self.ages(route).values()):
-            await self.news(_OVERDUE_SECONDS / 10)
+        while any(OVERDUE_SECONDS < age <= SILENT_SECONDS for age in self.ages(route).values()):
+            await self.news(OVERDUE_SECONDS / 10)
 
     def reports(self, route: Route) -> dict[str, GatewayReport]:
         """Return the latest reports by gateway. A gateway that this leader has not heard yet is missing."""

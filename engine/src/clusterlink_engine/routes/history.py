@@ -77,7 +77,13 @@ def _news(before: Route, route: Route) -> Iterator[tuple[EventKind, str, str]]:
             yield (
                 kind,
                 "FAILOVER_COMPLETED",
-                " ".join(["The failover is complete.", describe_loss(loss), *last.warnings]),
+                " ".join(
+                    [
+                        "The failover is complete.",
+                        describe_loss(loss, is_synchronous=route.is_synchronous),
+                        *last.warnings,
+                    ]
+                ),
             )
         elif last.result is SwitchoverResult.COMPLETED:
             text = f"The switchover is complete. Writes were held for {last.pause_ms / 1000:.1f} s."

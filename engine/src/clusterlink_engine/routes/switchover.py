@@ -20,7 +20,7 @@ from clusterlink_engine.model.failovers import has_open_old_cluster
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Loss, Route, RoutePhase
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.routes import arrival, departure, failover
+from clusterlink_engine.routes import arrival, departure, failover, protection
 from clusterlink_engine.routes.batch_lookups import look_up_batches
 from clusterlink_engine.routes.stage import LOOK_SECONDS, RouteParts, Stage
 from clusterlink_engine.routes.table_upkeep import TABLES_SECONDS, keep_tables
@@ -88,6 +88,7 @@ _STEPS = (
     _phase(RoutePhase.SETTLING, arrival.hand_over),
     _phase(RoutePhase.SETTLING, arrival.settle),
     _step(lambda stage: failovers.is_due(stage.route, stage.parts.state.mirrors), failover.follow_topics),
+    _step(protection.is_due, protection.keep_protection, protection.LOOK_SECONDS, 'protecting the route "{}"'),
     _step(failover.has_topics_to_forget, failover.forget_topics),
     _step(
         lambda stage: has_open_old_cluster(stage.route),

@@ -21,6 +21,7 @@ from clusterlink_engine.model.properties import (
     value_of,
     without_live,
 )
+from clusterlink_engine.model.protection import is_synchronous
 from clusterlink_engine.model.states import LinkState, link_state
 from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.replication.cursor import Cursor
@@ -254,9 +255,11 @@ class LinkRuntime:
         self.throttle.limit.set_rate(rate * share, asyncio.get_running_loop().time())
 
     def _client_budget(self, topic: str) -> float | None:
-        """Return the budget that a backlog of a mirror topic must keep, if any. Applications wait for a promote or reverse."""
+        """Return the budget that a backlog of a mirror topic must keep, if any. None if applications wait for it."""
         mirror, config = self._view().mirrors.get(topic), self._now().config
-        is_awaited = mirror is not None and mirror.phase is Phase.PROMOTING
+        is_awaited = mirror is not None and (
+            mirror.phase is Phase.PROMOTING or is_synchronous(mirror, self._view().routes)
+        )
         return value_of(config, CLIENT_BUDGET_MS) / 1000 if value_of(config, CLIENTS_FIRST) and not is_awaited else None
 
     def start(self) -> None:

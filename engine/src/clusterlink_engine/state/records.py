@@ -64,6 +64,13 @@ _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "failover": (12, None),
     "abandoned_topics": (12, []),
     "skip_offsets": (12, 0),
+    "is_restored": (12, False),
+    "acknowledge": (12, "ASYNC"),
+    "sync_timeout_ms": (12, 0),
+    "allow_release": (12, False),
+    "protected_topics": (12, {}),
+    "protection_revision": (12, 0),
+    "is_proven": (12, False),
 }
 _LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11}
 

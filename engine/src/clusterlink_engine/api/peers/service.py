@@ -7,6 +7,7 @@ import asyncio
 import json
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -17,6 +18,7 @@ from clusterlink_engine import __version__
 from clusterlink_engine.aio import now_ms, wait_for
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.messages import Command, Key, WorkerReport, for_report, report_pauses
+from clusterlink_engine.coordination.mirror_ends import End
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError, StateFencedError
 from clusterlink_engine.model import events
@@ -30,8 +32,8 @@ from clusterlink_engine.state.records import decode, encode, key_of
 log = logging.getLogger(__name__)
 
 _SERVICE = "clusterlink.peers.Work"
-_WORK, _STORE, _EVENTS = "Work", "Store", "Events"
-_STORE_SECONDS = 30.0
+_WORK, _STORE, _EVENTS, _ENDS = "Work", "Store", "Events", "Ends"
+_STORE_SECONDS, _RETRY_SECONDS = 30.0, 0.05
 _VERSION = "clusterlink-version"
 # Processes with different records or message fields cannot work together, even between two
 # releases.
@@ -60,6 +62,7 @@ class Peers:
             {
                 _WORK: grpc.stream_stream_rpc_method_handler(self._work),
                 _STORE: grpc.unary_unary_rpc_method_handler(self._store),
+                _ENDS: grpc.unary_unary_rpc_method_handler(self._receive_ends),
                 _EVENTS: grpc.unary_unary_rpc_method_handler(self._receive_events),
             },
         )
@@ -99,6 +102,10 @@ class Peers:
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, str(error))
         except ClusterlinkError as error:
             await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
+        return b""
+
+    async def _receive_ends(self, data: bytes, context: aio.ServicerContext[Any, Any]) -> bytes:
+        await (await self._leading(context)).mirror_ends.take(map(End._make, json.loads(data)))
         return b""
 
     async def _receive_events(self, data: bytes, context: aio.ServicerContext[Any, Any]) -> bytes:
@@ -176,6 +183,7 @@ class Following:
             self._channel = channel
             work = channel.stream_stream(f"/{_SERVICE}/{_WORK}", request_serializer=None, response_deserializer=None)
             stream = work(self._reports(), metadata=((_VERSION, _OWN_VERSION),))
+            ends = asyncio.create_task(self._send_ends(channel), name="sending the ends of mirror topics")
             try:
                 async for data in stream:
                     self.refused_by = self._refusal = ""
@@ -189,9 +197,16 @@ class Following:
                     self._refusal if refused else f"The leader does not respond: {error.details()}"
                 ) from error
             finally:
+                ends.cancel()
                 stream.cancel()
                 self._channel = None
         raise NotLeadingError("The leader closed the connection.")
+
+    async def _send_ends(self, channel: aio.Channel) -> None:
+        while True:
+            with suppress(NotLeadingError):
+                await self._local_worker.ends.send_to(lambda ends: _call(channel, _ENDS, json.dumps(ends).encode()))
+            await asyncio.sleep(_RETRY_SECONDS)
 
     async def _reports(self) -> AsyncIterator[bytes]:
         changed = asyncio.Event()

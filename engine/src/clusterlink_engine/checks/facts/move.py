@@ -11,6 +11,7 @@ from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.routes import Route, other_side
 
 Pairs = frozenset[tuple[str, str]]
@@ -167,6 +168,7 @@ class Failover:
         copied_groups: Groups whose offsets were copied.
         failback_needs: Permissions that a failback lacks.
         routes: Routes of the link.
+        protections: State of their acknowledgements, by name.
     """
 
     link: Link
@@ -178,3 +180,4 @@ class Failover:
     copied_groups: Sequence[AffectedGroup] = ()
     failback_needs: Known[Sequence[str]] = field(default_factory=Known)
     routes: Sequence[Route] = ()
+    protections: Mapping[str, Protection] = field(default_factory=dict)

@@ -8,6 +8,7 @@ from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model import failovers, switchovers
+from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_proto import v1
@@ -50,6 +51,7 @@ class RouteNow(NamedTuple):
         can_cancel: Whether a switchover runs that can be aborted.
         unusable: Why gateways cannot use a cluster, by its side and by gateway.
         left_behind: Topics that were failed over without it.
+        protection: State of its synchronous acknowledgements.
     """
 
     route: Route
@@ -60,6 +62,7 @@ class RouteNow(NamedTuple):
     can_cancel: bool
     unusable: Mapping[Side, Mapping[str, str]] = {}
     left_behind: Sequence[str] = ()
+    protection: Protection = Protection()
 
 
 def look(route: Route, gateways: Gateways, mirrors: switchovers.Mirrors, now: int) -> RouteNow:

@@ -11,6 +11,7 @@ from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.protection import Protection, ProtectionState
 from clusterlink_engine.printable import command_line, some_of
 from clusterlink_proto import v1
 
@@ -53,6 +54,21 @@ def routes_can_fail_over(facts: Failover) -> Iterator[Finding]:
         )
         remedy = command_line("switchover", names[:1], to="remote")
         yield Finding("ROUTE_NOT_PROTECTED", Severity.WARNING, text, remedy, names)
+
+
+@rule(Failover, "SYNCHRONOUS_ROUTES")
+def routes_are_in_sync(facts: Failover) -> Iterator[Finding]:
+    """Check that the synchronous routes of the link are IN_SYNC, and name what they do not protect."""
+    found = {name: now for name, now in sorted(facts.protections.items()) if now.state is not ProtectionState.ASYNC}
+    sentences = [
+        f"The route {name} is {'; '.join(dict.fromkeys(filter(None, (now.state, now.reason, *now.unprotected))))}."
+        for name, now in found.items()
+    ]
+    if found:
+        is_well = all(now == Protection(ProtectionState.IN_SYNC) for now in found.values())
+        yield Finding(
+            "SYNCHRONOUS_ROUTES", Severity.OK if is_well else Severity.WARNING, " ".join(sentences), subject=[*found]
+        )
 
 
 def _obstacles(link: Link, mirrors: Sequence[MirrorTopic | v1.MirrorTopic]) -> Iterator[Finding]:

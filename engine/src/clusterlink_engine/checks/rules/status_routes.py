@@ -7,6 +7,7 @@ from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model import switchovers
+from clusterlink_engine.model.protection import ProtectionState
 from clusterlink_engine.model.routes import HOLDING_WRITES, RoutePhase
 from clusterlink_engine.printable import command_line, counted, duration, some_of
 
@@ -104,3 +105,14 @@ def gateways_connect(now: RouteNow) -> Iterator[Finding]:
             )
             reason = f"These gateways cannot use the {side} cluster: {some_of(names)}. {effect}, because {reasons[names[0]]}."
             yield Finding("GATEWAY_CANNOT_CONNECT", severity, reason, state="GATEWAY_CANNOT_CONNECT")
+
+
+@rule(RouteNow, "ROUTE_WAITING", "ROUTE_DEGRADED")
+def stays_in_sync(now: RouteNow) -> Iterator[Finding]:
+    """Check that the clients of a synchronous route neither wait for the standby, nor go on without it."""
+    state, reason, since, _ = now.protection
+    if state is ProtectionState.WAITING:
+        yield Finding("ROUTE_WAITING", Severity.ERROR, f"The {reason}.", state=state, since=since)
+    elif state is ProtectionState.DEGRADED and not now.route.is_switching:
+        text = f"A disaster may lose acknowledged records, because {reason}."
+        yield Finding("ROUTE_DEGRADED", Severity.WARNING, text, state=state, since=since)

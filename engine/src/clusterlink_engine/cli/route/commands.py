@@ -14,7 +14,7 @@ from clusterlink_engine.cli.shared.parser import Parser, add_global_options
 from clusterlink_engine.printable import counted, some_of
 from clusterlink_proto import v1
 
-COLUMNS = ("LINK", "ADDRESS", "ACTIVE", "PHASE", "GATEWAYS")
+COLUMNS = ("LINK", "ADDRESS", "ACTIVE", "PHASE", "GATEWAYS", "PROTECTION")
 
 _MAX_TOPICS = 20  # Maximum number of topics in the description of a route. JSON has all of them.
 
@@ -56,8 +56,42 @@ def add(parser: Parser) -> None:
     add_max_pause(create, "default 5s")
     add_max_pause(update, "default: unchanged")
     for parser in (create, update):
+        _add_protection(parser)
         parser.add_argument("--dry-run", action="store_true", help="only validate, change nothing")
     delete.add_argument("--force", action="store_true", help="delete the route although it has gateways")
+
+
+def _add_protection(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--acknowledge",
+        type=str.lower,
+        choices=["async", "sync"],
+        help="preview: with sync, clients wait until the standby has their records; it also resets the next two options",
+    )
+    parser.add_argument(
+        "--sync-timeout",
+        type=_sync_timeout,
+        default=0,
+        metavar="DURATION",
+        help="let clients go on without the standby after this time; default: they keep waiting",
+    )
+    parser.add_argument(
+        "--allow-release", action="store_true", help="let clients go on without the standby when a gateway gets SIGUSR1"
+    )
+
+
+def _sync_timeout(text: str) -> int:
+    if value := milliseconds(text):
+        return value
+    raise argparse.ArgumentTypeError(f'"{text}" is too short; try 10s, or leave the option out to let clients wait')
+
+
+def _protection(options: argparse.Namespace) -> dict[str, Any]:
+    """Return the fields of a route that the options for its protection set."""
+    fields = {"sync_timeout_ms": options.sync_timeout, "allow_release": options.allow_release}
+    if options.acknowledge is None:
+        return {name: value for name, value in fields.items() if value}
+    return {"acknowledge": f"ACKNOWLEDGE_{options.acknowledge.upper()}", **fields}
 
 
 def add_max_pause(parser: argparse.ArgumentParser, default: str) -> None:
@@ -108,6 +142,7 @@ def table_rows(found: Iterable[v1.Route]) -> list[tuple[str, ...]]:
             side(route.active),
             name_of(v1.RoutePhase, route.phase),
             _count(route),
+            route.protection.state,
         )
         for route in found
     ]
@@ -129,6 +164,7 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
         advertise=options.advertise,
         topics=options.topic,
         max_pause_ms=options.max_pause,
+        **_protection(options),
     )
     return _send(channel, v1.CreateRouteRequest(route=route), options)
 
@@ -137,9 +173,10 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if options.topic and options.all_topics:
         raise UsageError("--topic and --all-topics contradict each other; use one of them")
     given = {"topics": options.topic or options.all_topics, "max_pause_ms": options.max_pause}
+    given |= dict.fromkeys(_protection(options), True)
     if not any(given.values()):
-        raise UsageError("nothing to change; add --topic, --all-topics or --max-pause")
-    route = v1.Route(name=options.name, topics=options.topic, max_pause_ms=options.max_pause)
+        raise UsageError("nothing to change; add --topic, --all-topics, --max-pause or --acknowledge")
+    route = v1.Route(name=options.name, topics=options.topic, max_pause_ms=options.max_pause, **_protection(options))
     request = v1.UpdateRouteRequest(route=route)
     request.update_mask.paths.extend(field for field, value in given.items() if value)
     return _send(channel, request, options)
@@ -206,6 +243,10 @@ def _show(options: argparse.Namespace, route: v1.Route) -> int:
         ("broker ports", ", ".join(f"{port} (broker {broker})" for broker, port in ports)),
         ("topics", some_of(route.topics, _MAX_TOPICS) or "all mirror topics of the link"),
         ("max pause", seconds(route.max_pause_ms) if route.max_pause_ms else ""),
+        ("protection", ": ".join(filter(None, (route.protection.state, route.protection.reason)))),
+        *(("not protected", text) for text in route.protection.unprotected if text != route.protection.reason),
+        ("sync timeout", seconds(route.sync_timeout_ms) if route.sync_timeout_ms else ""),
+        ("release", "allowed" * route.allow_release),
         # A route that was only validated may have no state.
         ("active cluster", side(route.active) if route.active else ""),
         ("phase", name_of(v1.RoutePhase, route.phase) if route.phase else ""),

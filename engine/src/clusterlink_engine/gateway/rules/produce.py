@@ -80,12 +80,14 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
                 without_idempotence.add((topic, index))
         elif (found := _translate(route, name, topic, index, batch)) is not None and -1 <= acks <= 1:
             moved[topic, index] = found, batch
+    if route.standby.topics:
+        _prepare_hold(request, route, records, acks_at, acks, is_transactional=bool(name))
     if not (is_new or without_idempotence or moved or refused):
         frame = yield Forward(
             request.frame, Held.WRITES, (Reply.READ if records else Reply.RELAY) if acks else Reply.NONE
         )
         if frame:
-            _note_offsets(route, records, _results(frame, request.version))
+            _note_offsets(route, client, records, _results(frame, request.version))
         return frame or None
 
     if not acks:
@@ -94,7 +96,7 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
     own.update(own_errors(refused))
     frame = yield from _send_others(request, route, own)
     results = _results(frame, request.version)
-    _note_offsets(route, records, results)
+    _note_offsets(route, client, records, results)
     route.sequences.continued.update(
         moved[topic, index][0].key
         for topic, index, error, _ in results
@@ -104,6 +106,26 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
     if not acks and any(error for _, _, error, _ in results):
         raise RefusalError("a write with acks=0 was refused, so a broker would close the connection too")
     return frame if acks else None
+
+
+def _prepare_hold(
+    request: Request,
+    route: RouteView,
+    records: dict[TopicPartition, int],
+    acks_at: int,
+    acks: int,
+    *,
+    is_transactional: bool,
+) -> None:
+    """Keep in `records` only those whose response promises that they last."""
+    protected = [partition for partition in records if partition[0] in route.standby.topics]
+    if is_transactional or not acks:  # The mirror gets a transaction only after its commit, which waits instead.
+        for partition in protected:
+            del records[partition]
+    elif protected and acks == 1:
+        _INT16.pack_into(
+            request.frame, acks_at, -1
+        )  # After a change of the leader, another record could take the offset.
 
 
 def _refusal(route: RouteView, client: Client, name: str, topic: str, producer_id: int, epoch: int) -> int:
@@ -124,10 +146,12 @@ def _note_use(
             client.lacks_idempotence = client.lacks_idempotence or (topic, index) in without_idempotence
 
 
-def _note_offsets(route: RouteView, records: Mapping[TopicPartition, int], results: list[_Result]) -> None:
+def _note_offsets(
+    route: RouteView, client: Client, records: Mapping[TopicPartition, int], results: list[_Result]
+) -> None:
     for topic, index, error, offset in results:
         if not error and (topic, index) in records:
-            route.witness.saw(topic, index, offset + records[topic, index])
+            route.standby.show(client.awaited, topic, index, offset + records[topic, index])
 
 
 def _batches(reader: Reader, *, is_flexible: bool) -> Iterator[tuple[str, int, memoryview]]:

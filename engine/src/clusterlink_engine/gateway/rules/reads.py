@@ -1,11 +1,11 @@
-"""Reads are never held. Requests and responses lose their leader epochs.
+"""A switchover holds no reads. Requests and responses lose their leader epochs.
 
 librdkafka sends epoch 0 if the metadata have none. An epoch in a response would rank a client's position above all
 positions on a cluster with lower epochs.
 """
 
 import struct
-from functools import cache
+from functools import cache, partial
 
 from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
 
@@ -19,6 +19,7 @@ MAX_PARTITIONS = 20_000
 """Maximum number of topics, and of partitions, in a Produce or Fetch request."""
 
 _EPOCH = struct.Struct(">i")
+_ISOLATION_AT = 16
 
 
 @cache
@@ -36,6 +37,8 @@ def fetch(request: Request, route: RouteView, client: Client) -> Exchange:
     array, text = (reader.array, reader.text) if is_flexible else (reader.old_array, reader.old_text)
     head, size, epochs = _layout(request.version)
     reader.skip(head)
+    # Such a consumer gets nothing of an open transaction, so it must not wait for its end.
+    is_stable = bool(route.standby.topics) and request.frame[reader.position - head + _ISOLATION_AT] == 1
     topics = []
     for _topic in range(array(MAX_PARTITIONS)):
         topics.append(text())
@@ -53,15 +56,21 @@ def fetch(request: Request, route: RouteView, client: Client) -> Exchange:
     batch_epoch = 0 if client.may_be_franz_go else -1
     # In a session, a topic that was refused can be accepted later without being in the request.
     is_new = client.has_refused_topics or not client.read_topics.issuperset(topics)
-    witness = route.witness if route.witness.ends else None
-    epochs_of_response = FetchEpochs(request.version, batch_epoch, client.read_topics if is_new else None, witness)
+    show = partial(_show, route, client) if route.witness.ends else None
+    epochs_of_response = FetchEpochs(
+        request.version, batch_epoch, client.read_topics if is_new else None, show, is_stable=is_stable
+    )
     yield Send(request.frame, reply=Reply.RELAY, rewrite=epochs_of_response.rewrite)
     if is_new and not client.read_topics.issuperset(topics):
         client.has_refused_topics = True
     return None
 
 
-def list_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
+def _show(route: RouteView, client: Client, topic: str, index: int, end: int) -> None:
+    route.standby.show(client.awaited, topic, index, end)
+
+
+def list_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate ListOffsets. A consumer can take its position from it, so the witness gets the offsets."""
     patch_request(request, ListOffsetsRequest, {"current_leader_epoch": NO_EPOCH})
     rewrite = rewriter(ListOffsetsResponse, request.version, {"leader_epoch": NO_EPOCH})
@@ -69,5 +78,5 @@ def list_offsets(request: Request, route: RouteView, _: Client) -> Exchange:
     for topic in request.decode_response(ListOffsetsResponse, frame).topics if frame else ():
         for part in topic.partitions:
             if not part.error_code and request.version:
-                route.witness.saw(topic.name, part.partition_index, part.offset)
+                _show(route, client, topic.name, part.partition_index, part.offset)
     return frame or None

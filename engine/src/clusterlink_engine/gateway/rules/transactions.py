@@ -6,6 +6,7 @@ zombie has another pair, so it stays fenced. `lost_transactions` has the rules a
 """
 
 import struct
+from collections.abc import Iterable
 from functools import partial
 from typing import Any
 
@@ -22,6 +23,7 @@ from kafka.protocol.producer.transaction import (
     TxnOffsetCommitResponse,
 )
 
+from clusterlink_engine.gateway.awaited import Transaction
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
 from clusterlink_engine.gateway.patching import head_of, patch_request, rewriter
@@ -33,6 +35,9 @@ from clusterlink_engine.model.producer_ids import issued_id, virtual_id
 from clusterlink_engine.wire.error_codes import Code
 
 _ID, _EPOCH, _ERROR = struct.Struct(">q"), struct.Struct(">h"), struct.Struct(">h")
+
+# The commit of a transaction with more protected partitions waits for all of the route.
+_MAX_PARTITIONS = 1000
 
 # Older versions of these requests do not know PRODUCER_FENCED (KIP-588).
 _FENCED_SINCE, _FENCED_IN_INIT_SINCE = 2, 4
@@ -93,12 +98,44 @@ def init_producer_id(request: Request, route: RouteView, client: Client) -> Exch
     message = _translated(request, route, InitProducerIdRequest)
     yield from route.holds.wait(Held.WRITES)
     response = request.decode_response(InitProducerIdResponse, (yield Send(request.frame, Held.WRITES)))
+    _note_errors(client, [response.error_code])
     if not response.error_code:
         response.producer_id = virtual_id(response.producer_id, route.generation)
         if message.transactional_id:
             client.uses_transactional_id(message.transactional_id)
-            route.open_transactions.discard(message.transactional_id)
+            _close_transaction(route, client, message.transactional_id)
     return request.response(response)
+
+
+def _close_transaction(route: RouteView, client: Client, name: str) -> None:
+    route.open_transactions.discard(name)
+    client.transaction = Transaction(name, route.standby.revision) if route.standby.topics else None
+
+
+def _transaction(route: RouteView, client: Client, name: str) -> Transaction | None:
+    """Return the open transaction of a client, if this connection knows all its protected partitions."""
+    known = client.transaction
+    return known if known is not None and (known.name, known.revision) == (name, route.standby.revision) else None
+
+
+def _note_errors(client: Client, errors: Iterable[int]) -> None:
+    """Forget the transaction of a connection after an error, because the client may go on at another coordinator."""
+    if not {Code.NONE, Code.CONCURRENT_TRANSACTIONS}.issuperset(errors):
+        client.transaction = None
+
+
+def _note_partitions(request: Request, frame: Frame, route: RouteView, client: Client, name: str) -> None:
+    """Add the partitions of an AddPartitionsToTxn with this response."""
+    if client.transaction is not None:
+        results = request.decode_response(AddPartitionsToTxnResponse, frame).results_by_topic_v3_and_below
+        _note_errors(client, (part.partition_error_code for topic in results for part in topic.results_by_partition))
+    if (known := _transaction(route, client, name)) is not None:
+        topics = request.decode(AddPartitionsToTxnRequest).v3_and_below_topics
+        added = {
+            (topic.name, index) for topic in topics if topic.name in route.standby.topics for index in topic.partitions
+        }
+        partitions = frozenset(added.union(known.partitions or ()))
+        client.transaction = known._replace(partitions=partitions) if len(partitions) <= _MAX_PARTITIONS else None
 
 
 def _hold_of(route: RouteView, name: str) -> Held:
@@ -119,6 +156,7 @@ def add_partitions(request: Request, route: RouteView, client: Client) -> Exchan
     kind = _hold_of(route, name)
     yield from route.holds.wait(kind)
     frame, is_accepted = yield from send_partitions(request.frame, kind, AddPartitionsToTxnResponse, request.version)
+    _note_partitions(request, frame, route, client, name)
     if is_accepted:
         _open_transaction(route, client, name)
     return frame
@@ -138,7 +176,9 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     kind = _hold_of(route, message.transactional_id)
     yield from route.holds.wait(kind)
     frame = yield Send(request.frame, kind)
-    if not request.decode_response(AddOffsetsToTxnResponse, frame).error_code:
+    error = request.decode_response(AddOffsetsToTxnResponse, frame).error_code
+    _note_errors(client, [error])
+    if not error:
         _open_transaction(route, client, message.transactional_id)
         if client.may_be_librdkafka and not client.has_added_offsets:
             client.has_added_offsets = client.may_be_stuck = True
@@ -185,12 +225,16 @@ def end_transaction(request: Request, route: RouteView, client: Client) -> Excha
         return (yield from _refuse(request, EndTxnResponse, error if is_commit else Code.NONE))
     message = _translated(request, route, EndTxnRequest)
     yield from route.holds.wait(Held.WRITES)
+    known = _transaction(route, client, message.transactional_id)
+    commit = route.standby.commit(known.partitions if known else None) if message.committed else None
     response = request.decode_response(EndTxnResponse, (yield Send(request.frame, Held.WRITES)))
     moved = route.moved_ids.get(message.transactional_id)
     ended = message.producer_id, message.producer_epoch, message.committed
     was_ended = moved is not None and ended == (moved.active_id, moved.active_epoch, moved.has_committed)
     if was_ended and response.error_code == Code.INVALID_TXN_STATE:
         response.error_code = Code.NONE  # The old cluster has ended it this way, but its response was lost.
+    _note_errors(client, [response.error_code])
     if not response.error_code:
-        route.open_transactions.discard(message.transactional_id)
+        _close_transaction(route, client, message.transactional_id)
+        client.awaited += [commit] if commit is not None else []
     return request.response(response)

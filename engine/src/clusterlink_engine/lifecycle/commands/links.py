@@ -20,6 +20,7 @@ from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.active_side import following
 from clusterlink_engine.model.links import Direction, Link, LinkMode, LinkSpec, RemoteCluster
 from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model.protection import check_link_change
 from clusterlink_engine.model.recipients import new_recipient
 from clusterlink_engine.model.renaming import check_acl_sync
 from clusterlink_engine.model.secret_fields import secrets_of
@@ -117,6 +118,7 @@ class Links:
             _check_mode(link, changed.mode)
             self._check_cluster(link, changed)
             await self._check(changed, link)
+            check_link_change(link, changed, self._state.routes.values())
             self._check_overrides(changed)
             check_acl_sync(changed, self._state.mirrors_of(link.name))
             self._check_secrets(changed, fields)

@@ -34,6 +34,7 @@ from clusterlink_engine.model.active_side import has_moved
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Origin, Phase, Seed, TopicDisposal
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
+from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.route_rules import check_not_in_use
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.stored import Stored
@@ -203,6 +204,7 @@ class MirrorTopics:
     async def pause(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:
         """Pause a mirror topic, and wait until nothing is written to it. With `validate_only`, only check the request."""
         async with self._state.locked("mirror", name, validate_only=validate_only):
+            check_not_awaited(self._state.mirror(name, link), self._state.routes.values(), "A pause")
             outcome = await apply_one(self._state, name, link, transitions.pause, validate_only=validate_only)
             if not validate_only and not outcome.note:
                 # A promote or failover can begin meanwhile, which copies again.
@@ -235,6 +237,8 @@ class MirrorTopics:
             note = (
                 found.note if isinstance(found, Unchanged) else "" if is_wrong else "it is neither FAILED nor DEGRADED"
             )
+            if not note:
+                check_not_awaited(mirror, self._state.routes.values(), "A rebuild")
             if validate_only:
                 if not note:
                     await self._check_rebuild(mirror)

@@ -20,7 +20,7 @@ const ICONS = {
 };
 
 const TONES = {
-  good: ["ACTIVE", "COPYING", "PRESENT", "READY"],
+  good: ["ACTIVE", "COPYING", "PRESENT", "READY", "IN_SYNC"],
   bad: [
     "FAILED",
     "LINK_FAILED",
@@ -33,7 +33,7 @@ const TONES = {
     "LINK_UNAVAILABLE",
     "NOT_READY",
   ],
-  warning: ["DEGRADED", "WARNING", "IN_ERROR", "PAUSED", "LINK_PAUSED", "FAILURE"],
+  warning: ["DEGRADED", "WARNING", "IN_ERROR", "WAITING", "PAUSED", "LINK_PAUSED", "FAILURE"],
   busy: [
     ...["PROBING", "CREATING", "SEEDING", "PENDING_STOPPED", "PENDING_SYNCHRONIZE", "PENDING_MIRROR"],
     ...["PENDING_SETUP_FOR_RESTORE", "PENDING_RESTORE"],

@@ -22,6 +22,7 @@ _SUMMARY: Final = {
     ),
     "active": computed("Cluster of the link that the clients use: `REMOTE` or `LOCAL`.", cty.STRING),
     "phase": computed("`READY`, or the phase of the running switchover.", cty.STRING),
+    "protection": computed("`ASYNC`, or for a synchronous route `IN_SYNC`, `WAITING` or `DEGRADED`.", cty.STRING),
     "generation": computed("1, plus the number of completed switchovers.", cty.NUMBER),
     "broker_ports": computed(
         "Advertised ports by broker id, for the brokers of both clusters.", cty.map_of(cty.NUMBER)
@@ -91,7 +92,11 @@ class RoutesDataSource:
 
 
 def _summary(route: v1.Route) -> Object:
-    state = {**convert.from_message(route, {}), "phase": convert.phase(route)}
+    state = {
+        **convert.from_message(route, {}),
+        "phase": convert.phase(route),
+        "protection": route.protection.state or "ASYNC",
+    }
     return {name: state[name] for name in ("name", *_SUMMARY)}
 
 

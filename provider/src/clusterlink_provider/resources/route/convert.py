@@ -9,7 +9,13 @@ from clusterlink_provider.resources import durations
 from clusterlink_provider.resources.enums import name_of
 
 # The fields that an update can change, by attribute.
-_FIELDS: Final = {"topics": "topics", "max_pause": "max_pause_ms"}
+_FIELDS: Final = {
+    "topics": "topics",
+    "max_pause": "max_pause_ms",
+    "acknowledge": "acknowledge",
+    "sync_timeout": "sync_timeout_ms",
+    "allow_release": "allow_release",
+}
 
 
 def is_complete(planned: Object) -> bool:
@@ -25,13 +31,14 @@ def to_message(state: Object) -> v1.Route:
         advertise=state["advertise"],
         topics=sorted(state["topics"] or ()),
         max_pause_ms=durations.milliseconds(state["max_pause"]),
+        acknowledge=v1.ACKNOWLEDGE_SYNC if state["acknowledge"] == "SYNC" else v1.ACKNOWLEDGE_UNSPECIFIED,
+        sync_timeout_ms=durations.milliseconds(state["sync_timeout"]) if state["sync_timeout"] else 0,
+        allow_release=state["allow_release"],
     )
 
 
 def from_message(route: v1.Route, base: Object) -> Object:
-    """Return the state of a route. `base` has what only Terraform knows, and the user's spelling of the pause."""
-    pause, spelling = route.max_pause_ms, base.get("max_pause")
-    is_same = spelling is not None and durations.milliseconds(spelling) == pause
+    """Return the state of a route. `base` has what only Terraform knows, and the user's spelling of durations."""
     return {
         **base,
         "id": route.name,
@@ -39,11 +46,20 @@ def from_message(route: v1.Route, base: Object) -> Object:
         "link": route.link,
         "advertise": route.advertise,
         "topics": SetValue(list(route.topics)) if route.topics else None,
-        "max_pause": spelling if is_same else f"{pause}ms" if pause % 1000 else f"{pause // 1000}s",
+        "max_pause": _spelled(route.max_pause_ms, base.get("max_pause")),
+        "acknowledge": "SYNC" if route.acknowledge == v1.ACKNOWLEDGE_SYNC else "ASYNC",
+        "sync_timeout": _spelled(route.sync_timeout_ms, base.get("sync_timeout")) if route.sync_timeout_ms else None,
+        "allow_release": route.allow_release,
         "active": side(route.active),
         "broker_ports": {str(broker): port for broker, port in route.broker_ports.items()},
         "generation": route.generation,
     }
+
+
+def _spelled(milliseconds: int, known: str | None) -> str:
+    if known is not None and durations.milliseconds(known) == milliseconds:
+        return known
+    return f"{milliseconds}ms" if milliseconds % 1000 else f"{milliseconds // 1000}s"
 
 
 def changed_fields(prior: Object, planned: Object) -> list[str]:

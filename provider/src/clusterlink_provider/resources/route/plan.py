@@ -44,7 +44,11 @@ def plan(context: PlanContext[Session]) -> None:
 def _is_protected(context: PlanContext[Session], path: str) -> bool:
     """Return whether the clients of a route depend on the current value of an attribute."""
     session, prior = context.session, context.prior
-    if path in ("active", "max_pause") or session is None or prior is None:
+    if (
+        path in ("active", "max_pause", "acknowledge", "sync_timeout", "allow_release")
+        or session is None
+        or prior is None
+    ):
         return path == "active"
     return any(route.gateways for route in session.routes_of(prior["link"]) if route.name == prior["name"])
 

@@ -9,7 +9,7 @@ from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.schema import Attribute, Schema, computed, optional, required
 from clusterlink_provider.resources import validators
-from clusterlink_provider.resources.durations import timeouts_attribute
+from clusterlink_provider.resources.durations import timeouts_attribute, valid_duration
 from clusterlink_provider.resources.route import switchover
 
 
@@ -65,6 +65,25 @@ SCHEMA: Final = Schema(
             cty.STRING,
             switchover.valid_pause,
             default="5s",
+        ),
+        "acknowledge": optional(
+            "Preview. With `SYNC`, clients learn of a record only when the standby has it. Default `ASYNC`. A change is made "
+            "in place.",
+            cty.STRING,
+            validators.one_of("ASYNC", "SYNC"),
+            default="ASYNC",
+        ),
+        "sync_timeout": optional(
+            "Time after which clients go on without the standby, from `100ms` to `1h`. Default: they keep waiting. A change "
+            "is made in place.",
+            cty.STRING,
+            valid_duration,
+            default=None,
+        ),
+        "allow_release": optional(
+            "Whether the signal `USR1` lets a gateway go on without the standby. Default `false`. A change is made in place.",
+            cty.BOOL,
+            default=False,
         ),
         "active": Attribute(
             description="Cluster of the link that the clients use: `REMOTE` or `LOCAL`. A new route starts at the cluster on "

@@ -2,6 +2,7 @@
 
 import { call, now } from "../api.js";
 import { clusterName, sideName } from "../cluster.js";
+import { changeAcknowledge } from "../commands/acknowledge.js";
 import { may, missingRole } from "../commands/roles.js";
 import { cancelSwitchover, failOverRoute, otherSide, switchOver } from "../commands/switchover.js";
 import { h } from "../dom.js";
@@ -78,8 +79,14 @@ function about(found, link) {
     ["Address", found.advertise],
     ["Link", to(["links", found.link], found.link)],
     ["Default limit of the write stall", shortDuration(found.max_pause_ms)],
+    ["Protection", protection(found.protection)],
     managedBy(found),
   ]);
+}
+
+function protection({ state: name, reason, unprotected } = {}) {
+  const texts = new Set([reason, ...(unprotected ?? [])].filter(Boolean));
+  return name && [state(name), [...texts].map((text) => h("p", { class: "help" }, text))];
 }
 
 function commands(found, { role, refresh }) {
@@ -93,6 +100,7 @@ function commands(found, { role, refresh }) {
     found.active === "REMOTE" &&
       ["READY", "ROLLING_BACK"].includes(found.phase) &&
       button("Fail over", failOverRoute, "FAILOVER"),
+    may(role, "admin") && found.phase === "READY" && button("Acknowledgements", changeAcknowledge),
     found.switchover?.can_cancel && button("Cancel the switchover", cancelSwitchover),
   );
 }

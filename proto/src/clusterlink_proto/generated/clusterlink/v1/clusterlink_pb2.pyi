@@ -606,6 +606,28 @@ ROUTE_PHASE_FAILING_OVER: RoutePhase.ValueType  # 11
 """The mirror topics are failed over, and skip the offsets that clients have seen of lost records. SETTLING follows."""
 global___RoutePhase = RoutePhase
 
+class _Acknowledge:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _AcknowledgeEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_Acknowledge.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    ACKNOWLEDGE_UNSPECIFIED: _Acknowledge.ValueType  # 0
+    ACKNOWLEDGE_ASYNC: _Acknowledge.ValueType  # 1
+    """As soon as the active cluster has it."""
+    ACKNOWLEDGE_SYNC: _Acknowledge.ValueType  # 2
+    """As soon as its mirror on the local cluster has it too."""
+
+class Acknowledge(_Acknowledge, metaclass=_AcknowledgeEnumTypeWrapper):
+    """When clients learn of a record."""
+
+ACKNOWLEDGE_UNSPECIFIED: Acknowledge.ValueType  # 0
+ACKNOWLEDGE_ASYNC: Acknowledge.ValueType  # 1
+"""As soon as the active cluster has it."""
+ACKNOWLEDGE_SYNC: Acknowledge.ValueType  # 2
+"""As soon as its mirror on the local cluster has it too."""
+global___Acknowledge = Acknowledge
+
 class _SwitchoverResult:
     ValueType = typing.NewType("ValueType", builtins.int)
     V: typing_extensions.TypeAlias = ValueType
@@ -4286,6 +4308,10 @@ class Route(google.protobuf.message.Message):
     SWITCHOVER_FIELD_NUMBER: builtins.int
     PROBLEMS_FIELD_NUMBER: builtins.int
     IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
+    ACKNOWLEDGE_FIELD_NUMBER: builtins.int
+    SYNC_TIMEOUT_MS_FIELD_NUMBER: builtins.int
+    ALLOW_RELEASE_FIELD_NUMBER: builtins.int
+    PROTECTION_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """A link of the mode BIDIRECTIONAL. Immutable."""
@@ -4301,6 +4327,12 @@ class Route(google.protobuf.message.Message):
     """Output only: 1, plus the number of completed switchovers and failovers."""
     is_managed_by_terraform: builtins.bool
     """Output only: that of its link."""
+    acknowledge: global___Acknowledge.ValueType
+    """Preview. Default: ASYNC."""
+    sync_timeout_ms: builtins.int
+    """Only with SYNC: time after which a gateway goes on without the standby. 0 means that its clients keep waiting."""
+    allow_release: builtins.bool
+    """Only with SYNC: whether the signal USR1 lets a gateway go on without the standby."""
     @property
     def topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Mirror topics that move together. Empty for all of the link."""
@@ -4321,6 +4353,10 @@ class Route(google.protobuf.message.Message):
     def problems(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Problem]:
         """Output only: what needs attention, the worst first. `GetStatus` has the same problems."""
 
+    @property
+    def protection(self) -> global___RouteProtection:
+        """Output only."""
+
     def __init__(
         self,
         *,
@@ -4337,11 +4373,50 @@ class Route(google.protobuf.message.Message):
         switchover: global___Switchover | None = ...,
         problems: collections.abc.Iterable[global___Problem] | None = ...,
         is_managed_by_terraform: builtins.bool = ...,
+        acknowledge: global___Acknowledge.ValueType = ...,
+        sync_timeout_ms: builtins.int = ...,
+        allow_release: builtins.bool = ...,
+        protection: global___RouteProtection | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["switchover", b"switchover"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["active", b"active", "advertise", b"advertise", "broker_ports", b"broker_ports", "gateways", b"gateways", "generation", b"generation", "is_managed_by_terraform", b"is_managed_by_terraform", "link", b"link", "max_pause_ms", b"max_pause_ms", "name", b"name", "phase", b"phase", "problems", b"problems", "switchover", b"switchover", "topics", b"topics"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["protection", b"protection", "switchover", b"switchover"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["acknowledge", b"acknowledge", "active", b"active", "advertise", b"advertise", "allow_release", b"allow_release", "broker_ports", b"broker_ports", "gateways", b"gateways", "generation", b"generation", "is_managed_by_terraform", b"is_managed_by_terraform", "link", b"link", "max_pause_ms", b"max_pause_ms", "name", b"name", "phase", b"phase", "problems", b"problems", "protection", b"protection", "switchover", b"switchover", "sync_timeout_ms", b"sync_timeout_ms", "topics", b"topics"]) -> None: ...
 
 global___Route = Route
+
+@typing.final
+class RouteProtection(google.protobuf.message.Message):
+    """What a failover of a route would keep."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: builtins.int
+    REASON_FIELD_NUMBER: builtins.int
+    SINCE_FIELD_NUMBER: builtins.int
+    UNPROTECTED_FIELD_NUMBER: builtins.int
+    state: builtins.str
+    """ASYNC, IN_SYNC, WAITING or DEGRADED. While it is IN_SYNC, a failover loses nothing that was acknowledged or read."""
+    reason: builtins.str
+    """Why it is WAITING or DEGRADED, with the partition if there is one."""
+    @property
+    def since(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Start of the wait or of the release. Not set otherwise."""
+
+    @property
+    def unprotected(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """What clients of a synchronous route write without this protection."""
+
+    def __init__(
+        self,
+        *,
+        state: builtins.str = ...,
+        reason: builtins.str = ...,
+        since: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        unprotected: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["since", b"since"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["reason", b"reason", "since", b"since", "state", b"state", "unprotected", b"unprotected"]) -> None: ...
+
+global___RouteProtection = RouteProtection
 
 @typing.final
 class Gateway(google.protobuf.message.Message):
@@ -4598,7 +4673,7 @@ class UpdateRouteRequest(google.protobuf.message.Message):
     def route(self) -> global___Route: ...
     @property
     def update_mask(self) -> google.protobuf.field_mask_pb2.FieldMask:
-        """`topics` and `max_pause_ms` can change."""
+        """`topics`, `max_pause_ms`, `acknowledge`, `sync_timeout_ms` and `allow_release` can change."""
 
     def __init__(
         self,
@@ -4880,6 +4955,10 @@ class GatewayReport(google.protobuf.message.Message):
     ACTIVE_PROBLEM_FIELD_NUMBER: builtins.int
     DOUBTS_FIELD_NUMBER: builtins.int
     WITNESS_FIELD_NUMBER: builtins.int
+    SYNC_WAIT_MS_FIELD_NUMBER: builtins.int
+    SYNC_WAIT_TOPIC_FIELD_NUMBER: builtins.int
+    SYNC_WAIT_PARTITION_FIELD_NUMBER: builtins.int
+    RELEASED_MS_FIELD_NUMBER: builtins.int
     route: builtins.str
     name: builtins.str
     """It stays the same after a restart, so that the new process replaces the old one."""
@@ -4905,6 +4984,13 @@ class GatewayReport(google.protobuf.message.Message):
     """Why the clients of the process could not work on the cluster that is not active. Empty if it knows no reason."""
     active_problem: builtins.str
     """Why the process cannot connect to the active cluster. Empty if it can."""
+    sync_wait_ms: builtins.int
+    """Time for which its oldest held response has waited for the standby."""
+    sync_wait_topic: builtins.str
+    """Partition for which that response waits. The topic is empty for a commit whose offsets the engine has not told yet."""
+    sync_wait_partition: builtins.int
+    released_ms: builtins.int
+    """Time for which the process has gone on without the standby. 0 if it does not."""
     @property
     def clients(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RouteClient]: ...
     @property
@@ -4940,11 +5026,94 @@ class GatewayReport(google.protobuf.message.Message):
         active_problem: builtins.str = ...,
         doubts: collections.abc.Iterable[global___BatchInDoubt] | None = ...,
         witness: global___GatewayWitness | None = ...,
+        sync_wait_ms: builtins.int = ...,
+        sync_wait_topic: builtins.str = ...,
+        sync_wait_partition: builtins.int = ...,
+        released_ms: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["witness", b"witness"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "active_problem", b"active_problem", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "doubts", b"doubts", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "route", b"route", "target_problem", b"target_problem", "wait_ms", b"wait_ms", "witness", b"witness"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "active_problem", b"active_problem", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "doubts", b"doubts", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "released_ms", b"released_ms", "route", b"route", "sync_wait_ms", b"sync_wait_ms", "sync_wait_partition", b"sync_wait_partition", "sync_wait_topic", b"sync_wait_topic", "target_problem", b"target_problem", "wait_ms", b"wait_ms", "witness", b"witness"]) -> None: ...
 
 global___GatewayReport = GatewayReport
+
+@typing.final
+class WatchMirrorEndsRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ROUTE_FIELD_NUMBER: builtins.int
+    GENERATION_FIELD_NUMBER: builtins.int
+    LEADER_FIELD_NUMBER: builtins.int
+    KNOWN_VERSION_FIELD_NUMBER: builtins.int
+    AWAITED_VERSION_FIELD_NUMBER: builtins.int
+    WAIT_MS_FIELD_NUMBER: builtins.int
+    route: builtins.str
+    generation: builtins.int
+    """It must be the current one."""
+    leader: builtins.str
+    """`leader` and `version` of the latest response. With another leader, the call returns all ends at once."""
+    known_version: builtins.int
+    awaited_version: builtins.int
+    """The call returns when this version exists, or after `wait_ms`."""
+    wait_ms: builtins.int
+    def __init__(
+        self,
+        *,
+        route: builtins.str = ...,
+        generation: builtins.int = ...,
+        leader: builtins.str = ...,
+        known_version: builtins.int = ...,
+        awaited_version: builtins.int = ...,
+        wait_ms: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["awaited_version", b"awaited_version", "generation", b"generation", "known_version", b"known_version", "leader", b"leader", "route", b"route", "wait_ms", b"wait_ms"]) -> None: ...
+
+global___WatchMirrorEndsRequest = WatchMirrorEndsRequest
+
+@typing.final
+class MirrorEnds(google.protobuf.message.Message):
+    """Log ends of mirror topics that their in-sync replicas have acknowledged, as far as they have changed since `known_version`."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LEADER_FIELD_NUMBER: builtins.int
+    VERSION_FIELD_NUMBER: builtins.int
+    ENDS_FIELD_NUMBER: builtins.int
+    leader: builtins.str
+    version: builtins.int
+    @property
+    def ends(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MirrorEnd]: ...
+    def __init__(
+        self,
+        *,
+        leader: builtins.str = ...,
+        version: builtins.int = ...,
+        ends: collections.abc.Iterable[global___MirrorEnd] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["ends", b"ends", "leader", b"leader", "version", b"version"]) -> None: ...
+
+global___MirrorEnds = MirrorEnds
+
+@typing.final
+class MirrorEnd(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    END_FIELD_NUMBER: builtins.int
+    topic: builtins.str
+    partition: builtins.int
+    end: builtins.int
+    """0 if the partition has failed."""
+    def __init__(
+        self,
+        *,
+        topic: builtins.str = ...,
+        partition: builtins.int = ...,
+        end: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["end", b"end", "partition", b"partition", "topic", b"topic"]) -> None: ...
+
+global___MirrorEnd = MirrorEnd
 
 @typing.final
 class GatewayWitness(google.protobuf.message.Message):
@@ -5004,16 +5173,22 @@ class ReadRouteEndsRequest(google.protobuf.message.Message):
 
     ROUTE_FIELD_NUMBER: builtins.int
     GENERATION_FIELD_NUMBER: builtins.int
+    TOPICS_FIELD_NUMBER: builtins.int
     route: builtins.str
     generation: builtins.int
     """It must be the current one."""
+    @property
+    def topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Empty for all topics of the route."""
+
     def __init__(
         self,
         *,
         route: builtins.str = ...,
         generation: builtins.int = ...,
+        topics: collections.abc.Iterable[builtins.str] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["generation", b"generation", "route", b"route"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["generation", b"generation", "route", b"route", "topics", b"topics"]) -> None: ...
 
 global___ReadRouteEndsRequest = ReadRouteEndsRequest
 
@@ -5111,6 +5286,10 @@ class GatewayOrders(google.protobuf.message.Message):
     LOST_TRANSACTIONAL_IDS_FIELD_NUMBER: builtins.int
     ABANDONED_TOPICS_FIELD_NUMBER: builtins.int
     PROCESSES_FIELD_NUMBER: builtins.int
+    PROTECTED_TOPICS_FIELD_NUMBER: builtins.int
+    PROTECTION_REVISION_FIELD_NUMBER: builtins.int
+    SYNC_TIMEOUT_MS_FIELD_NUMBER: builtins.int
+    ALLOW_RELEASE_FIELD_NUMBER: builtins.int
     revision: builtins.int
     """It grows with each change of the route."""
     phase: global___RoutePhase.ValueType
@@ -5131,6 +5310,11 @@ class GatewayOrders(google.protobuf.message.Message):
     """Digest of the route's gateway processes. One that has ended takes with it what its clients have seen. So after each
     change, a gateway counts the result of ReadRouteEnds as seen. Empty if the engine lacks that method.
     """
+    protection_revision: builtins.int
+    """Revision at which these topics or the next two fields have last changed."""
+    sync_timeout_ms: builtins.int
+    """As in Route."""
+    allow_release: builtins.bool
     @property
     def broker_ports(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]: ...
     @property
@@ -5161,6 +5345,10 @@ class GatewayOrders(google.protobuf.message.Message):
     def abandoned_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Topics that were failed over without the route. The gateway passes no records to them."""
 
+    @property
+    def protected_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Topics whose offsets a client learns only when their mirrors have them."""
+
     def __init__(
         self,
         *,
@@ -5186,8 +5374,12 @@ class GatewayOrders(google.protobuf.message.Message):
         lost_transactional_ids: collections.abc.Iterable[global___MovedTransactionalId] | None = ...,
         abandoned_topics: collections.abc.Iterable[builtins.str] | None = ...,
         processes: builtins.str = ...,
+        protected_topics: collections.abc.Iterable[builtins.str] | None = ...,
+        protection_revision: builtins.int = ...,
+        sync_timeout_ms: builtins.int = ...,
+        allow_release: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_topics", b"abandoned_topics", "active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "failover_generation", b"failover_generation", "generation", b"generation", "handovers", b"handovers", "lost_transactional_ids", b"lost_transactional_ids", "phase", b"phase", "processes", b"processes", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "target_bootstrap_servers", b"target_bootstrap_servers", "target_cluster_id", b"target_cluster_id", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_topics", b"abandoned_topics", "active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "allow_release", b"allow_release", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "failover_generation", b"failover_generation", "generation", b"generation", "handovers", b"handovers", "lost_transactional_ids", b"lost_transactional_ids", "phase", b"phase", "processes", b"processes", "protected_topics", b"protected_topics", "protection_revision", b"protection_revision", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "sync_timeout_ms", b"sync_timeout_ms", "target_bootstrap_servers", b"target_bootstrap_servers", "target_cluster_id", b"target_cluster_id", "topics", b"topics", "transactional_ids", b"transactional_ids"]) -> None: ...
 
 global___GatewayOrders = GatewayOrders
 

@@ -1,0 +1,55 @@
+"""What a response of a synchronous route can wait for."""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from clusterlink_engine.wire.protocol.types import TopicPartition
+
+
+class Transaction(NamedTuple):
+    """Transactional id, `Standby.revision` at the start, and the protected partitions. None until any were added."""
+
+    name: str
+    revision: int
+    partitions: frozenset[TopicPartition] | None = None
+
+
+class Offset(NamedTuple):
+    """Offset after the last record that a response shows."""
+
+    topic: str
+    partition: int
+    end: int
+
+
+class Reading:
+    """One question to the engine for the ends of source topics. `ends` is None until it has responded."""
+
+    def __init__(self) -> None:
+        self.topics: set[str] = set()
+        self.ends: Mapping[str, Sequence[int]] | None = None
+
+
+class Commit(NamedTuple):
+    """Transaction whose records lie below the ends of a later reading. Its batches may have passed other gateways.
+
+    Attributes:
+        reading: That reading.
+        partitions: Those that it has written. None if they are unknown.
+    """
+
+    reading: Reading
+    partitions: frozenset[TopicPartition] | None
+
+    def offsets(self) -> list[Offset]:
+        """Return what the mirror needs. The reading must have its ends."""
+        return [
+            Offset(topic, index, end)
+            for topic, ends in (self.reading.ends or {}).items()
+            for index, end in enumerate(ends)
+            if self.partitions is None or (topic, index) in self.partitions
+        ]
+
+
+Awaited = list[Offset | Commit]
+"""What a response waits for."""

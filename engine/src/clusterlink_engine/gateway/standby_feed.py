@@ -1,0 +1,116 @@
+"""Calls of a gateway to the engine for a synchronous route: the ends of the mirror topics, and those of their sources."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+from weakref import ref
+
+import grpc
+
+from clusterlink_engine.aio import run_all
+from clusterlink_engine.gateway.awaited import Reading
+from clusterlink_engine.gateway.engine_calls import Call
+from clusterlink_engine.gateway.route import RouteView
+from clusterlink_proto import v1
+
+# Calls that wait for the next versions. With a single one, a new end would wait for the way of the next call.
+_CALLS = 3
+_WAIT_MS = 1000
+_RETRY_SECONDS, _READ_AGAIN_SECONDS = 0.05, 0.25
+
+
+class StandbyFeed:
+    """Source of all that `Standby` has to know. It makes no call while no topic is protected."""
+
+    def __init__(self, name: str, route: RouteView, call: Call, wake: Callable[[], None]) -> None:
+        """Set the name of the route. `wake` is called when held responses may leave."""
+        self._name, self._route, self._call, self._wake = name, route, call, wake
+        self._ordered, self._asked = asyncio.Event(), asyncio.Event()
+        self._scope = self._scope_now()
+        route.on_standby_work = self._has_work
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        await run_all([self._watch_mirrors(), self._read_sources()])
+
+    def _scope_now(self) -> tuple[object, ...]:
+        standby = self._route.standby
+        return standby, standby.revision, standby.topics
+
+    def _has_work(self) -> None:
+        self._asked.set()
+        if self._scope != self._scope_now():
+            self._ordered.set()
+
+    async def _watch_mirrors(self) -> None:
+        while True:
+            self._ordered.clear()
+            self._scope = self._scope_now()
+            if not self._route.standby.topics:
+                await self._ordered.wait()
+                continue
+            try:
+                await self._watch()
+            except grpc.RpcError:  # The engine is away, which the reports show.
+                await asyncio.sleep(_RETRY_SECONDS)
+
+    async def _watch(self) -> None:
+        """Follow the ends until the protected topics change. Each response has all changes after the known version."""
+        request = v1.WatchMirrorEndsRequest(route=self._name, generation=self._route.generation, wait_ms=_WAIT_MS)
+        calls: dict[int, asyncio.Future[Any]] = {}
+        ordered = asyncio.ensure_future(self._ordered.wait())
+        try:
+            while True:
+                for version in range(request.known_version + 1, request.known_version + 1 + _CALLS):
+                    if version not in calls:
+                        wanted = v1.WatchMirrorEndsRequest(awaited_version=version)
+                        wanted.MergeFrom(request)
+                        calls[version] = asyncio.ensure_future(self._call(wanted))
+                await asyncio.wait([ordered, *calls.values()], return_when=asyncio.FIRST_COMPLETED)
+                if self._scope != self._scope_now() or ordered.done():
+                    return
+                for version in [version for version, call in calls.items() if call.done()]:
+                    found: v1.MirrorEnds = calls.pop(version).result()
+                    if request.leader and found.leader != request.leader:
+                        return
+                    if found.version >= request.known_version:
+                        request.leader, request.known_version = found.leader, found.version
+                        self._route.standby.take(found.ends)
+                self._wake()
+        finally:
+            for task in (ordered, *calls.values()):
+                if not task.cancel() and not task.cancelled():
+                    task.exception()  # It is of no use any more.
+
+    async def _read_sources(self) -> None:
+        async with asyncio.TaskGroup() as retries:
+            while True:
+                self._asked.clear()
+                standby = self._route.standby
+                if not standby.reading.topics:
+                    await self._asked.wait()
+                    continue
+                request = v1.ReadRouteEndsRequest(
+                    route=self._name, generation=self._route.generation, topics=standby.reading.topics
+                )
+                # Only the responses that wait for a reading keep it alive.
+                reading, standby.reading = ref(standby.reading), Reading()
+                if not await self._read(request, reading):
+                    retries.create_task(self._read_again(request, reading))
+
+    async def _read_again(self, request: v1.ReadRouteEndsRequest, reading: ref[Reading]) -> None:
+        """Repeat a reading by itself, so that a topic that cannot be read does not stall the commits of the others."""
+        while True:
+            await asyncio.sleep(_READ_AGAIN_SECONDS)
+            if reading() is None or await self._read(request, reading):
+                return
+
+    async def _read(self, request: v1.ReadRouteEndsRequest, reading: ref[Reading]) -> bool:
+        try:
+            found = await self._call(request)
+        except grpc.RpcError:
+            return False
+        if (awaited := reading()) is not None:
+            awaited.ends = {topic.topic: topic.ends for topic in found.topics}
+            self._wake()
+        return True

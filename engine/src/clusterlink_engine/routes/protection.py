@@ -1,0 +1,119 @@
+"""Keep the protected topics of a synchronous route and its proof up to date, and tell its state."""
+
+from clusterlink_engine.aio import now_ms
+from clusterlink_engine.errors import Side
+from clusterlink_engine.model import protection
+from clusterlink_engine.model.gateway_reports import GatewayReport
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.protection import WAITING_MS, Protection, ProtectionState
+from clusterlink_engine.model.routes import Route, RoutePhase
+from clusterlink_engine.printable import some_of
+from clusterlink_engine.replication.status import Blocker
+from clusterlink_engine.routes.gateways import OVERDUE_SECONDS
+from clusterlink_engine.routes.stage import RouteParts, Stage
+
+LOOK_SECONDS = 0.25
+
+_CAUSES = {
+    Blocker.NO_SOURCE_LEADER: "the engine finds no leader of its source",
+    Blocker.FETCH_REFUSED: "the engine cannot fetch from its source",
+    Blocker.NO_MIRROR_LEADER: "its mirror has no leader that responds",
+    Blocker.STATE_NOT_WRITABLE: "the state topic cannot be written",
+    Blocker.WRITE_REFUSED: "the local cluster refuses its next batch",
+    Blocker.OPEN_TRANSACTION: "a transaction is open in it",
+    None: "the copy is behind",
+}
+
+
+def is_due(stage: Stage) -> bool:
+    """Return whether `keep_protection` has to run."""
+    return stage.route.is_synchronous and stage.phase in (RoutePhase.READY, RoutePhase.SETTLING)
+
+
+async def keep_protection(stage: Stage) -> None:
+    """Protect the topics that have caught up, and store the proof as soon as there is one: a side step."""
+    parts = stage.parts
+
+    def followed(route: Route) -> Route | None:
+        mirrors = route.mirrors_among(parts.state.mirrors.values())
+        new = [mirror for mirror in mirrors if route.protected_topics.get(mirror.name) != mirror.topic_id]
+        wanted = protection.wanted_topics(
+            route, mirrors, {mirror.name for mirror in new if _has_caught_up(parts, mirror)}
+        )
+        if wanted != route.protected_topics:
+            return route.protecting(wanted)
+        may_prove = bool(wanted) and not route.may_degrade and not _without_mirror(parts, route, mirrors)
+        is_proven = may_prove and (route.is_proven or not _doubt(parts, route))
+        return route.changed(is_proven=is_proven) if is_proven != route.is_proven else None
+
+    if followed(stage.route) is not None:
+        await stage.store(followed)
+
+
+def look(parts: RouteParts, route: Route) -> Protection:
+    """Return the state of a route's protection."""
+    if not route.is_synchronous:
+        return Protection()
+    if route.active is Side.LOCAL:
+        return Protection(ProtectionState.DEGRADED, "its clients use the local cluster, from which it cannot fail over")
+    now, reports, clients = now_ms(), _reports(parts, route).values(), parts.gateways.clients(route)
+    mirrors = route.mirrors_among(parts.state.mirrors.values())
+    gaps = {
+        "are written, but have no mirror in the route": _without_mirror(parts, route, mirrors),
+        "are not protected until their mirrors have caught up": [
+            mirror.name for mirror in mirrors if route.protected_topics.get(mirror.name) != mirror.topic_id
+        ],
+        "have a failed mirror": [mirror.name for mirror in mirrors if parts.state.failures(mirror)],
+    }
+    lacks = [f"these topics {text}: {some_of(names)}" for text, names in gaps.items() if names]
+    careless = sorted({client.client_id for client in clients if client.uses_acks_zero})
+    unprotected = (*lacks, *[f"these clients write with acks=0: {some_of(careless)}"] * bool(careless))
+    longest = max(reports, key=lambda report: report.sync_wait_ms, default=None)
+    if longest is not None and longest.sync_wait_ms >= WAITING_MS:
+        return Protection(ProtectionState.WAITING, _wait(parts, longest), now - longest.sync_wait_ms, unprotected)
+    released_ms = max((report.released_ms for report in reports), default=0)
+    if reason := next(iter(lacks), "") or ("" if route.is_proven else _doubt(parts, route)):
+        return Protection(ProtectionState.DEGRADED, reason, now - released_ms if released_ms else 0, unprotected)
+    if not (route.is_proven or route.may_degrade):
+        return Protection(ProtectionState.DEGRADED, "the protection is being set up", 0, unprotected)
+    return Protection(ProtectionState.IN_SYNC, unprotected=unprotected)
+
+
+def _without_mirror(parts: RouteParts, route: Route, mirrors: list[MirrorTopic]) -> list[str]:
+    written = {topic for client in parts.gateways.clients(route) for topic in client.written_topics}
+    return sorted(written.difference(mirror.name for mirror in mirrors))
+
+
+def _has_caught_up(parts: RouteParts, mirror: MirrorTopic) -> bool:
+    statuses, recently = parts.coordinator.statuses(mirror.name).values(), now_ms() - WAITING_MS
+    return (
+        mirror.phase is Phase.ACTIVE
+        and not mirror.paused
+        and len(statuses) == mirror.partition_count
+        and all(status.is_copying and status.heard_at and not 0 < status.behind_since < recently for status in statuses)
+    )
+
+
+def _reports(parts: RouteParts, route: Route) -> dict[str, GatewayReport]:
+    """Return the reports that are not overdue. A gateway that is cut off can degrade long before it counts as silent."""
+    ages = parts.gateways.ages(route)
+    return {name: report for name, report in parts.gateways.reports(route).items() if ages[name] <= OVERDUE_SECONDS}
+
+
+def _doubt(parts: RouteParts, route: Route) -> str:
+    return protection.doubt(route, _reports(parts, route), parts.coordinator.mirror_ends.of(route.protected_topics))
+
+
+def _wait(parts: RouteParts, report: GatewayReport) -> str:
+    """Return what the oldest held response of a gateway waits for."""
+    topic, index = report.sync_wait_topic, report.sync_wait_partition
+    if not topic:
+        return (
+            f"commits at the gateway {report.name} wait, because the engine cannot read the ends of the source topics"
+        )
+    mirror, status = parts.state.mirrors.get(topic), parts.coordinator.statuses(topic).get(index)
+    if mirror is not None and index in parts.state.failures(mirror):
+        cause = "its mirror has failed"
+    else:
+        cause = "no engine process copies it" if status is None else _CAUSES[status.blocked_by]
+    return f"clients of the gateway {report.name} wait for {topic}-{index}, because {cause}"
