@@ -303,6 +303,9 @@ import {{
 
 def test_destroying_a_link_with_live_mirror_topics(applied: Terraform, engine: Engine, client: EngineClient) -> None:
     applied.run("state", "rm", ORDERS)
+    # The plan takes a mirror topic that Terraform has created for one that it destroys too.
+    client.delete_mirror_topic("orders", "from-primary", KEEP, seconds=60)
+    client.create_mirror_topic(v1.MirrorTopic(link="from-primary", source_topic="orders"), token="", seconds=60)
     applied.write(link(engine))
     planned = applied.plan("-destroy")
     assert "live mirror topics" in planned.diagnostics("warning")[0]["summary"]

@@ -128,6 +128,9 @@ MIRROR_ELSEWHERE |= {"initial_direction"}
 ROUTE_UPDATES: Values = {
     "topics": ["orders"],
     "max_pause": "9s",
+    "acknowledge": "SYNC",
+    "sync_timeout": "10s",
+    "allow_release": True,
     "accept_risks": True,
     "active": "LOCAL",
     "timeouts.create": "3m",

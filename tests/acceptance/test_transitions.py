@@ -271,7 +271,7 @@ def test_replacing_a_link_requires_replacing_its_mirror_topics(
     assert "replace_triggered_by" in planned.diagnostics("warning")[0]["detail"]
     before = applied.state
     refused = applied.apply(check=False)
-    assert refused.error("Cannot delete the link from-primary", "1 mirror topics")
+    assert refused.error("Cannot delete the link from-primary", "1 mirror topic")
     assert applied.state == before
     triggered = mirror("lifecycle {\n    replace_triggered_by = [clusterlink_link.primary.mirror_start_offset]\n  }")
     applied.step(later + triggered, {LINK: "replace", ORDERS: "replace"})

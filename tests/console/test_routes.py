@@ -335,3 +335,25 @@ async def test_a_failover_shows_its_loss_before_and_after(browser):
         assert not browser.offers("Fail over …")
 
     await _look(browser, look, _responses(silent=["gateway-1"]))
+
+
+async def test_a_route_becomes_synchronous_and_shows_its_protection(browser):
+    responses = _responses()
+    responses["GetStatus"].role = "admin"
+
+    def look(web):
+        web.responses["UpdateRoute"] = responses["GetRoute"]
+        browser.click("Acknowledgements …")
+        browser.driver.find_element(By.XPATH, "//label[contains(., 'standby has it too')]").click()
+        browser.fill("Go on without the standby after", "10s")
+        wait_until(lambda: _sent(web, "UpdateRoute")[-1].route.sync_timeout_ms == 10_000, 60, "the preview")
+        browser.click("Change the route")
+        browser.wait_for("The route apps is changed.")
+        (sent,) = [request.route for request in _sent(web, "UpdateRoute") if not request.validate_only]
+        assert sent == v1.Route(name="apps", acknowledge=v1.ACKNOWLEDGE_SYNC, sync_timeout_ms=10_000)
+        responses["GetRoute"].protection.CopyFrom(
+            v1.RouteProtection(state="WAITING", reason="clients wait for orders-3")
+        )
+        browser.wait_for("clients wait for orders-3")
+
+    await _look(browser, look, responses)

@@ -94,7 +94,7 @@ def test_a_link_is_deleted_by_detaching_its_automatic_mirror_topics(
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name], auto_create_mirror_topics=automatic)
     wait_until(lambda: len(as_json(engine, "mirror", "list")["mirror_topics"]) == 4, 60, "the automatic mirror topics")
     wait_for_state(engine, names, "ACTIVE")
-    assert f"has 1 mirror topics ({topic_name})" in engine.run("link", "delete", "link", "--detach", code=1).stderr
+    assert f"has 1 mirror topic ({topic_name})" in engine.run("link", "delete", "link", "--detach", code=1).stderr
     assert as_json(engine, "link", "describe", "link")["auto_create_mirror_topics"]["enable"]
     engine.delete_mirror(topic_name)
     assert "--detach" in engine.run("link", "delete", "link", code=1).stderr

@@ -1,6 +1,9 @@
-"""What a commit of a synchronous route waits for."""
+"""Responses of a synchronous route wait for the standby."""
+
+import asyncio
 
 import pytest
+from kafka.protocol.consumer.fetch import FetchRequest, FetchResponse
 from kafka.protocol.producer.transaction import (
     AddPartitionsToTxnRequest,
     AddPartitionsToTxnResponse,
@@ -14,7 +17,8 @@ from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.requests import exchange_of
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
-from tests.support.gateway import frame_of
+from tests.support.gateway import batch, frame_of, produce
+from tests.support.gateway_scene import gateway_scene, read_frame, runs, soon
 
 
 def _exchange(route, client, request, response):
@@ -53,3 +57,56 @@ def test_a_commit_waits_for_all_partitions_unless_its_connection_has_seen_the_wh
     _add(route, client, 0, error)
     _add(route, client, 1)
     assert _commit(route, client) == awaited
+
+
+_SYNCHRONOUS = {"active": v1.ROUTE_SIDE_REMOTE, "protected_topics": ["t"], "protection_revision": 1}
+
+
+def _mirror(scene, end):
+    scene.gateway.route.standby.take([v1.MirrorEnd(topic="t", end=end)])
+    scene.gateway.wake()
+
+
+def _fetched(records):
+    topic = FetchResponse.FetchableTopicResponse
+    part = topic.PartitionData(high_watermark=7, last_stable_offset=5, records=records)
+    return frame_of(FetchResponse(responses=[topic(topic="t", partitions=[part])]), 12)
+
+
+@runs
+async def test_requests_go_on_behind_a_held_response_and_need_all_replicas():
+    async with gateway_scene() as scene:
+        await scene.follow(**_SYNCHRONOUS)
+        reader, _ = await scene.client(bytes(frame_of(produce(batch(-1), acks=1), 9)) * 3)
+        await soon(lambda: len(scene.requests) == 3 and scene.gateway.held_requests)
+        assert scene.requests == [frame_of(produce(batch(-1), acks=-1), 9)[4:]] * 3
+        assert (scene.gateway.traffic.sent_bytes, scene.gateway.route.witness.ends) == (0, {"t": []})
+        _mirror(scene, 1)
+        assert all([await read_frame(reader) for _ in range(3)])
+        assert scene.gateway.route.witness.ends == {"t": [1]}
+
+
+@runs
+async def test_a_consumer_of_committed_records_does_not_wait_for_an_open_transaction():
+    async with gateway_scene() as scene:
+        await scene.follow(**_SYNCHRONOUS)
+        scene.fetched = _fetched(b"")
+        await scene.client(frame_of(FetchRequest(isolation_level=0), 12))
+        reader, _ = await scene.client(frame_of(FetchRequest(isolation_level=1), 12))
+        await soon(lambda: scene.gateway.held_requests == 2)
+        _mirror(scene, 5)
+        assert await read_frame(reader)
+        assert scene.gateway.held_requests == 1
+
+
+@runs
+async def test_held_responses_slow_clients_down_and_close_no_connection():
+    limit = 4 * 1024 * 1024
+    async with gateway_scene(max_buffered_bytes=limit) as scene:
+        await scene.follow(**_SYNCHRONOUS)
+        scene.fetched = _fetched(bytes(limit // 4))
+        clients = [await scene.client(frame_of(FetchRequest(), 12)) for _ in range(100)]
+        await soon(lambda: len(scene.requests) == len(clients) and scene.gateway.buffered_bytes >= limit // 2)
+        _mirror(scene, 7)
+        responses = await asyncio.gather(*(read_frame(reader) for reader, _ in clients))
+        assert set(responses) == {bytes(scene.fetched[4:])}
