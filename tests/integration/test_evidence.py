@@ -44,7 +44,7 @@ def test_status_shows_a_failover_as_soon_as_it_has_ended(source_cluster, destina
     engine.run("mirror", "failover", topic_name)
     shown = engine.run("status").stdout
     assert "1 STOPPED" in shown
-    assert f"with these bootstrap servers.\n     {destination_cluster.bootstrap_servers}" in shown
+    assert f"start consumers and then producers at {destination_cluster.bootstrap_servers}," in " ".join(shown.split())
 
 
 @pytest.mark.slow
