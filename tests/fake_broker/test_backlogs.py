@@ -23,11 +23,11 @@ async def test_only_a_throttled_backlog_waits(
     monkeypatch.setattr(source, "_BACKLOG_MS", 50)
     await cluster.metadata([TOPIC])
     broker.handlers[FETCH] = source_of(lambda _, offset: bytes(batch(offset)) if offset < 990 else b"")
-    throttled = {"backlog"}
-    throttle = Throttle(Bucket(), throttled.__contains__)
+    throttled = {"backlog": 0.05}
+    throttle = Throttle(Bucket(), throttled.get)
     fetching = Source(cluster, NODE, Budget(1 << 30), throttle, FetchLimits.of({}), lambda: None)
     sink = Sink(cluster, NODE, 3.0, lambda: None)
-    sink.clients.rate = Mock(has_clients=True, at=lambda _: 0.0)  # Other backlogs leave nothing of it.
+    sink.clients.rate = Mock(has_clients=True, limit=0.0)  # Other backlogs leave nothing of it.
     backlog, other = cursor(0), cursor(1)
     backlog.topic = "backlog"
     for each in (backlog, other):

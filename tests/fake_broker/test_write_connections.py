@@ -119,11 +119,13 @@ async def test_single_small_batches_share_a_request(writing: Writing) -> None:
     assert [indexes for _, indexes in writing.requests[1:]] == [[writing.first.index, writing.second.index]]
 
 
-@pytest.mark.parametrize("sizes", [[_LARGE], [_SMALL, _SMALL]])
-async def test_other_batches_use_the_home_connection(writing: Writing, sizes: list[int]) -> None:
+@pytest.mark.parametrize(("sizes", "is_shared"), [([_LARGE], False), ([_SMALL, _SMALL], True)])
+async def test_only_small_batches_leave_the_home_connection(
+    writing: Writing, sizes: list[int], is_shared: bool
+) -> None:
     await fetch(writing.second, *sizes)
     await written(writing.second)
-    assert writing.requests[1][0] is not writing.requests[0][0]
+    assert (writing.requests[1][0] is writing.requests[0][0]) is is_shared
 
 
 @pytest.mark.parametrize("reason", ["throttled", "full"])

@@ -26,8 +26,9 @@ _READ = {
     *("ListLocalTopics", "ListSourceTopics"),
     *("GetRoute", "ListRoutes", "ListRouteClients"),
     *("GetLink", "ListLinks", "CheckLink", "GetMirrorTopic", "ListMirrorTopics", "GetVerification"),
+    *("PlanFailover", "PlanFailback"),
 }
-_OF_GATEWAYS = {"SyncGateway", "ReadRouteEnds"}
+_OF_GATEWAYS = {"SyncGateway", "ReadRouteEnds", "WatchMirrorEnds"}
 _OPERATE = {
     *(
         "PauseLink",

@@ -45,6 +45,8 @@ _HEALTHY = {
     f'clusterlink_mirror_offsets_lost_recently{{{_LINK},topic="orders"}}' % "a": "_x180",
     f'clusterlink_gateway_info{{{_GATEWAY},route="apps"}}': "1x180",
     f'clusterlink_gateway_cluster_up{{{_GATEWAY},route="apps",cluster="active"}}': "1x180",
+    f'clusterlink_gateway_sync_wait_seconds{{{_GATEWAY},route="apps"}}': "0x180",
+    f'clusterlink_gateway_released{{{_GATEWAY},route="apps"}}': "0x180",
     f'clusterlink_gateway_errors_total{{{_GATEWAY},route="apps",reason="connection_limit"}}': "3x180",
     f"process_cpu_seconds_total{{{_GATEWAY}}}": "0+7x180",
     f"process_cpu_seconds_total{{{_EACH}}}" % "a": "0+15x180",
@@ -81,6 +83,22 @@ _OF_ROUTE = {"job": "clusterlink", "link": "shop", "route": "apps"}
 _OF_GATEWAYS = {"job": "gateways", "route": "apps"}
 
 _CASES = [
+    _Case(
+        {"clusterlink_gateway_sync_wait_seconds g": "0x3 15+15x177"},
+        "ClusterlinkClientsWaitForStandby",
+        "1m15s",
+        "1m30s",
+        "Clients of route apps keep waiting for the standby.",
+        _OF_GATEWAYS,
+    ),
+    _Case(
+        {"clusterlink_gateway_released g": "0x3 1x177"},
+        "ClusterlinkRouteDegraded",
+        "2m45s",
+        "3m",
+        "The synchronous route apps goes on without the standby.",
+        _OF_GATEWAYS,
+    ),
     _Case(
         {"clusterlink_gateway_cluster_up g": "1x3 0x177"},
         "ClusterlinkGatewayCannotReachCluster",

@@ -191,10 +191,14 @@ def test_a_replication_factor_that_is_not_known_yet_is_not_shown() -> None:
 
 
 async def test_the_engine_tells_version_cluster_and_limits() -> None:
-    local = SimpleNamespace(name="", client_servers=(), bootstrap_servers=("broker:9092",))
+    local = SimpleNamespace(name="", servers_for_clients=("broker:9092",))
     healthy = SimpleNamespace(problem=None, processes=list)
     leader: Any = SimpleNamespace(
-        settings=SimpleNamespace(local_cluster=local, limits=Limits(max_links=3, min_sync_interval_ms=50)),
+        settings=SimpleNamespace(
+            http=SimpleNamespace(repository_url=""),
+            local_cluster=local,
+            limits=Limits(max_links=3, min_sync_interval_ms=50),
+        ),
         local=SimpleNamespace(cluster_id="cluster"),
         instance_id="instance",
         **dict.fromkeys(("state", "coordinator", "events", "guard"), healthy),

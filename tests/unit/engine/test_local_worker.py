@@ -56,7 +56,9 @@ class _Runtime:
 
     def mirror(self, mirror, grants):
         core = SimpleNamespace(write_limit=None)
-        self._cursors[mirror.name] = [SimpleNamespace(index=index, core=core, seal=lambda: None) for index in grants]
+        self._cursors[mirror.name] = [
+            SimpleNamespace(index=index, key=(mirror.name, index), core=core, seal=lambda: None) for index in grants
+        ]
         for index in grants:
             self.started_with.setdefault(index, self.worker.view.progress(mirror.name, mirror.topic_id, index))
 

@@ -72,9 +72,8 @@ def test_global_options_stand_anywhere(line: str) -> None:
     [
         ("mirorr list", 'unknown command "mirorr"; did you mean mirror?'),  # codespell:ignore
         ("mirror falover x", 'unknown command "falover"; did you mean failover?'),
-        ("failover x", 'unknown command "failover"; did you mean mirror failover or route failover?'),
         ("pause x", 'unknown command "pause"; did you mean mirror pause or link pause?'),
-        ("help failover", 'unknown command "failover"; did you mean mirror failover or route failover?'),
+        ("help pause", 'unknown command "pause"; did you mean mirror pause or link pause?'),
         ("mirror list --lnk x", "unknown option --lnk; did you mean --link?"),
         ("mirror create x --lnk x", "unknown option --lnk; did you mean --link?"),  # not: --link is missing
         ("mirror describe x --lin dr", "unknown option --lin; did you mean --link?"),  # no abbreviations

@@ -104,7 +104,10 @@ def test_the_command_shows_routes_and_their_problems(capsys):
         "HOLDING route apps of link dr, since 2027-01-15 07:59:58 UTC The switchover to the local cluster has held the "
         "producers for 2 s: a transaction is open."
     ) in text
-    assert "ROUTE LINK ADDRESS ACTIVE PHASE GATEWAYS apps dr kafka.example:9192 remote HOLDING 2 (1 silent)" in text
+    assert (
+        "ROUTE LINK ADDRESS ACTIVE PHASE GATEWAYS PROTECTION apps dr kafka.example:9192 remote HOLDING 2 (1 silent) ASYNC"
+        in text
+    )
 
 
 def test_a_gateway_that_cannot_connect_is_a_problem_unless_its_report_is_old():

@@ -169,6 +169,24 @@ groups:
       summary: A switchover of route {{ $labels.route }} keeps holding its clients.
       description: Producers wait, and soon reach their time limits. `clusterlink route describe {{ $labels.route }}` shows what the switchover waits for.
       runbook_url: docs/operations/runbooks/route-needs-attention.md
+  - alert: ClusterlinkClientsWaitForStandby
+    expr: max by (job, route) (clusterlink_gateway_sync_wait_seconds) > 5
+    for: 30s
+    labels:
+      severity: critical
+    annotations:
+      summary: Clients of route {{ $labels.route }} keep waiting for the standby.
+      description: They soon reach their time limits. `clusterlink route describe {{ $labels.route }}` names the cause.
+      runbook_url: docs/operations/runbooks/route-needs-attention.md
+  - alert: ClusterlinkRouteDegraded
+    expr: max by (job, route) (clusterlink_route_protection{state="DEGRADED"} == 1 or clusterlink_gateway_released == 1)
+    for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: The synchronous route {{ $labels.route }} goes on without the standby.
+      description: A disaster may lose acknowledged records. `clusterlink route describe {{ $labels.route }}` names the cause.
+      runbook_url: docs/operations/runbooks/route-needs-attention.md
   - alert: ClusterlinkGatewayCannotReachCluster
     expr: count by (job, route) (min by (job, route, instance) (clusterlink_gateway_cluster_up{cluster="active"}) == 0)
     for: 1m

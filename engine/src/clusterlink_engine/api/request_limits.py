@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.doubts import MAX_DOUBTS
-from clusterlink_engine.model.gateway_reports import MAX_SEEN_PARTITIONS
+from clusterlink_engine.model.gateway_reports import MAX_SEEN_GROUPS, MAX_SEEN_PARTITIONS
 from clusterlink_engine.model.route_rules import MAX_TOPICS
 from clusterlink_proto import v1
 from clusterlink_proto.link.field import Field
@@ -58,7 +58,9 @@ _LISTS: Mapping[str, int] = {
     "GatewayReport.doubts": MAX_DOUBTS,
     "GatewayWitness.topics": MAX_TOPICS,
     "SeenEnds.ends": MAX_SEEN_PARTITIONS,
+    "ReadRouteEndsRequest.topics": MAX_TOPICS,
     **dict.fromkeys(_CLIENT_LISTS, 10_000),
+    "GatewayWitness.groups": MAX_SEEN_GROUPS,
 }
 
 # Maximum number of characters of all entries of a list or map, instead of a limit for each of them.
@@ -71,7 +73,7 @@ _FILLED_BY_ENGINE = frozenset(
         *("Link.tasks", "Link.error", "Link.error_message", "Link.validation_note"),
         *("MirrorTopic.partitions", "MirrorTopic.error", "MirrorTopic.error_message", "MirrorTopic.state_detail"),
         *("MirrorTopic.sealed_partitions", "MirrorTopic.cut_offsets"),
-        *("Route.broker_ports", "Route.gateways", "Route.switchover", "RouteClient.producer_ids"),
+        *("Route.broker_ports", "Route.gateways", "Route.switchover", "Route.protection", "RouteClient.producer_ids"),
     }
 )
 

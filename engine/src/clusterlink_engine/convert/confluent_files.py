@@ -70,12 +70,16 @@ def convert(file: LinkFile) -> Draft:
         ConvertError: A setting is invalid, or a file with filters is missing.
     """
     texts = {key: setting.text for key, setting in file.settings.items()}
-    lacking = [one for one in FEATURES if texts.get(one.switch, "").lower() == "true" and not texts.get(one.filters)]
+    lacking = [
+        feature
+        for feature in FEATURES
+        if texts.get(feature.switch, "").lower() == "true" and not texts.get(feature.filters)
+    ]
     if lacking:
         raise file.settings[lacking[0].switch].error(
             f"the filters are missing; after this file, name the JSON that you gave to "
-            f"{' and '.join(one.option for one in lacking)}. If there was none, nothing was copied, so remove "
-            f"{' and '.join(one.switch for one in lacking)}"
+            f"{' and '.join(feature.option for feature in lacking)}. If there was none, nothing was copied, so remove "
+            f"{' and '.join(feature.switch for feature in lacking)}"
         )
     draft = Draft(v1.Link(name=file.name))
     ignored = confluent.apply(draft, file.settings, {})

@@ -85,7 +85,9 @@ def _mode(resource: Node) -> str:
 
 def _has_topics(spec: Node) -> bool:
     switches = spec["mirrorTopicOptions"]["autoCreateTopics"]["enabled"], spec["configs"][confluent.TOPICS.switch]
-    return bool(spec["mirrorTopics"].elements()) or any(one.raw().lower() not in ("", "false") for one in switches)
+    return bool(spec["mirrorTopics"].elements()) or any(
+        switch.raw().lower() not in ("", "false") for switch in switches
+    )
 
 
 def _target(link: Link) -> str:

@@ -158,7 +158,7 @@ class Stage:
             engine,
             *self.source.nodes,
             *self.destination.nodes,
-            *(one for one in self._background if one.running),
+            *(process for process in self._background if process.running),
         ]
         for message in report_ends(needed):
             print(message, file=sys.stderr, flush=True)

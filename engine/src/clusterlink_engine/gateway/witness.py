@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from clusterlink_engine.gateway.clients import MAX_NAME_LENGTH
-from clusterlink_engine.model.gateway_reports import MAX_SEEN_PARTITIONS
+from clusterlink_engine.model.gateway_reports import MAX_SEEN_GROUPS, MAX_SEEN_PARTITIONS
 from clusterlink_proto import v1
 
 _MAX_MEMBERS: Final = 10_000
@@ -104,6 +104,6 @@ class Witness:
             topics=[v1.SeenEnds(topic=topic, ends=ends) for topic, ends in self.ends.items() if ends],
             groups=groups.values(),
         )
-        if found.ByteSize() > room:
+        if found.ByteSize() > room or len(groups) > MAX_SEEN_GROUPS:
             found.ClearField("groups")
         return found if found.ByteSize() <= room else v1.GatewayWitness(generation=generation)

@@ -10,6 +10,9 @@ from clusterlink_engine.model.routes import GroupHandover
 VERSIONS_PER_KEY: Final = 100
 """Factor of the API key in a number of `RouteClient.request_versions`."""
 
+MAX_SEEN_GROUPS: Final = 2000
+"""Maximum number of groups in a `Witness`."""
+
 MAX_SEEN_PARTITIONS: Final = 10_000
 """Maximum number of partitions of one topic in a `Witness`."""
 

@@ -42,13 +42,16 @@ mock_resource "clusterlink_mirror_topic" {
 
 mock_resource "clusterlink_route" {
   defaults = {
-    accept_risks = false
-    active       = "REMOTE"
-    broker_ports = {}
-    generation   = 1
-    id           = "mock-id"
-    max_pause    = "5s"
-    topics       = null
+    accept_risks  = false
+    acknowledge   = "ASYNC"
+    active        = "REMOTE"
+    allow_release = false
+    broker_ports  = {}
+    generation    = 1
+    id            = "mock-id"
+    max_pause     = "5s"
+    sync_timeout  = null
+    topics        = null
   }
 }
 
@@ -144,6 +147,7 @@ mock_data "clusterlink_route" {
     link         = "mock-link"
     max_pause    = "5s"
     phase        = "READY"
+    protection   = "mock-protection"
     switchover   = { to = "REMOTE", result = "COMPLETED", message = "mock-message", pause_ms = 1, warnings = [] }
     topics       = null
   }

@@ -55,7 +55,11 @@ class ScriptedEngine(FakeEngine):
         super().start()
         assert self.server is not None
         service = v1.DESCRIPTOR.services_by_name["RouteService"]
-        names = (method.name for method in service.methods if method.name not in ("SyncGateway", "ReadRouteEnds"))
+        names = (
+            method.name
+            for method in service.methods
+            if method.name not in ("SyncGateway", "ReadRouteEnds", "WatchMirrorEnds")
+        )
         self.server.add_generic_rpc_handlers((rpc.handlers(service, self._methods(*names)),))
         return self
 

@@ -36,7 +36,8 @@ class _Failback(Planner):
         super().__init__(leader, methods, request.link)
         self._request = request
         self._is_confirmed = request.HasField("confirmed_at")
-        self._began_at = (request.confirmed_at if self._is_confirmed else self.plan.time).ToMilliseconds()
+        began = request.confirmed_at if self._is_confirmed else self.plan.time
+        self._began_at = began.seconds * 1000 + began.nanos // 1_000_000  # `ToMilliseconds` raises for an absurd time.
         self._inbound = inbound = [
             mirror
             for mirror in self.mirrors

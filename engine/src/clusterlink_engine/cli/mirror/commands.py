@@ -285,7 +285,7 @@ def _create_all(
     if is_for_scripts(options):
         for_scripts(options, content_of(options, v1.ListMirrorTopicsResponse(mirror_topics=created)))
     else:
-        rows = [(one.name, one.source_topic, str(one.partition_count)) for one in created]
+        rows = [(mirror.name, mirror.source_topic, str(mirror.partition_count)) for mirror in created]
         table([("NAME", "SOURCE TOPIC", "PARTITIONS"), *rows])
     return True
 

@@ -64,7 +64,9 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
         )
     # Terraform destroys its own mirror topics before their link, but does not always replace them with it.
     is_destroy = context.planned is None
-    if others := [one for one in live if not one.automatic and not (is_destroy and one.is_managed_by_terraform)]:
+    if others := [
+        topic for topic in live if not topic.automatic and not (is_destroy and topic.is_managed_by_terraform)
+    ]:
         _warn_of_others(context, name, len(others), disposal)
 
 
