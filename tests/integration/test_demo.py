@@ -48,5 +48,5 @@ def test_applications_survive_a_disaster() -> None:
     demo = subprocess.run(command, capture_output=True, text=True, timeout=400, check=False)
     assert demo.returncode == 0, demo.stdout + demo.stderr
     assert 'The route "apps" leads to the local cluster.' in demo.stdout
-    assert "The route apps has moved to the remote cluster" in demo.stdout
+    assert 'The route "apps" leads to the remote cluster.' in demo.stdout
     assert "no record was doubled" in demo.stdout
