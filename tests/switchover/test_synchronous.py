@@ -1,7 +1,6 @@
 """A route whose clients wait for the standby loses nothing that was acknowledged or read."""
 
 import signal
-import time
 
 import pytest
 from confluent_kafka import Producer
@@ -47,7 +46,7 @@ def test_a_disaster_loses_nothing_although_the_gateway_dies_too(new_synchronous,
     assert "would stall the clients" in drill.engine.run("link", "update", LINK, *limit, code=1).stderr
     with drill.measuring():
         with drill.engine.asleep():
-            time.sleep(1)  # Without the mode, clients would get acknowledgements now.
+            wait_until(lambda: max(drill.gateways[0].metric("sync_wait_seconds")) >= 1, 60, "a held response")
             drill.clusters["remote"].nodes[0].kill()
             drill.gateways[0].kill()
         drill.gateways[0].start()

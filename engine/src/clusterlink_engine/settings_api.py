@@ -181,8 +181,8 @@ class Http(Section):
     `open_metrics`. Port 0 selects a free port. An empty value disables the HTTP server."""
 
     tls: ApiTls | None = None
-    """TLS settings, with the same keys as `api.tls`. Default: those of `api.tls` if other machines can
-    connect. On a loopback address the default is no TLS."""
+    """TLS settings, with the same keys as `api.tls`. By default, a loopback address has no TLS, and any other address
+    uses `api.tls`."""
 
     open_metrics: bool = False
     """Whether `/metrics` needs no token. If other machines can connect, and TLS or tokens are missing,

@@ -262,7 +262,7 @@ async def _partitions(
     )
     failed = GaugeMetricFamily(
         "clusterlink_mirror_failed",
-        "1 if the partition failed permanently and is no longer mirrored.",
+        "1 if the mirroring of the partition has failed permanently.",
         labels=_PARTITION,
     )
     filled = CounterMetricFamily(
