@@ -24,7 +24,7 @@ _MAX_UNREAD_BYTES, _MAX_UNREAD_BYTES_OF_ONE = 64 * 1024 * 1024, 32 * 1024 * 1024
 
 # Gateways always have calls that wait, and many share a token. With limits of their own, they and users cannot
 # lock each other out during a switchover.
-_GATEWAY_CALLS, _GATEWAY_CALLS_PER_SECOND = 8 * MAX_GATEWAYS, 40 * MAX_GATEWAYS
+_GATEWAY_CALLS, _GATEWAY_CALLS_PER_SECOND = 16 * MAX_GATEWAYS, 40 * MAX_GATEWAYS
 
 
 class Gate:

@@ -14,6 +14,7 @@ from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state.records import decode, encode
 
 _PROGRESS = "partition/"
+_OF_ROUTE = (*RouteSpec.model_fields, "active", "cluster_id", "protected_topics")
 
 Encoded = dict[str, str | None]
 """Records by key, as a command contains them. None stands for a deleted record."""
@@ -82,7 +83,7 @@ def decoded(records: Mapping[str, str | None]) -> dict[str, Stored | None]:
 
 def _encode(key: str, value: Stored) -> str:
     if isinstance(value, Route):  # Its tables are large, and change while writes are held.
-        value = Route(**{name: getattr(value, name) for name in (*RouteSpec.model_fields, "active", "cluster_id")})
+        value = Route(**{name: getattr(value, name) for name in _OF_ROUTE})
     # Progress has no secrets, and both processes have the same version. The stored format takes five times as long.
     return value.model_dump_json() if key.startswith(_PROGRESS) else encode(key, value).decode()
 

@@ -195,7 +195,10 @@ class LocalWorker:
         self._share_limits()
 
     def _routes_now(self) -> set[tuple[object, ...]]:
-        return {(route.link, route.topics, route.acknowledge) for route in self.view.routes.values()}
+        return {
+            (route.link, route.topics, route.acknowledge, frozenset(route.protected_topics.items()))
+            for route in self.view.routes.values()
+        }
 
     def _watch(self, name: str) -> set[str]:
         """Note whether the leader has to watch a mirror topic, and return the links for which that is a change."""
@@ -312,6 +315,9 @@ class LocalWorker:
         runtime.mirror(mirror, grants)
         self._track_batches(mirror, runtime.cursors(mirror.name))
         self._track_ends(mirror, runtime.cursors(mirror.name))
+        if grants:
+            is_awaited = any(route.awaits(mirror) for route in self.view.routes.values())
+            runtime.flow(mirror.direction).replication.set_awaited(mirror.name, is_awaited=is_awaited)
         if mirror.phase is Phase.SEALING:
             for cursor in runtime.cursors(mirror.name):
                 cursor.seal()
@@ -336,11 +342,11 @@ class LocalWorker:
                 cursor.store_recent_batches()
 
     def _track_ends(self, mirror: MirrorTopic, cursors: list[Cursor]) -> None:
-        """Let the cursors of a topic for which clients wait tell each new end."""
-        is_awaited = mirror.phase in MIRRORED and is_synchronous(mirror, self.view.routes)
+        """Let the cursors of a synchronous route's topic tell each new end."""
+        tells = mirror.phase in MIRRORED and is_synchronous(mirror, self.view.routes)
         for cursor in cursors:
-            cursor.on_end = self.ends.note if is_awaited else None
-            (self.ends.note if is_awaited else self.ends.forget)(cursor)
+            cursor.on_end = self.ends.note if tells else None
+            (self.ends.note if tells else self.ends.forget)(cursor)
 
     async def watch_silent_sources(self) -> None:
         """Store the last batches of routes' topics when their source falls silent, because this process may die too."""

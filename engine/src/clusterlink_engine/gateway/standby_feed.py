@@ -13,8 +13,8 @@ from clusterlink_engine.gateway.engine_calls import Call
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_proto import v1
 
-# Calls that wait for the next versions. With a single one, a new end would wait for the way of the next call.
-_CALLS = 3
+# Calls that wait for the next versions. Each takes a round trip, so with fewer, a new end would wait for the next call.
+_CALLS = 8
 _WAIT_MS = 1000
 _RETRY_SECONDS, _READ_AGAIN_SECONDS = 0.05, 0.25
 

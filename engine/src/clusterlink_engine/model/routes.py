@@ -365,6 +365,10 @@ class Route(RouteSpec):
             raise ValueError(f"the phase {phase} cannot follow {self.phase}")
         return self.changed(**changes).model_copy(update={"phase": phase, "phase_revision": self.revision + 1})
 
+    def awaits(self, mirror: MirrorTopic) -> bool:
+        """Return whether a mirror topic is protected."""
+        return self.protected_topics.get(mirror.name) == mirror.topic_id
+
     def protecting(self, topics: dict[str, str]) -> "Route":
         """Return the next revision with these protected topics. The gateways have to confirm them before they count."""
         return self.changed(protected_topics=topics, protection_revision=self.revision + 1, is_proven=False)

@@ -80,7 +80,8 @@ class Cursor:
         fillers_may_return: Whether a crash of the mirror's brokers could restore deleted fillers. Set by
             the replicator.
         recent: Last batches of the source's producers, if a route may fail over to this mirror. Set by the worker.
-        on_end: Called when the mirror's log end may have changed, if clients wait for it. Set by the worker.
+        on_end: Called when the mirror's log end may have changed, if its route is synchronous. Set by the worker.
+        is_awaited: Whether clients wait for the mirror. Set by the replicator.
     """
 
     def __init__(
@@ -137,6 +138,7 @@ class Cursor:
         self.lag = Lag()
         self.recent: RecentBatches | None = None
         self.on_end: Callable[[Cursor], None] | None = None
+        self.is_awaited = False
         self._watcher = watcher
         self._splitter = splitter
         self._merging = Merging(is_wanted=merges)

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
+from zlib import crc32
 
 from clusterlink_engine.admin.log_dirs import log_start_interval
 from clusterlink_engine.aio import Tasks
@@ -34,6 +35,10 @@ DRAIN_SECONDS = 10.0
 
 # Seconds between two checks of a log start that is being moved.
 _LOOK_SECONDS = 0.2
+
+# Fetch loops for each broker, for the partitions that clients wait for. With a single one, a record would wait for the
+# round trip of the fetch that another partition has just ended.
+_AWAITED_LOOPS = 8
 
 
 class Replicator:
@@ -109,7 +114,10 @@ class Replicator:
         self._retiring: dict[Cursor, asyncio.Task[None]] = {}
         # Metadata from which all cursors were assigned, except those without a fetch loop.
         self._assigned_by: Metadata | None = None
-        self._sources: PerBroker[Source] = PerBroker(tasks, f"fetching from {cluster.side} broker")
+        # The first loop of a broker has all partitions that no client waits for.
+        self._sources = [
+            PerBroker[Source](tasks, f"fetching from {cluster.side} broker") for _ in range(1 + _AWAITED_LOOPS)
+        ]
         self._former = FormerLeaders(self.watch)
 
     @property
@@ -166,6 +174,13 @@ class Replicator:
             self.watch.watch(mirror.source_topic)
         for cursor in self.cursors(mirror.name):
             cursor.retain(by_itself=bool(mirror.own_retention))
+
+    def set_awaited(self, topic: str, *, is_awaited: bool) -> None:
+        """Set whether clients wait for the records of a mirror topic."""
+        for cursor in self.cursors(topic):
+            cursor.is_awaited = is_awaited
+            if cursor.source is not None:
+                self._move(cursor, cursor.source.node)
 
     def _core(self, mirror: MirrorTopic, index: int, grant: WriteGrant) -> Partition:
         progress = self._progress(mirror.name, mirror.topic_id, index)
@@ -280,7 +295,8 @@ class Replicator:
             self._assigned_by = None
             self._former.ask_another()
         in_use = {cursor.source.node for cursor in left_alone if cursor.source is not None}
-        self._sources.end_others(metadata.brokers.keys() | in_use)
+        for loops in self._sources:
+            loops.end_others(metadata.brokers.keys() | in_use)
         self._on_metadata(metadata)
 
     def _is_outdated(self, cursor: Cursor, metadata: Metadata) -> bool:
@@ -299,14 +315,14 @@ class Replicator:
             self._move(cursor, -1)
 
     def _move(self, cursor: Cursor, leader: int) -> None:
-        if (cursor.source.node if cursor.source is not None else -1) == leader:
-            return
-        if cursor.source is not None:
-            cursor.source.remove(cursor)
-        if leader >= 0:
-            self._source(leader).add(cursor)
+        source = self._source(cursor, leader) if leader >= 0 else None
+        if cursor.source is not source:
+            if cursor.source is not None:
+                cursor.source.remove(cursor)
+            if source is not None:
+                source.add(cursor)
 
-    def _source(self, node: int) -> Source:
+    def _source(self, cursor: Cursor, node: int) -> Source:
         def make() -> Source:
             return Source(
                 self.cluster,
@@ -316,6 +332,8 @@ class Replicator:
                 self._limits,
                 self.watch.refresh_soon,
                 self._destination.cluster,
+                is_awaited=cursor.is_awaited,
             )
 
-        return self._sources.get(node, make)
+        number = 1 + (crc32(cursor.topic.encode()) + cursor.index) % _AWAITED_LOOPS if cursor.is_awaited else 0
+        return self._sources[number].get(node, make)

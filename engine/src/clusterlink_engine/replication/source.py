@@ -44,6 +44,9 @@ _MAX_EXCESS = fetch.largest_response(0)
 _SHORT_WAIT_MS = 10
 _COMING_SECONDS = 1.0
 
+# A partition that moves to another leader or engine process waits for the fetch in flight, and so do its clients.
+_AWAITED_WAIT_MS = 100
+
 # A broker looks at all partitions of a session for each request, also at idle ones. So the wait for coming partitions
 # is this much longer for each of them. Otherwise empty responses would take a whole core of the broker.
 _COMING_WAIT_MS_EACH = 0.025
@@ -99,8 +102,12 @@ class Source:
         limits: FetchLimits,
         on_moved: Callable[[], None],
         destination: Cluster | None = None,
+        *,
+        is_awaited: bool = False,
     ) -> None:
+        """Start without cursors. If clients wait for their records, these count for the limits, but are never delayed."""
         self.node = node
+        self._is_awaited = is_awaited
         self._throttle = throttle
         self._limits = limits
         self._sizes = FetchSizes(limits, cluster.timeout)
@@ -198,7 +205,8 @@ class Source:
             self._interrupt(self._cursors.values())
             self._begin_session()
             while True:
-                await self._throttle.wait()
+                if not self._is_awaited:
+                    await self._throttle.wait()
                 await self._budget.wait()
                 await connection.drain()
                 if self._lacks_ids and self._version >= fetch.BY_ID:
@@ -300,13 +308,15 @@ class Source:
         """
         limits, session = self._limits, self._session
         request = session.request()
-        max_bytes = self._throttle.at_once(max(1, min(self._sizes.response_bytes, self._budget.room)))
+        max_bytes = max(1, min(self._sizes.response_bytes, self._budget.room))
+        if not self._is_awaited:
+            max_bytes = self._throttle.at_once(max_bytes)
         max_wait_ms = min(limits.max_wait_ms, self._longest_wait_ms())
         body = fetch.encode(
             self._version,
             request.partitions,
             max_wait_ms=max_wait_ms,
-            min_bytes=limits.min_bytes,
+            min_bytes=1 if self._is_awaited else limits.min_bytes,
             max_bytes=max_bytes,
             session=request.session,
             forgotten=request.forgotten,
@@ -350,9 +360,8 @@ class Source:
             self._haste.reset()
         elif monotonic() - asked_at < max_wait_ms / 1000:
             return _Pause(response.throttle_ms, monotonic() + self._haste.next())
-        return _Pause(
-            response.throttle_ms, came_at + (_GATHER_SECONDS if 0 < sum(sizes) < _SMALL_RESPONSE_BYTES else 0.0)
-        )
+        gathers = 0 < sum(sizes) < _SMALL_RESPONSE_BYTES and not self._is_awaited
+        return _Pause(response.throttle_ms, came_at + (_GATHER_SECONDS if gathers else 0.0))
 
     def _longest_wait_ms(self) -> int:
         """Return how long the broker may delay its next response without delaying partitions that are not in it."""
@@ -360,7 +369,7 @@ class Source:
             return _SHORT_WAIT_MS
         if monotonic() < self._short_until:
             return _SHORT_WAIT_MS + int(_COMING_WAIT_MS_EACH * self._session.sent)
-        return self._limits.max_wait_ms
+        return _AWAITED_WAIT_MS if self._is_awaited else self._limits.max_wait_ms
 
     async def _pause(self, pause: _Pause) -> None:
         if pause.throttle_ms:
