@@ -1,6 +1,8 @@
 """Responses of a synchronous route wait for the standby."""
 
 import asyncio
+import itertools
+from functools import partial
 
 import pytest
 from kafka.protocol.consumer.fetch import FetchRequest, FetchResponse
@@ -17,13 +19,14 @@ from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.requests import exchange_of
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
-from tests.support.gateway import batch, frame_of, produce
+from tests.support.gateway import batch, frame_of, produce, produced
 from tests.support.gateway_scene import gateway_scene, read_frame, runs, soon
 
 
-def _exchange(route, client, request, response):
-    rule = exchange_of(Request(frame_of(request, 3), 10), route, client)
-    step, frame = next(rule), bytes(frame_of(response, 3))
+def _exchange(route, client, request, response, meanwhile=lambda: None, version=3):
+    rule = exchange_of(Request(frame_of(request, version), 10), route, client)
+    step, frame = next(rule), bytes(frame_of(response, version))
+    meanwhile()
     with pytest.raises(StopIteration):
         rule.send(step.rewrite(frame) if step.rewrite else frame)
 
@@ -67,10 +70,29 @@ def _mirror(scene, end):
     scene.gateway.wake()
 
 
-def _fetched(records):
+def _fetch_response(records):
     topic = FetchResponse.FetchableTopicResponse
     part = topic.PartitionData(high_watermark=7, last_stable_offset=5, records=records)
-    return frame_of(FetchResponse(responses=[topic(topic="t", partitions=[part])]), 12)
+    return FetchResponse(responses=[topic(topic="t", partitions=[part])])
+
+
+def _fetched(records):
+    return frame_of(_fetch_response(records), 12)
+
+
+@pytest.mark.parametrize("is_end_older", [True, False])
+@pytest.mark.parametrize("writes", [True, False])
+def test_a_source_that_ends_before_its_mirror_needs_a_look_of_the_engine(writes, is_end_older):
+    messages = (produce(batch(-1)), produced({0: 0})) if writes else (FetchRequest(), _fetch_response(b""))
+    route, client = RouteView(itertools.count().__next__), Client("app")
+    route.follow(v1.GatewayOrders(advertise="h:1", topics=[v1.RouteTopic(name="t")], **_SYNCHRONOUS))
+    take = partial(route.standby.take, [v1.MirrorEnd(topic="t", end=8)])
+    if is_end_older:
+        take()
+    _exchange(route, client, *messages, (lambda: None) if is_end_older else take, version=9)
+    assert route.standby.lets_pass(client.awaited, 0) != is_end_older
+    route.standby.reading.ends = {"t": [8]}
+    assert route.standby.lets_pass(client.awaited, 0)
 
 
 @runs

@@ -30,12 +30,12 @@ class Reading:
         self.ends: Mapping[str, Sequence[int]] | None = None
 
 
-class Commit(NamedTuple):
-    """Transaction whose records lie below the ends of a later reading. Its batches may have passed other gateways.
+class SourceEnds(NamedTuple):
+    """Ends of a later reading. A commit waits for them, because its batches may have passed other gateways.
 
     Attributes:
         reading: That reading.
-        partitions: Those that it has written. None if they are unknown.
+        partitions: Those that matter. None for all.
     """
 
     reading: Reading
@@ -51,5 +51,5 @@ class Commit(NamedTuple):
         ]
 
 
-Awaited = list[Offset | Commit]
+Awaited = list[Offset | SourceEnds]
 """What a response waits for."""

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import Final
 
-from clusterlink_engine.gateway.awaited import Awaited, Commit, Offset, Reading
+from clusterlink_engine.gateway.awaited import Awaited, Offset, Reading, SourceEnds
 from clusterlink_engine.gateway.witness import Witness
 from clusterlink_engine.wire.protocol.types import TopicPartition
 from clusterlink_proto import v1
@@ -40,6 +40,7 @@ class Standby:
         self.has_news = False
         self._witness, self._clock, self._on_work = witness, clock, on_work
         self._ends: dict[TopicPartition, int] = {}
+        self._taken_at: dict[TopicPartition, float] = {}
         self._timeout, self._allows_release = inf, False
         # During a release: what clients had seen at a time, and that time.
         self._goal: list[Offset] = []
@@ -49,7 +50,7 @@ class Standby:
         """Apply a new desired state."""
         topics = frozenset(() if desired.phase in _EQUAL_PHASES else desired.protected_topics)
         if (desired.protection_revision, topics) != (self.revision, self.topics):
-            self.revision, self.topics, self._ends = desired.protection_revision, topics, {}
+            self.revision, self.topics, self._ends, self._taken_at = desired.protection_revision, topics, {}, {}
             # Gateways do not change at one moment. None counts a transaction that begins at one and ends at another.
             self._witness.doubt()
             self._on_work()
@@ -68,14 +69,25 @@ class Standby:
         else:
             self._witness.saw(topic, index, end)
 
-    def commit(self, partitions: frozenset[TopicPartition] | None) -> Commit | None:
-        """Ask for the ends of a transaction that is about to be committed. None if it has no protected topic."""
+    def check_log(self, awaited: Awaited, topic: str, index: int, log_end: int, asked_at: float) -> None:
+        """Register where a source's log has ended after a time. If the mirror had more before, let the engine look.
+
+        The batch is usually a repeated one. But the topic may have been re-created or truncated, with other records at
+        the mirror's offsets.
+        """
+        partition = topic, index
+        is_short = log_end < self._ends.get(partition, 0) and self._taken_at[partition] <= asked_at
+        if is_short and self.holds(topic) and (ends := self.source_ends(frozenset([partition]))):
+            awaited.append(ends)
+
+    def source_ends(self, partitions: frozenset[TopicPartition] | None) -> SourceEnds | None:
+        """Ask for the ends of some source partitions, or of all. None if none is protected."""
         topics = self.topics if partitions is None else self.topics.intersection(topic for topic, _ in partitions)
         if not topics:
             return None
         self.reading.topics.update(topics)
         self._on_work()
-        return Commit(self.reading, partitions)
+        return SourceEnds(self.reading, partitions)
 
     def lets_pass(self, awaited: Awaited, since: float) -> bool:
         """Return whether a response that has waited since a time may leave. Remove from `awaited` what is done."""
@@ -103,7 +115,9 @@ class Standby:
 
     def take(self, ends: Sequence[v1.MirrorEnd]) -> None:
         """Take new ends of the mirror topics. End a release if they have caught up."""
-        self._ends.update(((end.topic, end.partition), end.end) for end in ends if end.topic in self.topics)
+        new = {(end.topic, end.partition): end.end for end in ends if end.topic in self.topics}
+        self._ends.update(new)
+        self._taken_at.update(dict.fromkeys(new, self._clock()))
         if self.released_at == inf:
             return
         # New records keep coming, so the mirror never has all of them. It only has to be close behind.
@@ -118,7 +132,7 @@ class Standby:
             self.released_at, self.has_news = self._clock(), True
             self._goal, self._goal_at = [], -inf
 
-    def _passed(self, entry: Offset | Commit) -> None:
+    def _passed(self, entry: Offset | SourceEnds) -> None:
         if isinstance(entry, Offset):
             self._witness.saw(*entry)
         else:

@@ -10,6 +10,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.routes.stage import RouteParts
 from clusterlink_engine.runtime.flow import ReplicationFlow
+from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 
 
 async def read(flow: ReplicationFlow, mirrors: Sequence[MirrorTopic]) -> Ends:
@@ -21,7 +22,8 @@ async def read(flow: ReplicationFlow, mirrors: Sequence[MirrorTopic]) -> Ends:
     """
 
     async def of_mirror(mirror: MirrorTopic) -> dict[int, int]:
-        if (topic := await flow.source.topics.find(mirror.source_topic)) is None:
+        topic = await flow.source.topics.find(mirror.source_topic)
+        if topic is None or mirror.source_topic_id not in (NO_TOPIC_ID, topic.topic_id):
             raise FailedPreconditionError(f'The source topic "{mirror.source_topic}" does not exist any more.')
         return await flow.source.topics.log_ends(topic)
 
@@ -32,7 +34,7 @@ async def of_route(parts: RouteParts, name: str, generation: int, topics: Collec
     """Return the high watermarks of some topics of a route on the remote cluster, or of all.
 
     Raises:
-        RequestError: The route does not lead there in this generation, or see `read`.
+        RequestError: The route does not lead there in this generation, a protected topic has lost records, or see `read`.
         KafkaError: The cluster does not respond.
     """
     route = on_remote(parts, name, generation)
@@ -40,7 +42,12 @@ async def of_route(parts: RouteParts, name: str, generation: int, topics: Collec
         mirror for mirror in route.mirrors_among(parts.state.mirrors.values()) if not topics or mirror.name in topics
     ]
     inbound = [mirror for mirror in mirrors if mirror.direction is Direction.REMOTE_TO_LOCAL]
-    return await read(parts.flow_from(route, Side.REMOTE), inbound)
+    mirrored = parts.coordinator.mirror_ends.of(route.protected_topics)
+    found = await read(parts.flow_from(route, Side.REMOTE), inbound)
+    for topic, ends in found.items():
+        if any(end < mirrored.get(topic, {}).get(index, 0) for index, end in ends.items()):
+            raise FailedPreconditionError(f'The source of the mirror topic "{topic}" ends before its mirror.')
+    return found
 
 
 def on_remote(parts: RouteParts, name: str, generation: int) -> Route:

@@ -82,12 +82,13 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
             moved[topic, index] = found, batch
     if route.standby.topics:
         _prepare_hold(request, route, records, acks_at, acks, is_transactional=bool(name))
+    asked_at = route.clock() if route.standby.topics else 0.0
     if not (is_new or without_idempotence or moved or refused):
         frame = yield Forward(
             request.frame, Held.WRITES, (Reply.READ if records else Reply.RELAY) if acks else Reply.NONE
         )
         if frame:
-            _note_offsets(route, client, records, _results(frame, request.version))
+            _note_offsets(route, client, records, _results(frame, request.version), asked_at)
         return frame or None
 
     if not acks:
@@ -96,7 +97,7 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
     own.update(own_errors(refused))
     frame = yield from _send_others(request, route, own)
     results = _results(frame, request.version)
-    _note_offsets(route, client, records, results)
+    _note_offsets(route, client, records, results, asked_at)
     route.sequences.continued.update(
         moved[topic, index][0].key
         for topic, index, error, _ in results
@@ -147,10 +148,11 @@ def _note_use(
 
 
 def _note_offsets(
-    route: RouteView, client: Client, records: Mapping[TopicPartition, int], results: list[_Result]
+    route: RouteView, client: Client, records: Mapping[TopicPartition, int], results: list[_Result], asked_at: float
 ) -> None:
     for topic, index, error, offset in results:
         if not error and (topic, index) in records:
+            route.standby.check_log(client.awaited, topic, index, offset, asked_at)
             route.standby.show(client.awaited, topic, index, offset + records[topic, index])
 
 

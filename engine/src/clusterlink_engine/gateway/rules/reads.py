@@ -56,7 +56,7 @@ def fetch(request: Request, route: RouteView, client: Client) -> Exchange:
     batch_epoch = 0 if client.may_be_franz_go else -1
     # In a session, a topic that was refused can be accepted later without being in the request.
     is_new = client.has_refused_topics or not client.read_topics.issuperset(topics)
-    show = partial(_show, route, client) if route.witness.ends else None
+    show = partial(_show_end, route, client, route.clock()) if route.witness.ends else None
     epochs_of_response = FetchEpochs(
         request.version, batch_epoch, client.read_topics if is_new else None, show, is_stable=is_stable
     )
@@ -66,7 +66,8 @@ def fetch(request: Request, route: RouteView, client: Client) -> Exchange:
     return None
 
 
-def _show(route: RouteView, client: Client, topic: str, index: int, end: int) -> None:
+def _show_end(route: RouteView, client: Client, asked_at: float, topic: str, index: int, end: int) -> None:
+    route.standby.check_log(client.awaited, topic, index, end, asked_at)
     route.standby.show(client.awaited, topic, index, end)
 
 
@@ -78,5 +79,5 @@ def list_offsets(request: Request, route: RouteView, client: Client) -> Exchange
     for topic in request.decode_response(ListOffsetsResponse, frame).topics if frame else ():
         for part in topic.partitions:
             if not part.error_code and request.version:
-                _show(route, client, topic.name, part.partition_index, part.offset)
+                route.standby.show(client.awaited, topic.name, part.partition_index, part.offset)
     return frame or None

@@ -226,7 +226,7 @@ def end_transaction(request: Request, route: RouteView, client: Client) -> Excha
     message = _translated(request, route, EndTxnRequest)
     yield from route.holds.wait(Held.WRITES)
     known = _transaction(route, client, message.transactional_id)
-    commit = route.standby.commit(known.partitions if known else None) if message.committed else None
+    ends = route.standby.source_ends(known.partitions if known else None) if message.committed else None
     response = request.decode_response(EndTxnResponse, (yield Send(request.frame, Held.WRITES)))
     moved = route.moved_ids.get(message.transactional_id)
     ended = message.producer_id, message.producer_epoch, message.committed
@@ -236,5 +236,5 @@ def end_transaction(request: Request, route: RouteView, client: Client) -> Excha
     _note_errors(client, [response.error_code])
     if not response.error_code:
         _close_transaction(route, client, message.transactional_id)
-        client.awaited += [commit] if commit is not None else []
+        client.awaited += [ends] if ends is not None else []
     return request.response(response)
