@@ -29,7 +29,9 @@ from clusterlink_engine.model import route_rules
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.links import LinkMode
 from clusterlink_engine.model.mirrors import Stop
+from clusterlink_engine.model.protection import Protection, ProtectionState
 from clusterlink_engine.model.routes import (
+    Acknowledge,
     GroupHandover,
     Placeholder,
     ProducerSequence,
@@ -432,6 +434,15 @@ async def test_a_silent_gateway_is_one_event_and_its_return_another(engine):
     await engine.sync()
     history.look(engine.gateways)
     assert events == ["GATEWAY_SILENT", "GATEWAY_REPORTS"]
+
+
+async def test_a_gap_in_the_protection_is_one_event_and_its_end_another(engine):
+    events = []
+    await engine.state.write(engine.route.changed().model_copy(update={"acknowledge": Acknowledge.SYNC}))
+    history = RouteHistory(engine.state, lambda event, _: events.append(event.state))
+    for state in ("IN_SYNC", "WAITING", "DEGRADED", "WAITING", "DEGRADED", "IN_SYNC", "IN_SYNC"):
+        history.look_at_protection(lambda _, state=state: Protection(ProtectionState(state)))
+    assert events == ["DEGRADED", "IN_SYNC"]
 
 
 async def test_gateways_have_their_own_role_and_limits():

@@ -98,6 +98,7 @@ class Routing:
         state, status = parts.state, leader.status
         self._history = RouteHistory(state, leader.journal.add)
         state.listeners.append(self._history)
+        self._losses = status.state_tracker.losses
         self._clusters = RouteClusters(state, parts.local_worker)
         self.gateways = Gateways(state)
         self.routes = Routes(state, self._clusters)
@@ -113,7 +114,7 @@ class Routing:
 
     def protection(self, route: Route) -> Protection:
         """Return the state of a route's synchronous acknowledgements."""
-        return look(self.parts, route)
+        return look(self.parts, route, self._losses())
 
     def start(self, tasks: Tasks) -> None:
         """Continue the unfinished switchovers, and start the loops."""
@@ -121,7 +122,7 @@ class Routing:
         self.switchovers.reconciler.start()
         own_ends = self.parts.local_worker.ends.send_to(self.parts.coordinator.mirror_ends.take)
         tasks.start("publishing the ends of mirror topics", own_ends)
-        tasks.start("watching the gateways", self._history.watch(self.gateways))
+        tasks.start("watching the gateways", self._history.watch(self.gateways, self.protection))
 
 
 class Leader:

@@ -1,12 +1,13 @@
-"""Events about routes: the ends of switchovers, and gateways that come, go or fall silent."""
+"""Events about routes: the ends of switchovers, gateways that come, go or fall silent, and gaps in the protection."""
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.failovers import describe_loss, failover_of
+from clusterlink_engine.model.protection import Protection, ProtectionState
 from clusterlink_engine.model.routes import Route, RoutePhase, SwitchoverResult
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.routes.gateways import Gateways
@@ -22,6 +23,7 @@ class RouteHistory:
         self._add = add
         self._known = dict(state.routes)
         self._silent: set[tuple[str, str, str]] = set()  # Route, gateway and incarnation.
+        self._degraded: set[str] = set()
 
     def __call__(self, changes: Mapping[str, Stored | None]) -> None:
         """Add the events of some changed records."""
@@ -33,11 +35,24 @@ class RouteHistory:
             for kind, state, text in _news(before or route, route):
                 self._tell(route, kind, state, text)
 
-    async def watch(self, gateways: Gateways) -> None:
-        """Look for silent gateways periodically, until cancelled."""
+    async def watch(self, gateways: Gateways, protection: Callable[[Route], Protection]) -> None:
+        """Look periodically for what is not in the state, until cancelled."""
         while True:
             self.look(gateways)
-            await asyncio.sleep(_LOOK_SECONDS)
+            await asyncio.sleep(_LOOK_SECONDS)  # A new leader needs the first reports.
+            self.look_at_protection(protection)
+
+    def look_at_protection(self, protection: Callable[[Route], Protection]) -> None:
+        """Add an event for each route that has become DEGRADED, or IN_SYNC after that."""
+        self._degraded &= {name for name, route in self._known.items() if route.is_synchronous}
+        for name, route in self._known.items():
+            state, reason, *_ = protection(route)
+            if state is ProtectionState.DEGRADED and name not in self._degraded:
+                self._degraded.add(name)
+                self._tell(route, EventKind.FAILURE, state, f"A failover may lose records, because {reason}.")
+            elif state is ProtectionState.IN_SYNC and name in self._degraded:
+                self._degraded.remove(name)
+                self._tell(route, EventKind.STATE, state, "The standby has all acknowledged records again.")
 
     def look(self, gateways: Gateways) -> None:
         """Add an event for each gateway that has fallen silent since the last look, or reports again."""

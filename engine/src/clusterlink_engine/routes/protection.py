@@ -1,5 +1,7 @@
 """Keep the protected topics of a synchronous route and its proof up to date, and tell its state."""
 
+from collections.abc import Collection
+
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model import protection
@@ -36,7 +38,7 @@ async def keep_protection(stage: Stage) -> None:
 
     def followed(route: Route) -> Route | None:
         mirrors = route.mirrors_among(parts.state.mirrors.values())
-        new = [mirror for mirror in mirrors if route.protected_topics.get(mirror.name) != mirror.topic_id]
+        new = [mirror for mirror in mirrors if not route.awaits(mirror)]
         wanted = protection.wanted_topics(
             route, mirrors, {mirror.name for mirror in new if _has_caught_up(parts, mirror)}
         )
@@ -50,8 +52,8 @@ async def keep_protection(stage: Stage) -> None:
         await stage.store(followed)
 
 
-def look(parts: RouteParts, route: Route) -> Protection:
-    """Return the state of a route's protection."""
+def look(parts: RouteParts, route: Route, overtaken: Collection[tuple[str, str]] = ()) -> Protection:
+    """Return the state of a route's protection. `overtaken` has the links and topics with recent losses to retention."""
     if not route.is_synchronous:
         return Protection()
     if route.active is Side.LOCAL:
@@ -61,9 +63,12 @@ def look(parts: RouteParts, route: Route) -> Protection:
     gaps = {
         "are written, but have no mirror in the route": _without_mirror(parts, route, mirrors),
         "are not protected until their mirrors have caught up": [
-            mirror.name for mirror in mirrors if route.protected_topics.get(mirror.name) != mirror.topic_id
+            mirror.name for mirror in mirrors if not route.awaits(mirror)
         ],
         "have a failed mirror": [mirror.name for mirror in mirrors if parts.state.failures(mirror)],
+        "had records that their source has deleted before they were copied": [
+            mirror.name for mirror in mirrors if (mirror.link, mirror.name) in overtaken
+        ],
     }
     lacks = [f"these topics {text}: {some_of(names)}" for text, names in gaps.items() if names]
     careless = sorted({client.client_id for client in clients if client.uses_acks_zero})
@@ -90,7 +95,9 @@ def _has_caught_up(parts: RouteParts, mirror: MirrorTopic) -> bool:
         mirror.phase is Phase.ACTIVE
         and not mirror.paused
         and len(statuses) == mirror.partition_count
-        and all(status.is_copying and status.heard_at and not 0 < status.behind_since < recently for status in statuses)
+        and all(status.is_copying and status.heard_at for status in statuses)
+        # With overlapping transactions, a partition is always behind.
+        and all(status.waits_for_transaction or not 0 < status.behind_since < recently for status in statuses)
     )
 
 
@@ -109,7 +116,8 @@ def _wait(parts: RouteParts, report: GatewayReport) -> str:
     topic, index = report.sync_wait_topic, report.sync_wait_partition
     if not topic:
         return (
-            f"commits at the gateway {report.name} wait, because the engine cannot read the ends of the source topics"
+            f"clients of the gateway {report.name} wait, because a source topic does not respond, or was re-created or "
+            "truncated"
         )
     mirror, status = parts.state.mirrors.get(topic), parts.coordinator.statuses(topic).get(index)
     if mirror is not None and index in parts.state.failures(mirror):
