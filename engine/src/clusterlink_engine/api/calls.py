@@ -48,7 +48,7 @@ class Calls:
         self._methods: Mapping[str, Mapping[str, Method]] = {}
         self._refuses = False
         self._running: set[asyncio.Task[Any]] = set()
-        # Forwarded calls that wait for something to happen.
+        # Calls that wait for something to happen, here or in the leader.
         self._waiting: set[Any] = set()
 
     def lead(self, methods: Mapping[str, Mapping[str, Method]]) -> None:
@@ -92,7 +92,7 @@ class Calls:
             self._running.add(task)
             task.add_done_callback(self._running.discard)
             is_change = is_command(f"/{v1.DESCRIPTOR.package}.{service}/{method}", request)
-            response: Message = await (asyncio.shield(task) if is_change else task)
+            response: Message = await (asyncio.shield(task) if is_change else self._unless_stopping(task, request))
             return response
         except ClusterlinkError as error:
             return refusal_of(error)
@@ -109,6 +109,17 @@ class Calls:
         call = getattr(stub, method)(
             request, metadata=(*self._marks, *caller_metadata()), timeout=timeout or _FORWARD_SECONDS
         )
+        try:
+            return await self._unless_stopping(call, request)
+        except aio.AioRpcError as error:
+            # The type stubs do not know that this is the type that `abort` accepts.
+            metadata: Any = error.trailing_metadata()
+            return FailedCall(error.code(), error.details() or "", tuple(metadata or ()))
+        finally:
+            del request, call  # see `FailedCall`
+
+    async def _unless_stopping(self, call: Any, request: Message) -> Message:
+        """Await a call. If it only waits for news, it must not delay the next process, for which gateways may wait."""
         if getattr(request, "wait_ms", 0):
             self._waiting.add(call)
         try:
@@ -117,11 +128,7 @@ class Calls:
         except asyncio.CancelledError:
             if not self._refuses or call not in self._waiting:
                 raise
-            return FailedCall(StatusCode.UNAVAILABLE, "The engine process stops; try again in a few seconds.")
-        except aio.AioRpcError as error:
-            # The type stubs do not know that this is the type that `abort` accepts.
-            metadata: Any = error.trailing_metadata()
-            return FailedCall(error.code(), error.details() or "", tuple(metadata or ()))
+            raise NotLeadingError("The engine process stops; try again in a few seconds.") from None
         finally:
             self._waiting.discard(call)
             del request, call  # see `FailedCall`

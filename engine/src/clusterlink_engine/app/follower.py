@@ -79,6 +79,7 @@ class Follower:
             if isinstance(moved, GroupView):
                 group_view = moved
             if isinstance(ended, NotLeadingError):
+                self._membership.look_now()  # A leader that stops has left the group already.
                 log.log(logging.DEBUG if logged == str(ended) else logging.INFO, "%s", ended)
                 logged = str(ended)
             elif isinstance(ended, Exception):

@@ -166,6 +166,10 @@ class Membership:
             await self._moved.wait()
         return self.group_view
 
+    def look_now(self) -> None:
+        """Send the next heartbeat at once, because its response shows a change of the group."""
+        self.lease.doubted.set()
+
     async def leave(self) -> None:
         """End the lease and leave the group, so that other processes can take over at once. Errors are only logged."""
         self.lease.end()

@@ -28,7 +28,8 @@ from clusterlink_engine.rates import Rates
 
 log = logging.getLogger(__name__)
 
-_FREE_SECONDS = 2.0
+# Clients of a synchronous route wait while no process serves the API.
+_FREE_SECONDS = 0.1
 
 # Maximum number of connections. A new one then closes another one.
 _MAX_CONNECTIONS = 256

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 # A gateway can hold writes until an engine responds. By default, gRPC waits up to two minutes between attempts to
 # connect, and keeps the connection to a lost machine for many minutes.
 _CHANNEL_OPTIONS = (
-    ("grpc.max_reconnect_backoff_ms", 1000),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 100),
     ("grpc.keepalive_time_ms", 5000),
     ("grpc.keepalive_timeout_ms", 5000),
     ("grpc.http2.ping_timeout_ms", 5000),
