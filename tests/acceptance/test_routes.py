@@ -11,7 +11,7 @@ from tests.acceptance.terraform import Terraform
 from tests.acceptance.test_examples import EXAMPLES
 from tests.support import cutover, topics
 from tests.support.waiting import wait_until
-from tests.switchover import roles
+from tests.switchover import disaster, roles
 from tests.switchover.applications import Librdkafka
 from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 from tests.switchover.drill import LINK, ROUTE
@@ -253,3 +253,24 @@ def test_actions_fail_a_route_over_and_back(drill, tmp_path, resident, binary):
     assert "has failed back" in terraform.apply(invoke).output
     assert (drill.route()["active"], drill.route()["generation"]) == ("REMOTE", 3)
     assert "nothing to fail back" in terraform.apply(invoke).output
+
+
+def test_a_route_becomes_synchronous_and_asynchronous_again(drill, tmp_path, resident, binary):
+    terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", drill.engine.endpoint, resident.reattach, binary)
+    read = f'data "clusterlink_route" "apps" {{\n  name = "{ROUTE}"\n}}\n'
+    synchronous = _config(drill, 'acknowledge = "SYNC"\n  sync_timeout = "0.5m"')
+    terraform.step(synchronous, {APPS: "create"})
+    gateway = _Gateway(ROUTE, "gateway", drill.bootstrap, drill.engine, drill.directory)
+    drill.gateways.append(gateway)
+    gateway.start()
+    disaster.wait_until_in_sync(drill)
+    assert drill.route()["sync_timeout_ms"] == 30_000
+    terraform.step(synchronous + read, {})
+    assert terraform.state[f"data.{APPS}"]["protection"] == "IN_SYNC"
+
+    drill.engine.run("route", "update", ROUTE, "--acknowledge", "async")
+    terraform.step(synchronous, {APPS: "update"})
+    disaster.wait_until_in_sync(drill)
+    terraform.step(_config(drill), {APPS: "update"})
+    assert drill.route()["protection"]["state"] == "ASYNC"
+    gateway.leave()

@@ -12,6 +12,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from copy import copy
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,6 +23,7 @@ import psutil
 
 from clusterlink_engine.cli import main
 from clusterlink_engine.devkit import engine
+from clusterlink_engine.devkit.child import ChildProcess
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
@@ -106,6 +108,12 @@ class EngineProcess(engine.EngineProcess):
         self._launched_at = len(self.log()) if self.log_file.exists() else 0
         with patch.dict(os.environ, offline.WITHOUT_DNS):
             super().launch()
+
+    def twin(self) -> "EngineProcess":
+        """Return another process with the same settings, and so with the same address. It is not started yet."""
+        other = copy(self)
+        ChildProcess.__init__(other, "the engine", self.log_file.with_name(f"engine-{secrets.token_hex(4)}.log"))
+        return other
 
     def crash_at(self, point: str) -> None:
         """Start the engine again, to crash at a point (see `crashing_engine`); the start after that is a usual one."""

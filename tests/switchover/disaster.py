@@ -29,6 +29,19 @@ def wait_until_in_sync(drill):
     wait_until(is_in_sync, 90, "the route to be in sync", 0.3)
 
 
+def restart_in_turn(*engines):
+    """Restart engine processes as in a rolling upgrade: each one when the one before is ready."""
+    for engine in engines:
+        assert engine.stop() == 0
+        start_beside(engine)
+
+
+def start_beside(engine):
+    """Start an engine process while another one runs, and wait until it has work."""
+    engine.start()
+    wait_until(lambda: engine.http("/readyz")[0] == 200, 60, "the process to be ready")
+
+
 def read_and_gone(drill, side):
     """Return the records that a consumer has read, and that a cluster lacks."""
     log = set(map(judge.Record._make, drill.records(side, drill.inputs)))
@@ -58,7 +71,7 @@ def fail_over(drill, *options):
 
 def fail_back(drill):
     """Start or resume the remote cluster, and run `clusterlink failback`."""
-    began = _revive(drill)
+    began = revive(drill.clusters["remote"])
     with drill.measuring():
         result = cutover.as_json(drill.engine, "failback", LINK, "--yes", "--timeout", "100")
     route = cutover.as_json(drill.engine, "route", "describe", ROUTE)
@@ -67,8 +80,8 @@ def fail_back(drill):
     print(f"The failback took {time.monotonic() - began:.1f} s.", *result["warnings"], flush=True)
 
 
-def _revive(drill):
-    remote = drill.clusters["remote"]
+def revive(remote):
+    """Start or resume all brokers of a cluster, and return the time at which they are ready."""
     for node in remote.nodes:
         node.resume()
         node.launch()
@@ -80,7 +93,7 @@ def _revive(drill):
 def restore(drill):
     """Do all of a failback but the switchover, and return the time at which the remote cluster was back."""
     remote, names = drill.clusters["remote"], [each["name"] for each in _mirrors(drill)]
-    began = _revive(drill)
+    began = revive(remote)
     for name in names:
         wait_until(
             lambda name=name: BLOCK.items() <= topics.settings(remote.bootstrap_servers, name).items(), 60, "a block"

@@ -5,6 +5,8 @@ a topic from its start, so each series of three disasters has new topics. `-s` s
 """
 # ruff: noqa: T201 - the figures are printed
 
+import os
+import signal
 import time
 from contextlib import ExitStack
 from dataclasses import replace
@@ -12,6 +14,7 @@ from dataclasses import replace
 import pytest
 
 from clusterlink_engine.devkit import kafka, ports
+from tests.support import topics
 from tests.support.clusters import DESTINATION, SOURCE, AgedCluster
 from tests.support.waiting import wait_until
 from tests.switchover import disaster, roles
@@ -28,7 +31,7 @@ _KINDS = ("killed", "frozen", "cut off")
 # Six brokers and four programs share two cores.
 _ROLES = (
     replace(roles.IDEMPOTENT, burst=2, pause_ms=50),
-    replace(roles.TRANSACTIONAL, pause_ms=1000),
+    replace(roles.TRANSACTIONAL, pause_ms=300),
     roles.EAGER,
     roles.COOPERATIVE,
     roles.STATIC,
@@ -61,20 +64,26 @@ def clusters(tmp_path_factory):
 
 @pytest.fixture
 def line(clusters, log_directory):
+    disaster.revive(clusters[0])  # An earlier test may have ended in a disaster.
     with ExitStack() as stack:
         own_ports = {node.port: ports.free_port() for node in clusters[0].nodes}
         yield Line(own_ports, _ROUND_TRIP_SECONDS, log_directory, stack)
 
 
-@pytest.mark.parametrize("series", range(_SERIES))
-@pytest.mark.parametrize("is_synchronous", [False, True], ids=["async", "sync"])
-def test_applications_survive_disasters(clusters, line, new_drill, series, is_synchronous):
+@pytest.fixture
+def drill(clusters, line, new_drill):
     drill = new_drill(*clusters, settings=_ENGINE, workers=2)
     drill.allows_reading_again = True
     drill.link(bootstrap=line.bootstrap_servers)
     near = f'remote_cluster.bootstrap_servers = "{clusters[0].bootstrap_servers}"'
     (drill.directory / "gateway-0.toml").write_text(near)
     drill.serve(gateways=2)
+    return drill
+
+
+@pytest.mark.parametrize("series", range(_SERIES))
+@pytest.mark.parametrize("is_synchronous", [False, True], ids=["async", "sync"])
+def test_applications_survive_disasters(drill, line, series, is_synchronous):
     every = (*_ROLES, roles.KIP_848)
     applications = [
         Librdkafka(every, drill.directory),
@@ -108,6 +117,26 @@ def test_applications_survive_disasters(clusters, line, new_drill, series, is_sy
     else:
         assert lost, "no disaster has taken a record with it"
     assert not [text for result in results for text in result["warnings"] if "doubled" in text]
+
+
+def test_the_protection_holds_while_leaders_move_and_processes_die(drill, line):
+    every = (*_ROLES, roles.KIP_848)
+    drill.start(Librdkafka(every, drill.directory), Java("4.4.0", every, drill.directory))
+    disaster.protect(drill)
+    for side, cluster in drill.clusters.items():
+        before = topics.leaders(cluster.bootstrap_servers, drill.inputs[0])
+        leader = next(node for node in cluster.nodes if node.node_id == before[0])
+        with drill.measuring():
+            leader.stop() if side == "remote" else leader.kill()
+        assert topics.leaders(cluster.bootstrap_servers, drill.inputs[0]) != before
+        leader.start()
+    with drill.measuring():
+        os.kill(min(drill.engine.workers()), signal.SIGKILL)
+    disaster.wait_until_in_sync(drill)
+    with drill.measuring():
+        _strike(drill, line, "killed", has_gateway_died=False)
+        assert disaster.fail_over(drill)["loss"]["summary"] == "No acknowledged record was lost."
+    assert (disaster.finish(drill, "local"), disaster.read_and_gone(drill, "local")) == ([], [])
 
 
 def _strike(drill, line, kind, *, has_gateway_died):

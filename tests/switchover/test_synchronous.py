@@ -1,14 +1,16 @@
 """A route whose clients wait for the standby loses nothing that was acknowledged or read."""
 
 import signal
+from contextlib import closing
 
 import pytest
 from confluent_kafka import Producer
 
+from tests.support import cutover, topics
 from tests.support.waiting import wait_until
 from tests.switchover import disaster, roles
 from tests.switchover.applications import Librdkafka
-from tests.switchover.drill import LINK
+from tests.switchover.drill import LINK, ROUTE
 
 pytestmark = pytest.mark.kafka
 
@@ -27,11 +29,11 @@ def new_synchronous(new_drill, destination_cluster):
     return create
 
 
-def _send(drill):
+def _send(drill, value=b"x"):
     """Send a record with acks=1, and return a function that tells its offset once it is acknowledged."""
     producer, offsets = Producer({"bootstrap.servers": drill.bootstrap, "acks": 1, "linger.ms": 0, "log_level": 0}), []
     producer.produce(
-        drill.inputs[0], b"x", partition=0, on_delivery=lambda error, sent: offsets.append(error or sent.offset())
+        drill.inputs[0], value, partition=0, on_delivery=lambda error, sent: offsets.append(error or sent.offset())
     )
     return lambda seconds: producer.flush(seconds) == 0 and isinstance(offsets[0], int)
 
@@ -107,3 +109,71 @@ def test_the_protection_returns_after_a_killed_engine_and_two_switchovers(new_sy
     drill.switch("remote")
     wait_until(lambda: drill.route()["protection"]["state"] == "IN_SYNC", 60, "the protection")
     assert disaster.finish(drill, "remote") == []
+
+
+def _protection(drill):
+    return drill.route()["protection"]
+
+
+@pytest.mark.slow
+def test_a_rolling_restart_of_the_engine_keeps_the_protection(new_synchronous, source_cluster):
+    drill = new_synchronous(source_cluster)
+    drill.start(Librdkafka(_ROLES, drill.directory))
+    with closing(drill.engine.twin()) as twin:
+        disaster.start_beside(twin)
+        with drill.measuring():
+            disaster.restart_in_turn(drill.engine, twin)
+        disaster.wait_until_in_sync(drill)
+        drill.finish("remote")
+        assert not cutover.logged_errors(twin)
+
+
+@pytest.mark.slow
+def test_a_source_topic_that_is_re_created_without_the_engine_gets_no_acknowledgement(new_synchronous, source_cluster):
+    drill = new_synchronous(source_cluster)
+    for _ in range(3):
+        assert _send(drill)(30)
+    with drill.engine.asleep():
+        topics.delete(source_cluster.bootstrap_servers, drill.inputs[0])
+        topics.create_many(source_cluster.bootstrap_servers, drill.inputs)
+        is_acknowledged = _send(drill)
+        wait_until(lambda: max(drill.gateways[0].metric("sync_wait_seconds")) > 0, 60, "a held response")
+    wait_until(lambda: "failed mirror" in str(_protection(drill)), 60, "the mirror to fail")
+    assert (_protection(drill)["state"], is_acknowledged(1)) in {("WAITING", False), ("DEGRADED", False)}
+
+
+@pytest.mark.slow
+def test_a_record_that_is_deleted_before_its_copy_degrades_the_route(new_synchronous, source_cluster):
+    drill, bootstrap = new_synchronous(source_cluster), source_cluster.bootstrap_servers
+    assert _send(drill)(30)
+    drill.engine.stop()
+    is_acknowledged = _send(drill)
+    wait_until(lambda: max(drill.gateways[0].metric("sync_wait_seconds")) > 0, 60, "a held response")
+    topics.delete_records(bootstrap, drill.inputs[0], {0: topics.log_ends(bootstrap, drill.inputs[0])[0]})
+    drill.engine.start()
+    assert is_acknowledged(60)
+    found = _protection(drill)
+    assert (found["state"], "deleted before they were copied" in found["reason"]) == ("DEGRADED", True), found
+    wait_until(lambda: "A failover may lose records" in drill.engine.run("events").stdout, 60, "an event")
+
+
+@pytest.mark.slow
+def test_an_open_transaction_and_the_limit_of_the_engine_do_not_keep_a_topic_from_protection(
+    new_drill, source_cluster, destination_cluster
+):
+    limit = {"replication": {"max_bytes_per_second": 10_000, "session_ms": 10_000}}
+    drill = new_drill(source_cluster, destination_cluster, settings=limit)
+    drill.link()
+    drill.serve()
+    producer = cutover.transactional(source_cluster, drill.name)
+    producer.begin_transaction()
+    producer.produce(drill.inputs[0], b"open", partition=1)
+    producer.flush()
+    cutover.wait_for_detail(drill.engine, drill.inputs[0], "transaction")
+    drill.engine.run("route", "update", ROUTE, "--acknowledge", "sync")
+    wait_until(lambda: not _protection(drill)["unprotected"], 60, "all topics to be protected")
+    assert _protection(drill)["state"] == "DEGRADED"  # A consumer may have seen the open transaction.
+    producer.commit_transaction()
+    disaster.wait_until_in_sync(drill)
+    # At that limit, each would take a minute and a half.
+    assert all(_send(drill, bytes(900_000))(30) for _ in range(2))
