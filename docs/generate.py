@@ -23,7 +23,7 @@ from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_engine.observability import metrics
 from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.problems import problem_metric
-from clusterlink_engine.observability.routes import route_metrics
+from clusterlink_engine.observability.routes import protection_metric, route_metrics
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
@@ -234,6 +234,7 @@ async def _families() -> list[Any]:
         *await metrics.describe(worker, local, states, {}, CallerTurns()),
         *former_source_metrics([]),
         *route_metrics([], Mock()),
+        protection_metric([], Mock()),
         problem_metric([]),
     ]
 

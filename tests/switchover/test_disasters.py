@@ -31,7 +31,7 @@ _KINDS = ("killed", "frozen", "cut off")
 # Six brokers and four programs share two cores.
 _ROLES = (
     replace(roles.IDEMPOTENT, burst=2, pause_ms=50),
-    replace(roles.TRANSACTIONAL, pause_ms=300),
+    replace(roles.TRANSACTIONAL, pause_ms=1000),
     roles.EAGER,
     roles.COOPERATIVE,
     roles.STATIC,

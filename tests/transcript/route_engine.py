@@ -97,7 +97,7 @@ class Engine:
 
         nothing = AsyncMock(return_value=[])
         topics = SimpleNamespace(
-            find=lambda name: respond(lambda: name),
+            find=lambda _: respond(lambda: SimpleNamespace(topic_id=self.state.mirrors["t"].source_topic_id)),
             log_ends=lambda _: respond(lambda: {0: len(self._world.logs[side])}),
         )
         return SimpleNamespace(

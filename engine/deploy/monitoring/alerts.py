@@ -247,7 +247,7 @@ ALERTS = [
         """
         max by (job, route) (clusterlink_route_protection{state="DEGRADED"} == 1 or clusterlink_gateway_released == 1)
         """,
-        "The synchronous route {{ $labels.route }} goes on without the standby.",
+        "The synchronous route {{ $labels.route }} is DEGRADED.",
         "A disaster may lose acknowledged records. `clusterlink route describe {{ $labels.route }}` names the cause.",
         "route-needs-attention",
     ),

@@ -183,7 +183,7 @@ class Replication(Section):
     buffer_bytes: int = Field(default=256 * 1024 * 1024, ge=1024 * 1024)
     """Memory for fetched records that are not yet acknowledged, for all links of this process
     together. Default 256 MiB. Records for a single local broker can use about half of it. In
-    addition, each source broker can have one response in flight, up to 144 MiB together."""
+    addition, the responses in flight can take up to 144 MiB together."""
 
     produce_connections: int = Field(default=2, ge=1, le=16)
     """Connections to each local broker for writing records. One more is opened for filling
@@ -192,7 +192,8 @@ class Replication(Section):
     max_bytes_per_second: int = Field(default=0, ge=0)
     """Limit for the bytes of records that are read per second, for all links and processes of this
     engine together. Each process gets a share in proportion to its partitions. Default 0: no limit.
-    To limit a single link, set its property cluster.link.io.max.bytes.per.second."""
+    Protected topics of a synchronous route are exempt. To limit a single link,
+    set its property cluster.link.io.max.bytes.per.second."""
 
     watch_interval_ms: int = Field(default=2000, ge=100)
     """Interval in milliseconds at which the log end of an idle mirror partition is read to detect

@@ -96,7 +96,7 @@ _CASES = [
         "ClusterlinkRouteDegraded",
         "2m45s",
         "3m",
-        "The synchronous route apps goes on without the standby.",
+        "The synchronous route apps is DEGRADED.",
         _OF_GATEWAYS,
     ),
     _Case(

@@ -97,6 +97,7 @@ class _Scene:
         flow = AsyncMock()
         flow.offset_sync.run_now = Mock()
         flow.config_sync.sync_last.return_value = []
+        flow.source.topics.find.return_value = SimpleNamespace(topic_id="s")
         flow.source.topics.log_ends.side_effect = lambda _: {0: 9}
         return flow
 

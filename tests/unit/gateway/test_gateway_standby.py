@@ -80,25 +80,38 @@ def _fetched(records):
     return frame_of(_fetch_response(records), 12)
 
 
-@pytest.mark.parametrize("is_end_older", [True, False])
-@pytest.mark.parametrize("writes", [True, False])
-def test_a_source_that_ends_before_its_mirror_needs_a_look_of_the_engine(writes, is_end_older):
+def _after_a_short_log(*, writes, before, meanwhile):
+    """Return the standby and what a response awaits, with ends of the mirror from before and during its request."""
     messages = (produce(batch(-1)), produced({0: 0})) if writes else (FetchRequest(), _fetch_response(b""))
     route, client = RouteView(itertools.count().__next__), Client("app")
     route.follow(v1.GatewayOrders(advertise="h:1", topics=[v1.RouteTopic(name="t")], **_SYNCHRONOUS))
-    take = partial(route.standby.take, [v1.MirrorEnd(topic="t", end=8)])
-    if is_end_older:
-        take()
-    _exchange(route, client, *messages, (lambda: None) if is_end_older else take, version=9)
-    assert route.standby.lets_pass(client.awaited, 0) != is_end_older
-    route.standby.reading.ends = {"t": [8]}
-    assert route.standby.lets_pass(client.awaited, 0)
+    route.standby.take([v1.MirrorEnd(topic="t", end=end) for end in before])
+    take = partial(route.standby.take, [v1.MirrorEnd(topic="t", end=end) for end in meanwhile])
+    _exchange(route, client, *messages, take, version=9)
+    return route.standby, client.awaited
+
+
+@pytest.mark.parametrize("writes", [True, False])
+@pytest.mark.parametrize(("before", "meanwhile"), [([9], []), ([], [9]), ([9], [9])])
+@pytest.mark.parametrize(("source_end", "passes"), [(9, True), (8, False)])
+def test_a_source_that_seems_shorter_than_its_mirror_is_read_again(writes, before, meanwhile, source_end, passes):
+    standby, awaited = _after_a_short_log(writes=writes, before=before, meanwhile=meanwhile)
+    assert not standby.lets_pass(awaited, 0)
+    standby.reading.ends = {"t": [source_end]}
+    assert standby.lets_pass(awaited, 0) == passes
+
+
+@pytest.mark.parametrize("writes", [True, False])
+def test_a_mirror_that_overtakes_a_response_needs_no_reading(writes):
+    standby, awaited = _after_a_short_log(writes=writes, before=[0], meanwhile=[9])
+    assert standby.lets_pass(awaited, 0)
 
 
 @runs
 async def test_requests_go_on_behind_a_held_response_and_need_all_replicas():
     async with gateway_scene() as scene:
         await scene.follow(**_SYNCHRONOUS)
+        _mirror(scene, 0)
         reader, _ = await scene.client(bytes(frame_of(produce(batch(-1), acks=1), 9)) * 3)
         await soon(lambda: len(scene.requests) == 3 and scene.gateway.held_requests)
         assert scene.requests == [frame_of(produce(batch(-1), acks=-1), 9)[4:]] * 3
@@ -112,6 +125,7 @@ async def test_requests_go_on_behind_a_held_response_and_need_all_replicas():
 async def test_a_consumer_of_committed_records_does_not_wait_for_an_open_transaction():
     async with gateway_scene() as scene:
         await scene.follow(**_SYNCHRONOUS)
+        _mirror(scene, 0)
         scene.fetched = _fetched(b"")
         await scene.client(frame_of(FetchRequest(isolation_level=0), 12))
         reader, _ = await scene.client(frame_of(FetchRequest(isolation_level=1), 12))
@@ -126,6 +140,7 @@ async def test_held_responses_slow_clients_down_and_close_no_connection():
     limit = 4 * 1024 * 1024
     async with gateway_scene(max_buffered_bytes=limit) as scene:
         await scene.follow(**_SYNCHRONOUS)
+        _mirror(scene, 0)
         scene.fetched = _fetched(bytes(limit // 4))
         clients = [await scene.client(frame_of(FetchRequest(), 12)) for _ in range(100)]
         await soon(lambda: len(scene.requests) == len(clients) and scene.gateway.buffered_bytes >= limit // 2)

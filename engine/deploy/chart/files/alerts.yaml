@@ -184,7 +184,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The synchronous route {{ $labels.route }} goes on without the standby.
+      summary: The synchronous route {{ $labels.route }} is DEGRADED.
       description: A disaster may lose acknowledged records. `clusterlink route describe {{ $labels.route }}` names the cause.
       runbook_url: docs/operations/runbooks/route-needs-attention.md
   - alert: ClusterlinkGatewayCannotReachCluster

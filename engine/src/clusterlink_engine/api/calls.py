@@ -119,7 +119,7 @@ class Calls:
             del request, call  # see `FailedCall`
 
     async def _unless_stopping(self, call: Any, request: Message) -> Message:
-        """Await a call. If it only waits for news, it must not delay the next process, for which gateways may wait."""
+        """Await a call. A long poll is cancelled when this process stops, so that the next one can take over."""
         if getattr(request, "wait_ms", 0):
             self._waiting.add(call)
         try:

@@ -15,24 +15,6 @@ from clusterlink_engine.settings import Api
 _ONLY_ITS_USER = 0o177
 
 
-def check_free(api: Api) -> None:
-    """Raise InvalidArgumentError if another process listens at the address. gRPC would log each attempt."""
-    if api.socket is not None:
-        if is_listened_on(api.socket):
-            raise _in_use(api)
-        return
-    host, port = parse_address(api.listen)
-    try:
-        socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
-    except OSError as error:
-        if error.errno == errno.EADDRINUSE:
-            raise _in_use(api) from error
-
-
-def _in_use(api: Api) -> InvalidArgumentError:
-    return InvalidArgumentError(f"api.listen: cannot listen on {api.listen}; check that no other process uses it")
-
-
 def add_address(server: aio.Server, api: Api, certificates: Certificates | None) -> int:
     """Add the configured address to a server and return the port. For a socket, the port has no meaning.
 
@@ -40,6 +22,9 @@ def add_address(server: aio.Server, api: Api, certificates: Certificates | None)
         InvalidArgumentError: The address is unavailable, for example because another process uses
             it.
     """
+    in_use = f"api.listen: cannot listen on {api.listen}; check that no other process uses it"
+    if api.socket is not None and is_listened_on(api.socket):
+        raise InvalidArgumentError(in_use)
     before = os.umask(_ONLY_ITS_USER) if api.socket is not None else None
     try:
         port: int = (
@@ -48,11 +33,23 @@ def add_address(server: aio.Server, api: Api, certificates: Certificates | None)
             else server.add_secure_port(api.listen, certificates.for_server())
         )
     except RuntimeError as error:
-        raise _in_use(api) from error
+        raise InvalidArgumentError(in_use) from error
     finally:
         if before is not None:
             os.umask(before)
     return port
+
+
+def is_taken(api: Api) -> bool:
+    """Return whether another process listens at the address. gRPC would log each attempt to find that out."""
+    if api.socket is not None:
+        return is_listened_on(api.socket)
+    host, port = parse_address(api.listen)
+    try:
+        socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
 
 
 def is_listened_on(path: Path) -> bool:

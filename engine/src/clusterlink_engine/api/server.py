@@ -14,7 +14,7 @@ from clusterlink_engine.api.audit import accept_caller, audited
 from clusterlink_engine.api.calls import FORWARDED, Calls
 from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.api.errors import FailedCall
-from clusterlink_engine.api.listeners import add_address, check_free
+from clusterlink_engine.api.listeners import add_address
 from clusterlink_engine.api.methods import methods_of
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
@@ -92,7 +92,6 @@ class Server:
         Raises:
             InvalidArgumentError: The address is unavailable.
         """
-        check_free(self._api)
         server = self._make(
             interceptors=[Admission(self._api, self._journal.add)],
             options=[("grpc.max_receive_message_length", self._api.max_message_bytes), *_FOR_USERS],

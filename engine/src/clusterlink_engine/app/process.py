@@ -18,6 +18,7 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.api.audit import current_caller
+from clusterlink_engine.api.listeners import is_taken
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.server import Server
@@ -220,7 +221,7 @@ class Process:
         elif self._membership.leads:
             await self._listen()
         else:
-            self._tasks.start("listen", listen_when_free(self._listen))
+            self._tasks.start("listen", self._listen_when_free())
         if self._membership.leads:
             await self._retries.repeat(self._lead)
         else:
@@ -240,7 +241,10 @@ class Process:
     async def _listen_when_allowed(self, supervised: Supervised) -> None:
         """Listen when the supervisor allows it. Only one worker listens at a time. When it ends, another one takes over."""
         await supervised.may_listen.wait()
-        await listen_when_free(self._listen)
+        await self._listen_when_free()
+
+    async def _listen_when_free(self) -> None:
+        await listen_when_free(self._listen, lambda: is_taken(self._settings.api))
 
     async def _listen(self) -> None:
         await self._server.listen()

@@ -41,7 +41,10 @@ class OwnEnds:
         """Take the end of a cursor. A seal is never included, so a failover fences also gateways that cannot hear of it."""
         core = cursor.core
         has_failed = core.log_state is LogState.FAILED  # Its source may have other records at the same offsets.
-        if has_failed or (core.log_state is LogState.COPYING and not core.is_sealing):
+        # Only a fetch shows that the source still has the log that was copied.
+        if has_failed or (
+            core.log_state is LogState.COPYING and not core.is_sealing and core.source_high_watermark >= 0
+        ):
             end = End(cursor.topic, cursor.index, cursor.topic_id, 0 if has_failed else core.log_end)
             if self._ends.get(cursor.key) != end:
                 self._ends[cursor.key] = self._unsent[cursor.key] = end

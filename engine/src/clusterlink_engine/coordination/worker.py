@@ -316,7 +316,7 @@ class LocalWorker:
         self._track_batches(mirror, runtime.cursors(mirror.name))
         self._track_ends(mirror, runtime.cursors(mirror.name))
         if grants:
-            is_awaited = any(route.awaits(mirror) for route in self.view.routes.values())
+            is_awaited = any(route.protects(mirror) for route in self.view.routes.values())
             runtime.flow(mirror.direction).replication.set_awaited(mirror.name, is_awaited=is_awaited)
         if mirror.phase is Phase.SEALING:
             for cursor in runtime.cursors(mirror.name):

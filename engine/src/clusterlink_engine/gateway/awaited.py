@@ -31,20 +31,22 @@ class Reading:
 
 
 class SourceEnds(NamedTuple):
-    """Ends of a later reading. A commit waits for them, because its batches may have passed other gateways.
+    """Ends that the engine has yet to read. A commit waits for them, because its batches may have passed other gateways.
 
     Attributes:
         reading: That reading.
         partitions: Those that matter. None for all.
+        at_least: Known end of the mirror. A source that ends before it has lost records, so that mirror is of no use.
     """
 
     reading: Reading
     partitions: frozenset[TopicPartition] | None
+    at_least: int = 0
 
     def offsets(self) -> list[Offset]:
         """Return what the mirror needs. The reading must have its ends."""
         return [
-            Offset(topic, index, end)
+            Offset(topic, index, end if end >= self.at_least else self.at_least + 1)
             for topic, ends in (self.reading.ends or {}).items()
             for index, end in enumerate(ends)
             if self.partitions is None or (topic, index) in self.partitions

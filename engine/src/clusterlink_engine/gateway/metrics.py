@@ -34,7 +34,7 @@ def describe(gateway: Gateway, settings: GatewaySettings, *, hears_engine: bool)
         info,
         families.gauge(
             "engine_up",
-            "1 if the engine has accepted the latest report. Clients work without it, but a switchover does not.",
+            "1 if the engine has accepted the latest report. Switchovers and synchronous routes need it.",
             int(hears_engine),
         ),
         families.gauge(

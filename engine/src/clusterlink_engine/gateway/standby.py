@@ -40,7 +40,7 @@ class Standby:
         self.has_news = False
         self._witness, self._clock, self._on_work = witness, clock, on_work
         self._ends: dict[TopicPartition, int] = {}
-        self._taken_at: dict[TopicPartition, float] = {}
+        self._moved_at: dict[TopicPartition, float] = {}
         self._timeout, self._allows_release = inf, False
         # During a release: what clients had seen at a time, and that time.
         self._goal: list[Offset] = []
@@ -50,7 +50,7 @@ class Standby:
         """Apply a new desired state."""
         topics = frozenset(() if desired.phase in _EQUAL_PHASES else desired.protected_topics)
         if (desired.protection_revision, topics) != (self.revision, self.topics):
-            self.revision, self.topics, self._ends, self._taken_at = desired.protection_revision, topics, {}, {}
+            self.revision, self.topics, self._ends, self._moved_at = desired.protection_revision, topics, {}, {}
             # Gateways do not change at one moment. None counts a transaction that begins at one and ends at another.
             self._witness.doubt()
             self._on_work()
@@ -70,15 +70,16 @@ class Standby:
             self._witness.saw(topic, index, end)
 
     def check_log(self, awaited: Awaited, topic: str, index: int, log_end: int, asked_at: float) -> None:
-        """Register where a source's log has ended after a time. If the mirror had more before, let the engine look.
+        """Let a response wait for a reading if its mirror may have been longer than the source's log at the request.
 
-        The batch is usually a repeated one. But the topic may have been re-created or truncated, with other records at
-        the mirror's offsets.
+        Usually a batch was repeated. But the topic may have been re-created or truncated, with other records at the
+        mirror's offsets.
         """
         partition = topic, index
-        is_short = log_end < self._ends.get(partition, 0) and self._taken_at[partition] <= asked_at
-        if is_short and self.holds(topic) and (ends := self.source_ends(frozenset([partition]))):
-            awaited.append(ends)
+        is_short = self.holds(topic) and log_end < self._ends.get(partition, inf)
+        if is_short and self._moved_at.get(partition, -inf) <= asked_at:
+            ends = self.source_ends(frozenset([partition]))
+            awaited += [ends._replace(at_least=self._ends.get(partition, 0))] if ends is not None else []
 
     def source_ends(self, partitions: frozenset[TopicPartition] | None) -> SourceEnds | None:
         """Ask for the ends of some source partitions, or of all. None if none is protected."""
@@ -115,9 +116,10 @@ class Standby:
 
     def take(self, ends: Sequence[v1.MirrorEnd]) -> None:
         """Take new ends of the mirror topics. End a release if they have caught up."""
-        new = {(end.topic, end.partition): end.end for end in ends if end.topic in self.topics}
-        self._ends.update(new)
-        self._taken_at.update(dict.fromkeys(new, self._clock()))
+        now = self._clock()
+        for end in ends:
+            if end.topic in self.topics and self._ends.setdefault((end.topic, end.partition), end.end) != end.end:
+                self._ends[end.topic, end.partition], self._moved_at[end.topic, end.partition] = end.end, now
         if self.released_at == inf:
             return
         # New records keep coming, so the mirror never has all of them. It only has to be close behind.

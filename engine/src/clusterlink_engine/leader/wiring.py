@@ -98,7 +98,6 @@ class Routing:
         state, status = parts.state, leader.status
         self._history = RouteHistory(state, leader.journal.add)
         state.listeners.append(self._history)
-        self._losses = status.state_tracker.losses
         self._clusters = RouteClusters(state, parts.local_worker)
         self.gateways = Gateways(state)
         self.routes = Routes(state, self._clusters)
@@ -107,14 +106,19 @@ class Routing:
             parts, self.gateways, status.lags, status.state_tracker, leader.settings.local_cluster
         )
         self.parts = RouteParts(
-            *parts, self.gateways, leader.reconciler.waits_for, self.checks.newcomers, leader.commands.stops.source_now
+            *parts,
+            self.gateways,
+            leader.reconciler.waits_for,
+            self.checks.newcomers,
+            leader.commands.stops.source_now,
+            status.state_tracker.losses,
         )
         self.switchovers = Switchovers(self.parts, tasks)
         self.launch = Launch(state, self.enrollment, self._clusters, self.checks, self.switchovers, self.gateways)
 
     def protection(self, route: Route) -> Protection:
         """Return the state of a route's synchronous acknowledgements."""
-        return look(self.parts, route, self._losses())
+        return look(self.parts, route)
 
     def start(self, tasks: Tasks) -> None:
         """Continue the unfinished switchovers, and start the loops."""

@@ -58,13 +58,13 @@ def wanted_topics(route: Route, mirrors: Iterable[MirrorTopic], caught_up: Colle
         if mirror.direction is Direction.REMOTE_TO_LOCAL
         and mirror.name in route.topic_ids
         and not (mirror.stop is Stop.PROMOTE and mirror.phase is not Phase.PROMOTING)
-        and (route.awaits(mirror) or mirror.name in caught_up)
+        and (route.protects(mirror) or mirror.name in caught_up)
     }
 
 
 def is_proven(route: Route, mirrors: Iterable[MirrorTopic]) -> bool:
     """Return whether the mirror topics of a route have all that its clients have seen, whatever its gateways report."""
-    return route.is_proven and all(map(route.awaits, route.mirrors_among(mirrors)))
+    return route.is_proven and all(map(route.protects, route.mirrors_among(mirrors)))
 
 
 def doubt(route: Route, reports: Mapping[str, GatewayReport], mirrored: failovers.Ends) -> str:

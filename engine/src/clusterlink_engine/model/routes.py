@@ -365,7 +365,7 @@ class Route(RouteSpec):
             raise ValueError(f"the phase {phase} cannot follow {self.phase}")
         return self.changed(**changes).model_copy(update={"phase": phase, "phase_revision": self.revision + 1})
 
-    def awaits(self, mirror: MirrorTopic) -> bool:
+    def protects(self, mirror: MirrorTopic) -> bool:
         """Return whether a mirror topic is protected."""
         return self.protected_topics.get(mirror.name) == mirror.topic_id
 

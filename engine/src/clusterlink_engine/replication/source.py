@@ -1,4 +1,4 @@
-"""Fetch from one broker of the source cluster, for all cursors whose partitions it leads.
+"""Fetch from one broker of the source cluster, for some cursors whose partitions it leads.
 
 One request is in flight at a time. The next one is sent while the records of the last response are
 written to the mirrors.
@@ -105,7 +105,7 @@ class Source:
         *,
         is_awaited: bool = False,
     ) -> None:
-        """Start without cursors. If clients wait for their records, these count for the limits, but are never delayed."""
+        """Start without cursors. If clients wait for their records, no limit or pause of the engine applies."""
         self.node = node
         self._is_awaited = is_awaited
         self._throttle = throttle
@@ -330,7 +330,7 @@ class Source:
         came_at = monotonic()
         self._needs_confirmation = came_at - asked_at > _CONFIRM_SECONDS
         sizes = [len(entry.records) for entry in response.partitions if entry.records]
-        self._throttle.consume(sum(sizes))
+        self._throttle.consume(sum(sizes), is_limited=not self._is_awaited)
         self._sizes.responded(
             sizes, max_bytes, connection.response_began_at - asked_at, came_at - connection.response_began_at
         )

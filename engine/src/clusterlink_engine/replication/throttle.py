@@ -115,11 +115,11 @@ class Throttle:
         """Return the maximum size of the next fetch in bytes, up to `most`."""
         return min(bucket.at_once(most) for bucket in self._buckets)
 
-    def consume(self, amount: int) -> None:
-        """Count bytes of fetched records."""
+    def consume(self, amount: int, *, is_limited: bool = True) -> None:
+        """Count bytes of fetched records. Those that did not wait for the limits must not stop all others."""
         now = monotonic()
         self.fetched_bytes += amount
-        for bucket in self._buckets:
+        for bucket in self._buckets if is_limited else ():
             bucket.consume(amount, now)
 
     def slowed(self, now: float) -> None:

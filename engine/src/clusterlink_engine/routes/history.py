@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 
+from clusterlink_engine.errors import Side
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.failovers import describe_loss, failover_of
@@ -46,13 +47,15 @@ class RouteHistory:
         """Add an event for each route that has become DEGRADED, or IN_SYNC after that."""
         self._degraded &= {name for name, route in self._known.items() if route.is_synchronous}
         for name, route in self._known.items():
+            if route.is_switching or route.active is Side.LOCAL:
+                continue  # The move has events of its own.
             state, reason, *_ = protection(route)
             if state is ProtectionState.DEGRADED and name not in self._degraded:
                 self._degraded.add(name)
                 self._tell(route, EventKind.FAILURE, state, f"A failover may lose records, because {reason}.")
             elif state is ProtectionState.IN_SYNC and name in self._degraded:
                 self._degraded.remove(name)
-                self._tell(route, EventKind.STATE, state, "The standby has all acknowledged records again.")
+                self._tell(route, EventKind.STATE, state, "Its records are protected again.")
 
     def look(self, gateways: Gateways) -> None:
         """Add an event for each gateway that has fallen silent since the last look, or reports again."""

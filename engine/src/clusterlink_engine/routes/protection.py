@@ -1,7 +1,5 @@
 """Keep the protected topics of a synchronous route and its proof up to date, and tell its state."""
 
-from collections.abc import Collection
-
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model import protection
@@ -15,6 +13,8 @@ from clusterlink_engine.routes.gateways import OVERDUE_SECONDS
 from clusterlink_engine.routes.stage import RouteParts, Stage
 
 LOOK_SECONDS = 0.25
+
+OVERTAKEN = "had records that their source has deleted before they were copied"
 
 _CAUSES = {
     Blocker.NO_SOURCE_LEADER: "the engine finds no leader of its source",
@@ -38,7 +38,7 @@ async def keep_protection(stage: Stage) -> None:
 
     def followed(route: Route) -> Route | None:
         mirrors = route.mirrors_among(parts.state.mirrors.values())
-        new = [mirror for mirror in mirrors if not route.awaits(mirror)]
+        new = [mirror for mirror in mirrors if not route.protects(mirror)]
         wanted = protection.wanted_topics(
             route, mirrors, {mirror.name for mirror in new if _has_caught_up(parts, mirror)}
         )
@@ -52,8 +52,8 @@ async def keep_protection(stage: Stage) -> None:
         await stage.store(followed)
 
 
-def look(parts: RouteParts, route: Route, overtaken: Collection[tuple[str, str]] = ()) -> Protection:
-    """Return the state of a route's protection. `overtaken` has the links and topics with recent losses to retention."""
+def look(parts: RouteParts, route: Route) -> Protection:
+    """Return the state of a route's protection."""
     if not route.is_synchronous:
         return Protection()
     if route.active is Side.LOCAL:
@@ -63,12 +63,10 @@ def look(parts: RouteParts, route: Route, overtaken: Collection[tuple[str, str]]
     gaps = {
         "are written, but have no mirror in the route": _without_mirror(parts, route, mirrors),
         "are not protected until their mirrors have caught up": [
-            mirror.name for mirror in mirrors if not route.awaits(mirror)
+            mirror.name for mirror in mirrors if not route.protects(mirror)
         ],
         "have a failed mirror": [mirror.name for mirror in mirrors if parts.state.failures(mirror)],
-        "had records that their source has deleted before they were copied": [
-            mirror.name for mirror in mirrors if (mirror.link, mirror.name) in overtaken
-        ],
+        OVERTAKEN: overtaken(parts, route),
     }
     lacks = [f"these topics {text}: {some_of(names)}" for text, names in gaps.items() if names]
     careless = sorted({client.client_id for client in clients if client.uses_acks_zero})
@@ -82,6 +80,11 @@ def look(parts: RouteParts, route: Route, overtaken: Collection[tuple[str, str]]
     if not (route.is_proven or route.may_degrade):
         return Protection(ProtectionState.DEGRADED, "the protection is being set up", 0, unprotected)
     return Protection(ProtectionState.IN_SYNC, unprotected=unprotected)
+
+
+def overtaken(parts: RouteParts, route: Route) -> list[str]:
+    """Return the protected topics whose ends have recently passed records that were never copied."""
+    return sorted(topic for link, topic in parts.losses() if link == route.link and topic in route.protected_topics)
 
 
 def _without_mirror(parts: RouteParts, route: Route, mirrors: list[MirrorTopic]) -> list[str]:
@@ -116,8 +119,8 @@ def _wait(parts: RouteParts, report: GatewayReport) -> str:
     topic, index = report.sync_wait_topic, report.sync_wait_partition
     if not topic:
         return (
-            f"clients of the gateway {report.name} wait, because a source topic does not respond, or was re-created or "
-            "truncated"
+            f"clients of the gateway {report.name} wait, because a source topic does not respond, or was deleted or "
+            "re-created"
         )
     mirror, status = parts.state.mirrors.get(topic), parts.coordinator.statuses(topic).get(index)
     if mirror is not None and index in parts.state.failures(mirror):

@@ -17,14 +17,14 @@ async def read(flow: ReplicationFlow, mirrors: Sequence[MirrorTopic]) -> Ends:
     """Return the high watermarks of the sources of mirror topics.
 
     Raises:
-        FailedPreconditionError: A source topic does not exist.
+        FailedPreconditionError: A source topic was deleted or re-created.
         KafkaError: The cluster does not respond.
     """
 
     async def of_mirror(mirror: MirrorTopic) -> dict[int, int]:
         topic = await flow.source.topics.find(mirror.source_topic)
         if topic is None or mirror.source_topic_id not in (NO_TOPIC_ID, topic.topic_id):
-            raise FailedPreconditionError(f'The source topic "{mirror.source_topic}" does not exist any more.')
+            raise FailedPreconditionError(f'The source topic "{mirror.source_topic}" was deleted or re-created.')
         return await flow.source.topics.log_ends(topic)
 
     return dict(zip((mirror.name for mirror in mirrors), await all_of(map(of_mirror, mirrors)), strict=True))
@@ -34,7 +34,7 @@ async def of_route(parts: RouteParts, name: str, generation: int, topics: Collec
     """Return the high watermarks of some topics of a route on the remote cluster, or of all.
 
     Raises:
-        RequestError: The route does not lead there in this generation, a protected topic has lost records, or see `read`.
+        RequestError: The route does not lead there in this generation, or see `read`.
         KafkaError: The cluster does not respond.
     """
     route = on_remote(parts, name, generation)
@@ -42,12 +42,7 @@ async def of_route(parts: RouteParts, name: str, generation: int, topics: Collec
         mirror for mirror in route.mirrors_among(parts.state.mirrors.values()) if not topics or mirror.name in topics
     ]
     inbound = [mirror for mirror in mirrors if mirror.direction is Direction.REMOTE_TO_LOCAL]
-    mirrored = parts.coordinator.mirror_ends.of(route.protected_topics)
-    found = await read(parts.flow_from(route, Side.REMOTE), inbound)
-    for topic, ends in found.items():
-        if any(end < mirrored.get(topic, {}).get(index, 0) for index, end in ends.items()):
-            raise FailedPreconditionError(f'The source of the mirror topic "{topic}" ends before its mirror.')
-    return found
+    return await read(parts.flow_from(route, Side.REMOTE), inbound)
 
 
 def on_remote(parts: RouteParts, name: str, generation: int) -> Route:

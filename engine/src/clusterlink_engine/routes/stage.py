@@ -62,6 +62,7 @@ class RouteParts:
     Attributes:
         waits_for: Tells what the step of a mirror topic waits for.
         source_now: Tells what is known of the source of a mirror topic.
+        losses: Tells the links and topics of which a source has recently deleted records before they were copied.
     """
 
     state: StateStore
@@ -71,6 +72,7 @@ class RouteParts:
     waits_for: Callable[[str], str | None]
     newcomers: NewcomerChecks
     source_now: Callable[[MirrorTopic], SourceAtFailover]
+    losses: Callable[[], Collection[tuple[str, str]]] = tuple
 
     @property
     def of_mirrors(self) -> Parts:

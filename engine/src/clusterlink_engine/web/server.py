@@ -28,8 +28,7 @@ from clusterlink_engine.rates import Rates
 
 log = logging.getLogger(__name__)
 
-# Clients of a synchronous route wait while no process serves the API.
-_FREE_SECONDS = 0.1
+_FREE_SECONDS, _TAKEN_SECONDS = 2.0, 0.05
 
 # Maximum number of connections. A new one then closes another one.
 _MAX_CONNECTIONS = 256
@@ -50,8 +49,11 @@ _STOP_SECONDS = 2.0
 _PAUSE_SECONDS = 0.1  # After too many connections, or if the process has no file descriptor for another one.
 
 
-async def listen_when_free(listen: Callable[[], Awaitable[None]]) -> None:
-    """Listen as soon as the address is free. Until then another process on this machine may use it."""
+async def listen_when_free(listen: Callable[[], Awaitable[None]], is_taken: Callable[[], bool] = lambda: False) -> None:
+    """Listen as soon as the address is free. Until then another process on this machine may use it.
+
+    `is_taken` is a cheap check for that. With it, the address is taken over at once.
+    """
     waited = False
     while True:
         try:
@@ -60,7 +62,9 @@ async def listen_when_free(listen: Callable[[], Awaitable[None]]) -> None:
             if not waited:
                 log.warning("%s Retrying until the address is free.", error)
             waited = True
-        await asyncio.sleep(_FREE_SECONDS)
+        await asyncio.sleep(0 if is_taken() else _FREE_SECONDS)
+        while is_taken():  # noqa: ASYNC110 - no event tells that
+            await asyncio.sleep(_TAKEN_SECONDS)
 
 
 class WebServer:

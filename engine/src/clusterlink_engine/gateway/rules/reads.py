@@ -67,7 +67,8 @@ def fetch(request: Request, route: RouteView, client: Client) -> Exchange:
 
 
 def _show_end(route: RouteView, client: Client, asked_at: float, topic: str, index: int, end: int) -> None:
-    route.standby.check_log(client.awaited, topic, index, end, asked_at)
+    if end:
+        route.standby.check_log(client.awaited, topic, index, end, asked_at)
     route.standby.show(client.awaited, topic, index, end)
 
 
