@@ -80,6 +80,16 @@ def _fetched(records):
     return frame_of(_fetch_response(records), 12)
 
 
+@pytest.mark.parametrize("name", ["x", None])
+def test_only_a_plain_write_waits_if_its_topic_becomes_protected_before_the_response(name):
+    route, client = RouteView(lambda: 0.0), Client("app")
+    orders = partial(v1.GatewayOrders, advertise="h:1", topics=[v1.RouteTopic(name="t")])
+    route.follow(orders(active=v1.ROUTE_SIDE_REMOTE))
+    protect = partial(route.follow, orders(**_SYNCHRONOUS))
+    _exchange(route, client, produce(batch(5), name=name), produced({0: 0}), protect, version=9)
+    assert bool(client.awaited) == (name is None)
+
+
 def _after_a_short_log(*, writes, before, meanwhile):
     """Return the standby and what a response awaits, with ends of the mirror from before and during its request."""
     messages = (produce(batch(-1)), produced({0: 0})) if writes else (FetchRequest(), _fetch_response(b""))

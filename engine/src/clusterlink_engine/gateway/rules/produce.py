@@ -80,9 +80,12 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
                 without_idempotence.add((topic, index))
         elif (found := _translate(route, name, topic, index, batch)) is not None and -1 <= acks <= 1:
             moved[topic, index] = found, batch
-    if route.standby.topics:
-        _prepare_hold(request, route, records, acks_at, acks, is_transactional=bool(name))
-    asked_at = route.clock() if route.standby.topics else 0.0
+    if acks == 1 and not name and any(topic in route.standby.topics for topic, _ in records):
+        _INT16.pack_into(
+            request.frame, acks_at, -1
+        )  # After a change of the leader, another record could take the offset.
+    # The mirror gets a transaction only after its commit, which waits instead.
+    asked_at = route.clock() if acks and not name else None
     if not (is_new or without_idempotence or moved or refused):
         frame = yield Forward(
             request.frame, Held.WRITES, (Reply.READ if records else Reply.RELAY) if acks else Reply.NONE
@@ -109,26 +112,6 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
     return frame if acks else None
 
 
-def _prepare_hold(
-    request: Request,
-    route: RouteView,
-    records: dict[TopicPartition, int],
-    acks_at: int,
-    acks: int,
-    *,
-    is_transactional: bool,
-) -> None:
-    """Keep in `records` only those whose response promises that they last."""
-    protected = [partition for partition in records if partition[0] in route.standby.topics]
-    if is_transactional or not acks:  # The mirror gets a transaction only after its commit, which waits instead.
-        for partition in protected:
-            del records[partition]
-    elif protected and acks == 1:
-        _INT16.pack_into(
-            request.frame, acks_at, -1
-        )  # After a change of the leader, another record could take the offset.
-
-
 def _refusal(route: RouteView, client: Client, name: str, topic: str, producer_id: int, epoch: int) -> int:
     """Return the error for a batch that a failover keeps from the active cluster, or 0."""
     if topic in route.abandoned_topics:
@@ -148,11 +131,20 @@ def _note_use(
 
 
 def _note_offsets(
-    route: RouteView, client: Client, records: Mapping[TopicPartition, int], results: list[_Result], asked_at: float
+    route: RouteView,
+    client: Client,
+    records: Mapping[TopicPartition, int],
+    results: list[_Result],
+    asked_at: float | None,
 ) -> None:
+    """Register the offsets in a response. `asked_at` is None if it does not promise that the records last."""
     for topic, index, error, offset in results:
-        if not error and (topic, index) in records:
+        if error or (topic, index) not in records:
+            continue
+        if asked_at is not None:
             route.standby.check_log(client.awaited, topic, index, offset, asked_at)
+        # The topic may have become protected after the request.
+        if asked_at is not None or topic not in route.standby.topics:
             route.standby.show(client.awaited, topic, index, offset + records[topic, index])
 
 
