@@ -8,6 +8,7 @@ import subprocess
 import sys
 import sysconfig
 import zipfile
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -292,15 +293,40 @@ def test_the_python_modules_pass_the_tests_of_the_data_path() -> None:
     _run_tests("", "python", "tests/transcript", *(f"tests/fake_broker/test_{name}.py" for name in loops))
 
 
+def _compiled_nodes():
+    modules = list(Path(clusterlink_engine.__file__).parent.rglob("*.cpython-*.so"))
+    assert modules
+    sources = (module.with_suffix("").with_suffix(".py") for module in modules)
+    return [(source.name, node) for source in sources for node in ast.walk(ast.parse(source.read_text()))]
+
+
+@pytest.mark.skipif(MODULES == "python", reason="not applicable: no module is compiled")
+def test_compiled_modules_do_not_check_an_attribute_again_after_a_wait() -> None:
+    """The first check narrows its type. A partition that had stopped meanwhile ended its whole link with a TypeError."""
+    found = []
+    for name, function in _compiled_nodes():
+        nodes = list(ast.walk(function)) if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef) else []
+        waits = [node.lineno for node in nodes if isinstance(node, ast.Await | ast.Yield | ast.YieldFrom)]
+        checks = sorted(
+            (ast.unparse(node.left), node.lineno)
+            for node in nodes
+            if isinstance(node, ast.Compare) and isinstance(node.ops[0], ast.Is | ast.IsNot)
+            if isinstance(node.left, ast.Attribute)
+        )
+        found += [
+            f"{name}:{later}"
+            for (attribute, line), (again, later) in pairwise(checks)
+            if attribute == again and any(line <= wait < later for wait in waits)
+        ]
+    assert not found
+
+
 @pytest.mark.skipif(MODULES == "python", reason="not applicable: no module is compiled")
 def test_compiled_modules_do_not_wait_while_they_handle_an_exception() -> None:
     """The exception stayed set for all other tasks, so the errors of an outage formed a chain that was never freed."""
-    modules = list(Path(clusterlink_engine.__file__).parent.rglob("*.cpython-*.so"))
-    assert modules
     found = [
-        f"{source.name}:{inner.lineno}"
-        for source in (module.with_suffix("").with_suffix(".py") for module in modules)
-        for node in ast.walk(ast.parse(source.read_text()))
+        f"{name}:{inner.lineno}"
+        for name, node in _compiled_nodes()
         if isinstance(node, ast.Try)
         for block in (*node.handlers, *node.finalbody)
         for inner in ast.walk(block)

@@ -251,6 +251,10 @@ class Cursor:
 
     # The source's side.
 
+    def is_fetched_by(self, source: object) -> bool:
+        """Return whether the partition is still with a fetch loop. That can change during each `await`."""
+        return self.source is source
+
     async def process_response(self, response: FetchedPartition, most: int, frame: Frame, turns: Turns) -> None:
         """Process the response to a fetch at the core's fetch offset, in portions.
 
@@ -266,7 +270,7 @@ class Cursor:
         source, offset, portions = self.source, self.core.fetch_offset, Portions(response, most)
         while portions.prepare():
             await turns.share()
-            if self.source is not source or self.core.fetch_offset != offset:
+            if not self.is_fetched_by(source) or self.core.fetch_offset != offset:
                 return
         while True:
             portion = portions.next()
@@ -276,7 +280,7 @@ class Cursor:
             if not has_more:
                 return
             await turns.share()
-            if self.source is not source or not self._may_continue(cut):
+            if not self.is_fetched_by(source) or not self._may_continue(cut):
                 return
 
     def _may_continue(self, cut: Cut) -> bool:

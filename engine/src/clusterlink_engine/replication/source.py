@@ -418,7 +418,7 @@ class Source:
             if asked is None:
                 continue
             cursor, offset = asked.owner, asked.partition.offset
-            if cursor.source is not self or cursor.core.fetch_offset != offset or cursor in unproven:
+            if not cursor.is_fetched_by(self) or cursor.core.fetch_offset != offset or cursor in unproven:
                 # The cursor moved, stopped or was reset while the request was in flight. A plan for this
                 # response would begin at the wrong offset.
                 continue
@@ -434,7 +434,7 @@ class Source:
             has_moved |= advanced != 0
             if cursor in self._backlogs and cursor.sink is not None:
                 cursor.sink.clients.turns.fetched(cursor, len(entry.records), advanced, _unfetched(cursor))
-            if not entry.error and cursor.source is self and cursor.core.fetch_offset < entry.high_watermark:
+            if not entry.error and cursor.is_fetched_by(self) and cursor.core.fetch_offset < entry.high_watermark:
                 self._behind.add(cursor)
             else:
                 self._behind.discard(cursor)
@@ -458,7 +458,7 @@ class Source:
             if is_old:
                 async with frame.turn:
                     entry = entry._replace(records=await asyncio.to_thread(old_formats.converted, entry.records))
-            if cursor.source is not self or cursor.core.fetch_offset != offset:
+            if not cursor.is_fetched_by(self) or cursor.core.fetch_offset != offset:
                 return
             if is_old:
                 await self._deliver_converted(cursor, entry)
