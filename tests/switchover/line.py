@@ -41,7 +41,7 @@ class Line:
 
 async def _serve(delay, ports):
     addresses = [[b"127.0.0.1" + _SIZE.pack(port) for port in pair] for pair in ports]
-    loop = asyncio.get_running_loop()
+    loop, connections = asyncio.get_running_loop(), []
 
     async def carry(reader, writer, replaced):
         with suppress(OSError, asyncio.IncompleteReadError):
@@ -54,6 +54,7 @@ async def _serve(delay, ports):
         loop.call_later(delay, writer.close)
 
     async def connect(port, reader, writer):
+        connections.append(asyncio.current_task())  # The loop has only a weak reference.
         try:
             far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
         except OSError:

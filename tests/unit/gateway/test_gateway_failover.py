@@ -12,6 +12,7 @@ from kafka.protocol.producer.transaction import (
     InitProducerIdResponse,
 )
 
+from clusterlink_engine.gateway.sequences import MovedBatch, Sequences
 from clusterlink_engine.model.producer_ids import virtual_id
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
@@ -68,6 +69,25 @@ def test_a_lost_transaction_can_only_be_aborted(client_id, epoch, commits, error
 def test_no_batch_of_a_lost_transaction_reaches_the_cluster():
     talk = Talk(_failed_over(), produce(batch(_OLD, epoch=3), name="tx"), 9)
     assert talk.got(ProduceResponse).responses[0].partition_responses[0].error_code == Code.UNKNOWN_PRODUCER_ID
+
+
+@pytest.mark.parametrize(
+    ("may_overtake", "sequences", "verdicts"),
+    [
+        (False, (14, 16), "SEND IN_DOUBT"),
+        (True, (10, 12), "SEND IN_DOUBT"),
+        (True, (14, 16, 10), "AGAIN IN_DOUBT SEND"),
+        (True, (14, 12, 14, 12), "AGAIN AGAIN IN_DOUBT SEND"),
+    ],
+)
+def test_a_batch_after_a_gap_goes_first_only_if_it_cannot_have_overtaken_another(may_overtake, sequences, verdicts):
+    table, found = Sequences(has_gaps=True), []
+    table.follow([v1.ProducerSequence(topic="t", producer_id=_OLD, last_sequence=9)])
+    for doubt_id, sequence in enumerate(sequences, start=1):
+        moved = MovedBatch(("t", 0, _OLD), 0, sequence, 2, is_transactional=False, may_overtake=may_overtake)
+        found.append(table.judge(moved, doubt_id).name)
+        assert table.judge(moved, doubt_id).name == found[-1]
+    assert found == verdicts.split()
 
 
 def test_a_lost_producer_gets_a_new_id_unless_it_is_a_zombie():

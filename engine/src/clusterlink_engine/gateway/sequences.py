@@ -14,13 +14,18 @@ from clusterlink_proto import v1
 
 
 class MovedBatch(NamedTuple):
-    """Batch that the active cluster cannot judge by itself, in the values of the client."""
+    """Batch that the active cluster cannot judge by itself, in the values of the client.
+
+    Attributes:
+        may_overtake: Whether its client can send it over a new connection before it repeats earlier ones.
+    """
 
     key: SequenceKey
     epoch: int
     sequence: int
     records: int
     is_transactional: bool
+    may_overtake: bool = False
 
 
 class Verdict(Enum):
@@ -31,6 +36,8 @@ class Verdict(Enum):
     OLD_EPOCH = auto()
     IN_DOUBT = auto()
     """The engine has to look at the logs."""
+    AGAIN = auto()
+    """The client has to repeat its batches, which shows its first one."""
 
 
 class Sequences:
@@ -45,7 +52,8 @@ class Sequences:
     def __init__(self, *, has_gaps: bool = False) -> None:
         """Start without entries. With `has_gaps`, a failover may have lost acknowledged batches after them."""
         self._has_gaps = has_gaps
-        self._lowest: dict[SequenceKey, tuple[int, int]] = {}  # Epoch and first sequence that were sent after an entry.
+        # Epoch and first sequence that were sent after an entry, with the doubt id of their first request.
+        self._lowest: dict[SequenceKey, tuple[int, int, int]] = {}
         self.entries: dict[SequenceKey, v1.ProducerSequence] = {}
         self.continued: set[SequenceKey] = set()
         self.has_news = False
@@ -75,21 +83,22 @@ class Sequences:
         is_current = entry.doubt_id == doubt_id
         if batch.epoch == entry.epoch and is_behind(batch.sequence, entry.last_sequence):
             return self._judge_repeated(batch, entry, is_current=is_current)
-        if batch.sequence == self._first_sequence(batch, entry):
-            return Verdict.SEND
+        following = (entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0
+        first, first_doubt_id = self._lowest_sent(batch, doubt_id) if self._has_gaps else (following, 0)
+        if batch.sequence == first:
+            is_unproven = batch.may_overtake and first != following and first_doubt_id == doubt_id
+            return Verdict.AGAIN if is_unproven else Verdict.SEND
         # The first batch may have gone through another gateway, or its response was lost.
         return Verdict.OUT_OF_ORDER if is_current else Verdict.IN_DOUBT
 
-    def _first_sequence(self, batch: MovedBatch, entry: v1.ProducerSequence) -> int:
-        """Return the sequence number that the active cluster must get before any other."""
-        if not self._has_gaps:
-            return (entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0
-        # A client repeats its unacknowledged batches in their order.
-        epoch, lowest = self._lowest.get(batch.key, (-1, 0))
-        if batch.epoch > epoch or (batch.epoch == epoch and is_behind(batch.sequence, lowest)):
-            self._lowest[batch.key] = batch.epoch, batch.sequence
-            return batch.sequence
-        return lowest
+    def _lowest_sent(self, batch: MovedBatch, doubt_id: int) -> tuple[int, int]:
+        """Return the lowest sequence of a producer with its doubt id. A client repeats its batches in their order."""
+        epoch, lowest, _ = self._lowest.get(batch.key, (-1, 0, 0))
+        if batch.epoch > epoch or (
+            batch.epoch == epoch and lowest != batch.sequence and is_behind(batch.sequence, lowest)
+        ):
+            self._lowest[batch.key] = batch.epoch, batch.sequence, doubt_id
+        return self._lowest[batch.key][1:]
 
     def _judge_repeated(
         self, batch: MovedBatch, entry: v1.ProducerSequence, *, is_current: bool

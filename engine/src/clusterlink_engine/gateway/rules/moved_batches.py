@@ -40,6 +40,7 @@ _ERRORS: Final = {
     Verdict.OLD_EPOCH: Code.INVALID_PRODUCER_EPOCH,
     # A client repeats the batch after this error, and does not conclude that it was not written.
     Verdict.IN_DOUBT: Code.REQUEST_TIMED_OUT,
+    Verdict.AGAIN: Code.REQUEST_TIMED_OUT,
 }
 
 _Steps = Generator[Send | None, Frame, dict[TopicPartition, Any]]
