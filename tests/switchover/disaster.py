@@ -110,7 +110,7 @@ def _mirrors(drill):
     return cutover.as_json(drill.engine, "mirror", "list", "--link", LINK)["mirror_topics"]
 
 
-def finish(drill, side):
+def finish(drill, side, *, killed_workers=0):
     """Stop the writers, assert that nothing is doubled, reordered or skipped, and return the lost acknowledged records."""
     drill.stop_writers()
     log = [record for topic in drill.inputs for record in drill.log(side, topic)]
@@ -141,7 +141,9 @@ def finish(drill, side):
         pauses = " ".join(f"{pause:4.1f}" for pause in drill.pauses(seen.times))
         counts = f"{len(records):6} records, {len(records) - len(set(records))} again, {len(seen.errors)} errors"
         print(f"{name:28} {counts}, pauses in seconds: {pauses}")
-    faults += [f"engine: {line}" for line in cutover.logged_errors(drill.engine)]
+    errors = cutover.logged_errors(drill.engine)
+    kills = [line for line in errors if "was killed by signal 9" in line][:killed_workers]
+    faults += [f"engine: {line}" for line in errors if line not in kills]
     faults += [f"{each.name} has failed" for each in drill.gateways if "Traceback" in each.log()]
     assert not faults, "\n".join(faults[:30])
     return lost

@@ -136,7 +136,7 @@ def test_the_protection_holds_while_leaders_move_and_processes_die(drill, line):
     with drill.measuring():
         _strike(drill, line, "killed", has_gateway_died=False)
         assert disaster.fail_over(drill)["loss"]["summary"] == "No acknowledged record was lost."
-    assert (disaster.finish(drill, "local"), disaster.read_and_gone(drill, "local")) == ([], [])
+    assert (disaster.finish(drill, "local", killed_workers=1), disaster.read_and_gone(drill, "local")) == ([], [])
 
 
 def _strike(drill, line, kind, *, has_gateway_died):
