@@ -155,7 +155,7 @@ def test_a_record_that_is_deleted_before_its_copy_degrades_the_route(new_synchro
     found = _protection(drill)
     assert (found["state"], "deleted before they were copied" in found["reason"]) == ("DEGRADED", True), found
     wait_until(lambda: "A failover may lose records" in drill.engine.run("events").stdout, 60, "an event")
-    assert "The loss is unknown" in drill.engine.run("route", "failover", ROUTE, "--dry-run").stdout
+    assert "The loss is unknown" in drill.engine.run("route", "failover", ROUTE, "--dry-run").stderr
 
 
 @pytest.mark.slow
