@@ -152,6 +152,7 @@ def test_a_record_that_is_deleted_before_its_copy_degrades_the_route(new_synchro
     topics.delete_records(bootstrap, drill.inputs[0], {0: topics.log_ends(bootstrap, drill.inputs[0])[0]})
     drill.engine.start()
     assert is_acknowledged(60)
+    wait_until(lambda: _protection(drill)["state"] != "WAITING", 60, "the next report of the gateway")
     found = _protection(drill)
     assert (found["state"], "deleted before they were copied" in found["reason"]) == ("DEGRADED", True), found
     wait_until(lambda: "A failover may lose records" in drill.engine.run("events").stdout, 60, "an event")
