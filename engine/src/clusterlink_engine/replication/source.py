@@ -105,7 +105,7 @@ class Source:
         *,
         is_awaited: bool = False,
     ) -> None:
-        """Start without cursors. If clients wait for their records, no limit or pause of the engine applies."""
+        """Start without cursors. If clients wait for their records, the limits of the bandwidth do not apply."""
         self.node = node
         self._is_awaited = is_awaited
         self._throttle = throttle

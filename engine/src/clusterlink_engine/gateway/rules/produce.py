@@ -81,9 +81,8 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
         elif (found := _translate(route, name, topic, index, batch)) is not None and -1 <= acks <= 1:
             moved[topic, index] = found._replace(may_overtake=client.may_be_franz_go), batch
     if acks == 1 and not name and any(topic in route.standby.topics for topic, _ in records):
-        _INT16.pack_into(
-            request.frame, acks_at, -1
-        )  # After a change of the leader, another record could take the offset.
+        # After a change of the leader, another record could take the offset.
+        _INT16.pack_into(request.frame, acks_at, -1)
     # The mirror gets a transaction only after its commit, which waits instead.
     asked_at = route.clock() if acks and not name else None
     if not (is_new or without_idempotence or moved or refused):
