@@ -30,7 +30,11 @@ _LOADED_LATER = ("libgcc_s.so.1",)
 # Of all services of AWS, only these can give the engine an identity for Amazon MSK.
 _AWS_SERVICES = ("sts", "sso", "sso-oidc")
 # Parts of the engine's libraries that it never loads. PyYAML uses its C extension only on request.
-_UNUSED_IN_LIBRARIES = ("confluent_kafka/schema_registry", "kafka/cli", "yaml/_yaml.*.so", "**/*.pyi")
+_UNUSED_IN_LIBRARIES = (
+    *("confluent_kafka/schema_registry", "confluent_kafka/avro", "confluent_kafka/aio"),
+    *("kafka/cli", "kafka/benchmarks"),
+    *("boto3/data", "google/api", "google/type", "google/**/*.proto", "yaml/_yaml.*.so", "**/*.pyi"),
+)
 _CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
 _USER = "65532"
 _FILES = {
@@ -122,7 +126,7 @@ def _remove_unused_services() -> None:
 
 
 def _remove_unused_parts() -> None:
-    """Remove the parts of libraries that the engine does not use: 6 MB."""
+    """Remove the parts of libraries that the engine does not use: 8 MB."""
     packages = Path(sysconfig.get_path("purelib"))
     for path in [path for pattern in _UNUSED_IN_LIBRARIES for path in packages.glob(pattern)]:
         if path.is_dir():
