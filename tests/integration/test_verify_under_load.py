@@ -15,6 +15,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from tests.support import aging, produce, sources, topics
 from tests.support.engine import EngineProcess
+from tests.support.waiting import MAX_WAIT
 
 StartEngine = Callable[..., EngineProcess]
 
@@ -61,7 +62,7 @@ class Changes:
             value = None if randomness.random() < 0.2 else b"%d" % number
             producer.produce(self.names["compacted"], value, b"%d" % randomness.randrange(300))
             producer.poll(0)  # Otherwise the delivery reports fill its queue.
-        assert producer.flush(30) == 0
+        assert producer.flush(MAX_WAIT) == 0
 
     def _transactions(self) -> None:
         name = self.names["transactions"]
