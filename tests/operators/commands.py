@@ -138,7 +138,7 @@ def _compare(dry, command):
     if dry.code == 0 and not _goes_on(command.printed) and is_calm and command.name != "mirror resume":
         raise Violation(3, "the preview allows what fails", f"{command.printed.stdout}{command.printed.stderr}")
     if dry.code != 0 and command.printed.code == 0 and is_calm:
-        raise Violation(3, "the preview refuses what succeeds", dry.stderr)
+        raise Violation(3, "the preview refuses what succeeds", f"{dry.stdout}{dry.stderr}")
 
 
 def _of_delete(command, mirror, copies):
