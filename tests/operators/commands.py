@@ -1,9 +1,11 @@
 """Run a command as a careful operator does: read its preview, accept it, and compare the outcome with it."""
 
 import json
+import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from clusterlink_engine.checks.facts.route import RECENT_MS
 from clusterlink_engine.cli.main import make_parser
 from tests.operators import rest
 from tests.operators.scene import LOCAL, Scene, Violation
@@ -100,7 +102,12 @@ def _dry_run(play, words, command):
     if command.name == "switchover" and command.options.cancel:
         return None
     elsewhere = ["--save-to", "dry-run"] * bool(getattr(command.options, "save_to", None))
-    dry = play.stage.run([*words, *elsewhere, "--dry-run", "-o", "json"], play.max_wait)
+    words = [*words, *elsewhere, "--dry-run", "-o", "json"]
+    dry = play.stage.run(words, play.max_wait)
+    if dry.code and "after its last write" in dry.stdout:
+        # Follow the advice. Otherwise this refusal could expire between the preview and the command.
+        time.sleep(RECENT_MS / 1000)
+        dry = play.stage.run(words, play.max_wait)
     command.preview, command.text = _json(dry), dry.stderr
     if play.was_at_rest:
         after = play.stage.look()
