@@ -61,6 +61,7 @@ class _Scene:
             (groups, "copy_offsets", []),
             (groups, "read_members", groups.Migration((handover,), frozenset())),
             (groups, "remove_placeholders", []),
+            (groups, "find_unsettled", set()),
             (groups, "empty_groups", []),
             (producers, "find_transactional_ids", {"tx"}),
             (producers, "prepare_ids", {"tx": PreparedId(1, 0)}),
@@ -237,6 +238,21 @@ async def test_a_placeholder_that_cannot_be_left_is_a_warning(scene, max_pause_m
     scene.unconfirmed = {RoutePhase.HOLDING} if max_pause_ms == 300 else set()
     await scene.start(max_pause_ms)
     assert (await scene.end()).warnings == ("refused",)
+
+
+async def test_a_placeholder_is_removed_until_its_group_has_settled(scene) -> None:
+    scene.kafka.find_unsettled.side_effect = [{"app"}, {"app"}, set()]
+    await scene.start()
+    await scene.end()
+    assert scene.kafka.remove_placeholders.await_count == 3
+
+
+async def test_a_group_that_never_settles_does_not_keep_a_switchover_from_ending(scene, monkeypatch) -> None:
+    monkeypatch.setattr(arrival, "_ARRIVAL_SECONDS", 0.3)
+    scene.kafka.find_unsettled.side_effect = lambda _, names: names
+    await scene.start()
+    await scene.end()
+    _assert_switched(scene)
 
 
 async def test_a_new_leader_completes_it_after_any_write(monkeypatch) -> None:

@@ -62,6 +62,11 @@ class Group(NamedTuple):
     protocol_type: str = PROTOCOL_TYPE
     protocol: str = ""
 
+    @property
+    def is_rebalancing(self) -> bool:
+        """Whether it is a classic group between two generations."""
+        return not (self.uses_consumer_protocol or self.protocol)
+
 
 async def describe_members(cluster: Cluster, groups: Collection[str]) -> Outcome[str, Group]:
     """Return the groups that have members. Share groups and streams groups are omitted."""

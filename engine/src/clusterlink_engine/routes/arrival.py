@@ -92,17 +92,17 @@ async def hand_over(stage: Stage) -> str | None:
     """
     arrivals, handovers = await stage.once(_arrivals), stage.route.handovers
     if names := _placeholder_groups(stage, arrivals):
-        if warnings := await groups.remove_placeholders(stage.target, names):
-            await stage.store(partial(switchovers.updated, warnings=warnings))
-        arrivals.left |= names
+        await _remove_placeholders(stage, arrivals, names)
     arrivals.members |= stage.parts.gateways.arrived_members(stage.route)
     waiting = [handover for handover in handovers if not handover.is_complete]
     if due := list(filter(arrivals.is_due, waiting)):
         names = {handover.group for handover in due}
         await stage.store(partial(switchovers.handed_over, groups=names, warnings=arrivals.warnings(due)))
         return None
-    late = [quoted_name(handover.group) for handover in waiting]
-    return f"members of these groups have not arrived: {some_of(late)}" if late else None
+    if late := [quoted_name(handover.group) for handover in waiting]:
+        return f"members of these groups have not arrived: {some_of(late)}"
+    late = list(map(quoted_name, sorted(names - arrivals.left)))
+    return f"these groups are rebalancing: {some_of(late)}" if late else None
 
 
 async def settle(stage: Stage) -> str | None:
@@ -161,13 +161,15 @@ class _Arrivals:
         seconds: Time after which no member is waited for.
         members: Members that have arrived. A gateway that starts again has forgotten them.
         full_at: Time at which the last member has arrived, by group.
-        left: Groups whose placeholder is removed.
+        removed_at: Time at which the placeholder was first removed, by group.
+        left: Groups whose placeholder is removed for good.
     """
 
     began_at: float
     seconds: float
     members: set[str]
     full_at: dict[str, float] = field(default_factory=dict)
+    removed_at: dict[str, float] = field(default_factory=dict)
     left: set[str] = field(default_factory=set)
 
     def is_due(self, handover: GroupHandover) -> bool:
@@ -197,3 +199,14 @@ def _placeholder_groups(stage: Stage, arrivals: _Arrivals) -> set[str]:
     """Return the groups whose barrier has ended, but whose placeholder is not removed yet."""
     handovers = stage.route.handovers
     return {handover.group for handover in handovers if handover.is_complete and handover.placeholder} - arrivals.left
+
+
+async def _remove_placeholders(stage: Stage, arrivals: _Arrivals, names: set[str]) -> None:
+    """Remove the placeholders of groups. It stays due for a group until that has settled, or has taken too long."""
+    if warnings := await groups.remove_placeholders(stage.target, names):
+        await stage.store(partial(switchovers.updated, warnings=warnings))
+        arrivals.left |= names
+        return
+    now = time.monotonic()
+    watched = {name for name in names if now < arrivals.removed_at.setdefault(name, now) + arrivals.seconds}
+    arrivals.left |= names - await groups.find_unsettled(stage.target, watched)

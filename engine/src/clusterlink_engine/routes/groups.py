@@ -144,11 +144,7 @@ async def _stable_groups(old: Cluster, groups: Collection[str], occupied: Collec
     give_up_at = asyncio.get_running_loop().time() + _REBALANCE_SECONDS
     while True:
         described = (await describe_members(old, groups)).complete()
-        groups = [
-            name
-            for name, group in described.items()
-            if not (group.uses_consumer_protocol or group.protocol or name in occupied)
-        ]
+        groups = [name for name, group in described.items() if group.is_rebalancing and name not in occupied]
         found |= {name: group for name, group in described.items() if name not in groups}
         if not groups:
             return found
@@ -199,6 +195,22 @@ async def remove_placeholders(target: Cluster, groups: Collection[str]) -> list[
     return _warnings(
         errors, "Its consumers there can wait for some minutes, until the member of the engine has expired."
     )
+
+
+async def find_unsettled(target: Cluster, groups: Collection[str]) -> set[str]:
+    """Return the groups that have a placeholder, or can get it back.
+
+    A coordinator stores the members of a classic group only at the end of a rebalance. If it changes before, the next
+    one loads the placeholder, and waits for it.
+
+    Raises:
+        KafkaError: A coordinator was unavailable for a long time.
+    """
+    described, errors = await describe_members(target, groups)
+    raise_retriable(errors.values())
+    return {
+        name for name, group in described.items() if group.is_rebalancing or any(map(is_placeholder, group.members))
+    }
 
 
 async def _remove(cluster: Cluster, groups: Collection[str], goes: Callable[[Member], bool]) -> dict[str, KafkaError]:
