@@ -61,7 +61,7 @@ class _Scene:
             (groups, "copy_offsets", []),
             (groups, "read_members", groups.Migration((handover,), frozenset())),
             (groups, "remove_placeholders", []),
-            (groups, "find_unsettled", set()),
+            (groups, "find_unsettled", (set(), set())),
             (groups, "empty_groups", []),
             (producers, "find_transactional_ids", {"tx"}),
             (producers, "prepare_ids", {"tx": PreparedId(1, 0)}),
@@ -241,7 +241,7 @@ async def test_a_placeholder_that_cannot_be_left_is_a_warning(scene, max_pause_m
 
 
 async def test_a_placeholder_is_removed_until_its_group_has_settled(scene) -> None:
-    scene.kafka.find_unsettled.side_effect = [{"app"}, {"app"}, set()]
+    scene.kafka.find_unsettled.side_effect = [(set(), {"app"}), ({"app"}, set()), ({"app"}, {"app"}), (set(), set())]
     await scene.start()
     await scene.end()
     assert scene.kafka.remove_placeholders.await_count == 3
@@ -249,10 +249,22 @@ async def test_a_placeholder_is_removed_until_its_group_has_settled(scene) -> No
 
 async def test_a_group_that_never_settles_does_not_keep_a_switchover_from_ending(scene, monkeypatch) -> None:
     monkeypatch.setattr(arrival, "_ARRIVAL_SECONDS", 0.3)
-    scene.kafka.find_unsettled.side_effect = lambda _, names: names
+    scene.kafka.find_unsettled.return_value = set(), {"app"}
     await scene.start()
-    await scene.end()
+    (warning,) = (await scene.end()).warnings
+    assert 'still rebalancing after 0.3 s: "app"' in warning
     _assert_switched(scene)
+
+
+async def test_the_coordinator_of_a_watched_group_does_not_delay_another_group(scene) -> None:
+    handovers = [GroupHandover(group=name, members=(name,), placeholder=_PLACEHOLDER) for name in ("early", "late")]
+    scene.kafka.read_members.return_value = groups.Migration(tuple(handovers), frozenset())
+    scene.kafka.find_unsettled.side_effect = _AWAY
+    scene.arrived = {"early"}
+    await scene.start()
+    await until(lambda: scene.kafka.find_unsettled.await_count, "a look at the early group")
+    scene.arrived = {"early", "late"}
+    await until(lambda: scene.kafka.remove_placeholders.await_args.args[1] == {"late"}, "the second handover")
 
 
 async def test_a_new_leader_completes_it_after_any_write(monkeypatch) -> None:

@@ -3,8 +3,9 @@
 They need the old cluster, and wait for it. If a user fails the topics over, they go on without what they cannot read.
 """
 
+import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -25,6 +26,9 @@ _FAILOVER_ARRIVAL_SECONDS = 15.0
 
 # A gateway reports a static member when it forwards its join, which the coordinator must have before the placeholder leaves.
 _STATIC_SECONDS = 0.3
+
+# Time between two looks at groups that rebalance. Each report of a gateway starts an attempt.
+_WATCH_SECONDS = 0.2
 
 
 async def reverse(stage: Stage) -> str | None:
@@ -92,17 +96,46 @@ async def hand_over(stage: Stage) -> str | None:
     """
     arrivals, handovers = await stage.once(_arrivals), stage.route.handovers
     if names := _placeholder_groups(stage, arrivals):
-        await _remove_placeholders(stage, arrivals, names)
+        if warnings := await groups.remove_placeholders(stage.target, names):
+            await stage.store(partial(switchovers.updated, warnings=warnings))
+        arrivals.left |= names
+        arrivals.watched |= dict.fromkeys(names, time.monotonic())
     arrivals.members |= stage.parts.gateways.arrived_members(stage.route)
     waiting = [handover for handover in handovers if not handover.is_complete]
     if due := list(filter(arrivals.is_due, waiting)):
         names = {handover.group for handover in due}
         await stage.store(partial(switchovers.handed_over, groups=names, warnings=arrivals.warnings(due)))
         return None
-    if late := [quoted_name(handover.group) for handover in waiting]:
-        return f"members of these groups have not arrived: {some_of(late)}"
-    late = list(map(quoted_name, sorted(names - arrivals.left)))
-    return f"these groups are rebalancing: {some_of(late)}" if late else None
+    late = [quoted_name(handover.group) for handover in waiting]
+    return f"members of these groups have not arrived: {some_of(late)}" if late else None
+
+
+async def watch_groups(stage: Stage) -> str | None:
+    """Remove placeholders that come back, until their groups are stable or are given up: a step of SETTLING.
+
+    A coordinator stores the members of a classic group only at the end of a rebalance. If it changes before, the next one
+    loads the placeholder, and waits for it. This is separate from `hand_over`, so that it delays no other group.
+    """
+    watched = (await stage.once(_arrivals)).watched
+    if not (names := set(watched)):
+        return None
+    await asyncio.sleep(_WATCH_SECONDS)
+    occupied, rebalancing = await groups.find_unsettled(stage.target, names)
+    if occupied and not await groups.remove_placeholders(stage.target, occupied):
+        watched |= dict.fromkeys(occupied, time.monotonic())
+    unsettled = occupied | rebalancing
+    if late := {name for name in unsettled if time.monotonic() > watched[name] + _ARRIVAL_SECONDS}:
+        warning = (
+            f"These groups were still rebalancing after {_ARRIVAL_SECONDS:g} s: {_named(late)}. Check their consumers."
+        )
+        await stage.store(partial(switchovers.updated, warnings=[warning]))
+    for name in (names - unsettled) | late:
+        del watched[name]
+    return f"these groups are rebalancing: {_named(watched)}" if watched else None
+
+
+def _named(names: Iterable[str]) -> str:
+    return some_of(list(map(quoted_name, sorted(names))))
 
 
 async def settle(stage: Stage) -> str | None:
@@ -124,6 +157,8 @@ async def settle(stage: Stage) -> str | None:
     arrivals = await stage.once(_arrivals)
     if _placeholder_groups(stage, arrivals) or not all(handover.is_complete for handover in stage.route.handovers):
         return None  # `hand_over` has the reason.
+    if arrivals.watched:
+        return None  # `watch_groups` has the reason.
     if seals := describe_seals({mirror.name: mirror.seals for mirror in stage.mirrors}):
         warnings.append(seals)
     warnings += stage.parts.newcomers.warnings(stage.route)
@@ -161,16 +196,16 @@ class _Arrivals:
         seconds: Time after which no member is waited for.
         members: Members that have arrived. A gateway that starts again has forgotten them.
         full_at: Time at which the last member has arrived, by group.
-        removed_at: Time at which the placeholder was first removed, by group.
-        left: Groups whose placeholder is removed for good.
+        left: Groups whose placeholder is removed.
+        watched: Time of the last removal, for those of them that are not known to be stable.
     """
 
     began_at: float
     seconds: float
     members: set[str]
     full_at: dict[str, float] = field(default_factory=dict)
-    removed_at: dict[str, float] = field(default_factory=dict)
     left: set[str] = field(default_factory=set)
+    watched: dict[str, float] = field(default_factory=dict)
 
     def is_due(self, handover: GroupHandover) -> bool:
         """Return whether the barrier of a group is to end."""
@@ -199,14 +234,3 @@ def _placeholder_groups(stage: Stage, arrivals: _Arrivals) -> set[str]:
     """Return the groups whose barrier has ended, but whose placeholder is not removed yet."""
     handovers = stage.route.handovers
     return {handover.group for handover in handovers if handover.is_complete and handover.placeholder} - arrivals.left
-
-
-async def _remove_placeholders(stage: Stage, arrivals: _Arrivals, names: set[str]) -> None:
-    """Remove the placeholders of groups. It stays due for a group until that has settled, or has taken too long."""
-    if warnings := await groups.remove_placeholders(stage.target, names):
-        await stage.store(partial(switchovers.updated, warnings=warnings))
-        arrivals.left |= names
-        return
-    now = time.monotonic()
-    watched = {name for name in names if now < arrivals.removed_at.setdefault(name, now) + arrivals.seconds}
-    arrivals.left |= names - await groups.find_unsettled(stage.target, watched)

@@ -197,20 +197,16 @@ async def remove_placeholders(target: Cluster, groups: Collection[str]) -> list[
     )
 
 
-async def find_unsettled(target: Cluster, groups: Collection[str]) -> set[str]:
-    """Return the groups that have a placeholder, or can get it back.
-
-    A coordinator stores the members of a classic group only at the end of a rebalance. If it changes before, the next
-    one loads the placeholder, and waits for it.
+async def find_unsettled(target: Cluster, groups: Collection[str]) -> tuple[set[str], set[str]]:
+    """Return the groups that have a placeholder, and those that rebalance.
 
     Raises:
         KafkaError: A coordinator was unavailable for a long time.
     """
     described, errors = await describe_members(target, groups)
     raise_retriable(errors.values())
-    return {
-        name for name, group in described.items() if group.is_rebalancing or any(map(is_placeholder, group.members))
-    }
+    occupied = {name for name, group in described.items() if any(map(is_placeholder, group.members))}
+    return occupied, {name for name, group in described.items() if group.is_rebalancing}
 
 
 async def _remove(cluster: Cluster, groups: Collection[str], goes: Callable[[Member], bool]) -> dict[str, KafkaError]:

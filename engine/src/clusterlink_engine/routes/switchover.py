@@ -86,6 +86,7 @@ _STEPS = (
     _phase(RoutePhase.FENCING, failover.fence),
     _phase(RoutePhase.FAILING_OVER, failover.fail_over),
     _phase(RoutePhase.SETTLING, arrival.hand_over),
+    _phase(RoutePhase.SETTLING, arrival.watch_groups),
     _phase(RoutePhase.SETTLING, arrival.settle),
     _step(lambda stage: failovers.is_due(stage.route, stage.parts.state.mirrors), failover.follow_topics),
     _step(protection.is_due, protection.keep_protection, protection.LOOK_SECONDS, 'protecting the route "{}"'),
