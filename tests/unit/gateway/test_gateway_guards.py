@@ -76,8 +76,22 @@ async def test_an_idle_client_stays_if_its_broker_needs_no_login():
 async def test_a_login_at_a_silent_broker_ends():
     async with gateway_scene(login_timeout_ms=100) as scene:
         scene.responds.clear()
-        assert await read_frame((await scene.client(frame_of(SaslHandshakeRequest(mechanism="PLAIN"), 1)))[0]) is None
+        reader, _ = await scene.client(frame_of(SaslHandshakeRequest(mechanism="PLAIN"), 1))
+        assert await read_frame(reader) is None
+        assert isinstance(reader.exception(), ConnectionResetError)
         await soon(lambda: not any(scene.gateway.states().values()))
+
+
+@pytest.mark.parametrize("limit", [{"login_timeout_ms": 100}, {"max_connections": 2}], ids=["time", "connections"])
+async def test_a_limit_resets_a_client_that_waits_for_a_failover(limit):
+    async with gateway_scene(**limit) as scene:
+        await scene.follow("FENCING")
+        reader, _ = await scene.client(_VERSIONS)
+        await asyncio.sleep(0.05)  # The kernel itself resets a connection with unread bytes.
+        for _ in range(2):
+            await scene.client(_VERSIONS)
+        assert await read_frame(reader) is None
+        assert isinstance(reader.exception(), ConnectionResetError)
 
 
 @runs

@@ -165,17 +165,23 @@ class Connection:
     def evict(self, fault: Fault, reason: str) -> None:
         """Close the connection because of a limit, and free its memory at once."""
         self._owner.blame(self, fault, reason)
-        self._downstream.abort()
+        self._cut_off()
         if self._upstream is not None and self._upstream.unsent:
             self._upstream.abort()
         self.close()
 
     def abort(self) -> None:
         """Close both sockets at once."""
-        self._downstream.abort()
+        self._cut_off()
         if self._upstream is not None:
             self._upstream.abort()
         self.close()
+
+    def _cut_off(self) -> None:
+        """Close the socket of the client at once, so that it repeats a request that has had no response."""
+        if self._input or not self._pipeline.is_empty:
+            self._reset_if_unused(is_idle=True)
+        self._downstream.abort()
 
     def _reset_if_unused(self, *, is_idle: bool) -> None:
         # franz-go takes an orderly end before the first response for a missing login, and gives up its partitions.
