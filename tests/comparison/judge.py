@@ -19,6 +19,7 @@ _ANNOUNCED = {
     ("INEXACT_LIBRARY", "fail sends"): (_FAILED,),
     ("INEXACT_LIBRARY", "loses records"): ("lost",),
     ("INEXACT_LIBRARY", "markers"): ("unexpected",),
+    ("INEXACT_LIBRARY", "reorders"): ("reordered",),
     ("INEXACT_LIBRARY", "twice"): ("doubled", "copies doubled", "errors "),
     ("NO_IDEMPOTENCE", ""): ("doubled", "reordered", _FAILED),
 }

@@ -98,7 +98,8 @@ FLAWS = (
     Flaw(
         _OLD_SARAMA,
         lambda client: client.written_topics and not client.lacks_idempotence,
-        "can fail sends of an idempotent producer after a retry, and sometimes loses records, as in any change of a leader",
+        "can fail sends of an idempotent producer after a retry, and sometimes reorders or loses records, "
+        "as in any change of a leader",
         "Upgrade it.",
     ),
     Flaw(

@@ -137,7 +137,7 @@ def test_offsets_in_transactions_need_the_fencing_of_kip_447(software):
 
 def test_an_idempotent_producer_of_an_old_sarama_is_named():
     found = _shown(GatewayClients(["t"], [_client(3, 305, written_topics=("t",))]))
-    _is_one(found, "INEXACT_LIBRARY", False, "an old sarama", "fail sends")
+    _is_one(found, "INEXACT_LIBRARY", False, "an old sarama", "fail sends", "reorders")
     assert (
         _shown(GatewayClients(["t"], [_client(7, 307, 1803, software="sarama v1.62.0", written_topics=("t",))])) == []
     )
