@@ -19,6 +19,7 @@ from tests.support.clusters import DESTINATION, SOURCE, AgedCluster
 from tests.support.waiting import wait_until
 from tests.switchover import disaster, roles
 from tests.switchover.applications import FranzGo, Java, Librdkafka
+from tests.switchover.drill import ROUTE
 from tests.switchover.line import Line
 from tests.switchover.word_count import WordCount
 
@@ -78,6 +79,7 @@ def drill(clusters, line, new_drill):
     near = f'remote_cluster.bootstrap_servers = "{clusters[0].bootstrap_servers}"'
     (drill.directory / "gateway-0.toml").write_text(near)
     drill.serve(gateways=2)
+    drill.engine.run("route", "update", ROUTE, "--max-pause", "20s")  # As in other drills, which assert no speed.
     return drill
 
 
