@@ -95,6 +95,20 @@ async def test_a_limit_resets_a_client_that_waits_for_a_failover(limit):
 
 
 @runs
+async def test_a_broker_that_dies_resets_a_client_that_has_only_logged_in():
+    async with gateway_scene() as scene:
+        reader, writer = await scene.client(_VERSIONS)
+        assert await read_frame(reader) is not None
+        scene.responds.clear()
+        writer.write(WRITE)
+        await soon(lambda: 0 in scene.keys)
+        for of_broker in set(scene.writers) - {writer}:
+            of_broker.close()
+        assert await read_frame(reader) is None
+        assert isinstance(reader.exception(), ConnectionResetError)
+
+
+@runs
 async def test_the_names_of_closed_connections_count_against_the_limit():
     async with gateway_scene() as scene:
         request = _reading(scene, [str(number) for number in range(9_999)])

@@ -179,7 +179,7 @@ class Connection:
 
     def _cut_off(self) -> None:
         """Close the socket of the client at once, so that it repeats a request that has had no response."""
-        if self._input or not self._pipeline.is_empty:
+        if self._input or not self._pipeline.is_empty or not self._outbox.is_empty:
             self._reset_if_unused(is_idle=True)
         self._downstream.abort()
 
@@ -436,7 +436,8 @@ class Connection:
             self._go_on()
 
     def _broker_ended(self) -> None:
-        self._reset_if_unused(is_idle=not self._has_responded)
+        # In between, the broker may have refused the login, which the client must see as without a gateway.
+        self._reset_if_unused(is_idle=not self._has_responded or self.is_logged_in)
         self.close()
 
     def _to_broker(self, data: Frame) -> None:
