@@ -42,7 +42,12 @@ def _sync(drill, joined):
     _call(drill, request, SyncGroupResponse)
 
 
-def test_a_placeholder_that_a_new_coordinator_has_loaded_does_not_stall_its_group(drill):
+def test_a_placeholder_that_a_new_coordinator_has_loaded_does_not_stall_its_group(
+    new_drill, start_cluster, destination_cluster
+):
+    drill = new_drill(start_cluster(), destination_cluster)  # Other tests must not depend on the killed broker.
+    drill.link()
+    drill.serve()
     drill.command("local")
     _sync(drill, first := _join(drill))
     drill.command("remote", "--no-wait")
