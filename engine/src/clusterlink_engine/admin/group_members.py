@@ -127,6 +127,8 @@ def _consumer(group: Any) -> Group:
     def member_of(member: Any) -> Member:
         assigned = [*member.assignment.topic_partitions, *member.target_assignment.topic_partitions]
         topics = frozenset(topic.topic_name for topic in assigned if topic.partitions)
+        # A member knows nothing of its target before a heartbeat, and so would never report that it has given that up.
+        has_partitions = any(topic.partitions for topic in member.assignment.topic_partitions)
         return Member(
             member.member_id,
             member.client_id,
@@ -135,7 +137,7 @@ def _consumer(group: Any) -> Group:
             topics,
             is_classic=member.member_type == _CLASSIC_MEMBER,
             # Partitions that a member still has to give up are not listed, but its epoch is behind until it has.
-            is_idle=not topics and member.member_epoch == group.assignment_epoch,
+            is_idle=not has_partitions and member.member_epoch == group.assignment_epoch,
             has_left=member.member_epoch == _LEFT_EPOCH,
         )
 
