@@ -137,6 +137,7 @@ def _consumer(group: Any) -> Group:
             topics,
             is_classic=member.member_type == _CLASSIC_MEMBER,
             # Partitions that a member still has to give up are not listed, but its epoch is behind until it has.
+            # The exception is a member that has just unsubscribed from all their topics.
             is_idle=not has_partitions and member.member_epoch == group.assignment_epoch,
             has_left=member.member_epoch == _LEFT_EPOCH,
         )
