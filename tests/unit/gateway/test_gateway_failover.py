@@ -12,6 +12,7 @@ from kafka.protocol.producer.transaction import (
     InitProducerIdResponse,
 )
 
+from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.sequences import MovedBatch, Sequences
 from clusterlink_engine.model.producer_ids import virtual_id
 from clusterlink_engine.wire.error_codes import Code
@@ -63,6 +64,25 @@ def test_a_lost_transaction_can_only_be_aborted(client_id, epoch, commits, error
     request = EndTxnRequest(transactional_id="tx", producer_id=_OLD, producer_epoch=epoch, committed=commits)
     talk = Talk(_failed_over(), request, 3, client_id=client_id)
     talk.respond(EndTxnResponse(error_code=Code.INVALID_PRODUCER_ID_MAPPING))
+    assert talk.got(EndTxnResponse).error_code == error
+
+
+@pytest.mark.parametrize(
+    ("software", "epoch", "error"),
+    [
+        ("kgo v1.22.4", 3, Code.TRANSACTION_ABORTABLE),
+        ("kgo v1.100.0", 3, Code.TRANSACTION_ABORTABLE),
+        ("kgo v1.22.4", 2, Code.PRODUCER_FENCED),
+        ("kgo v1.22.0", 3, Code.UNKNOWN_PRODUCER_ID),
+        ("kgo unknown", 3, Code.UNKNOWN_PRODUCER_ID),
+        ("sarama v1.62.0", 3, Code.UNKNOWN_PRODUCER_ID),
+    ],
+)
+def test_a_lost_commit_gets_an_error_from_which_its_library_recovers(software, epoch, error):
+    client = Client("10.0.0.1")
+    client.software = software
+    request = EndTxnRequest(transactional_id="tx", producer_id=_OLD, producer_epoch=epoch, committed=True)
+    talk = Talk(_failed_over(), request, 3, client).respond(EndTxnResponse(error_code=Code.INVALID_PRODUCER_ID_MAPPING))
     assert talk.got(EndTxnResponse).error_code == error
 
 

@@ -3,6 +3,7 @@
 Rules add a name only after a broker has accepted its use, so a client without permissions adds nothing.
 """
 
+import re
 from collections.abc import Callable, Collection, Iterable
 from time import monotonic
 from typing import NamedTuple
@@ -95,6 +96,11 @@ class Client:
         Older versions name their software only on their first connection to a broker, so their version is often unknown.
         """
         return not self.software or self.software.startswith(_FRANZ_GO)
+
+    def is_franz_go_since(self, version: tuple[int, int, int]) -> bool:
+        """Return whether the client has named this version of franz-go, or a later one."""
+        named = re.match(rf"{_FRANZ_GO}v(\d+)\.(\d+)\.(\d+)", self.software)
+        return named is not None and tuple(map(int, named.groups())) >= version
 
     def uses_group(self, group: str, member_id: str) -> None:
         """Register a group, and the member id if there is one."""

@@ -71,6 +71,7 @@ class Code(IntEnum):
     TRANSACTIONAL_ID_NOT_FOUND = 105
     FETCH_SESSION_TOPIC_ID_ERROR = 106
     FENCED_MEMBER_EPOCH = 110
+    TRANSACTION_ABORTABLE = 120
 
 
 _NAMES = {int(code): code.name for code in Code}

@@ -42,6 +42,9 @@ _MAX_PARTITIONS = 1000
 # Older versions of these requests do not know PRODUCER_FENCED (KIP-588).
 _FENCED_SINCE, _FENCED_IN_INIT_SINCE = 2, 4
 
+# Other clients get no new producer id after TRANSACTION_ABORTABLE.
+_FRANZ_GO_ABORTS_SINCE = 1, 22, 4
+
 
 def active_producer(route: RouteView, name: str, producer_id: int, epoch: int) -> tuple[int, int]:
     """Return the producer id and epoch on the active cluster for those of a transactional client."""
@@ -221,6 +224,8 @@ def end_transaction(request: Request, route: RouteView, client: Client) -> Excha
     """Translate EndTxn."""
     client.may_be_stuck = False
     if error := _lost(request, route, client, EndTxnRequest):
+        if error == Code.UNKNOWN_PRODUCER_ID and client.is_franz_go_since(_FRANZ_GO_ABORTS_SINCE):
+            error = Code.TRANSACTION_ABORTABLE  # Its session would end at the other error.
         is_commit = head_of(request, EndTxnRequest).committed
         return (yield from _refuse(request, EndTxnResponse, error if is_commit else Code.NONE))
     message = _translated(request, route, EndTxnRequest)
