@@ -153,7 +153,7 @@ class Engine:
                 )
                 mirror = transitions.sealed(mirror, ends, (), {})
             case Phase.RELEASING if mirror.is_being_reversed:
-                mirror = transitions.turned(mirror, replication_factor=1, remote_config={}, desired={}, warnings={})
+                mirror = transitions.turned(mirror, replication_factor=1, source_config={}, desired={}, warnings={})
             case Phase.RELEASING:
                 mirror = transitions.released(mirror)
             case Phase.REVERSING:

@@ -237,6 +237,7 @@ _REGEX = (Filter(name="a.*", pattern_type="REGEX"),)
         ("mirror/t", mirror_topic(source_topic="s", renamed=True), 10),
         ("mirror/t", mirror_topic(kept_retention={"retention.ms": "5"}), 11),
         ("mirror/t", MIRROR.model_copy(update={"before": mirror_topic(kept_retention={"retention.ms": "5"})}), 11),
+        ("mirror/t", mirror_topic(kept_settings={"segment.ms": "5"}), 12),
         ("detached/t", _DETACHED, 9),
         ("detached/t", _DETACHED.model_copy(update={"renamed_on": "l"}), 10),
         ("link/eu", LINK, 9),

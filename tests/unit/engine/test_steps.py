@@ -131,7 +131,7 @@ async def test_a_refused_detach_leaves_the_record_as_it_was():
 async def test_a_refused_restore_is_stopped_again_and_forgets_what_it_had_saved(monkeypatch):
     before = mirror_topic(phase="STOPPED", end_offsets={0: 5})
     turned = transitions.restore(
-        before, start="earliest", replaces="s", partition_count=1, replication_factor=1, remote_config={}
+        before, start="earliest", replaces="s", partition_count=1, replication_factor=1, source_config={}
     )
     parts, state, _ = _make(turned, _REFUSAL)
     await state.write(SavedOffsets(name="t"))

@@ -169,7 +169,7 @@ class _Scene:
             case Phase.SEALING:
                 return transitions.sealed(mirror, {0: 9}, (), {})
             case Phase.RELEASING if mirror.is_being_reversed:
-                return transitions.turned(mirror, replication_factor=1, remote_config={}, desired={}, warnings={})
+                return transitions.turned(mirror, replication_factor=1, source_config={}, desired={}, warnings={})
             case Phase.RELEASING:
                 return transitions.released(mirror)
             case Phase.REVERSING:

@@ -44,7 +44,7 @@ _COMMANDS = {
     Command.UNBLOCK: transitions.unblock,
     Command.ACKNOWLEDGE: lambda mirror: transitions.acknowledge(mirror, {0: 7}),
     Command.RESTORE: partial(
-        transitions.restore, start="earliest", replaces="s", partition_count=1, replication_factor=1, remote_config={}
+        transitions.restore, start="earliest", replaces="s", partition_count=1, replication_factor=1, source_config={}
     ),
     **{Command[disposal.name]: partial(transitions.remove, disposal=disposal) for disposal in TopicDisposal},
 }
@@ -63,7 +63,7 @@ _RESULTS = {
     Result.CAUGHT_UP: partial(transitions.caught_up, ends={}, warnings={}),
     Result.SEALED: partial(transitions.sealed, ends={}, unsealed=(), warnings={}),
     Result.RELEASED: transitions.released,
-    Result.TURNED: partial(transitions.turned, replication_factor=1, remote_config={}, desired={}, warnings={}),
+    Result.TURNED: partial(transitions.turned, replication_factor=1, source_config={}, desired={}, warnings={}),
     Result.PREPARED: partial(transitions.prepared, desired={}),
     Result.REFUSED: transitions.refused,
 }

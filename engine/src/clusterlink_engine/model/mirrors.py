@@ -1,6 +1,6 @@
 """Stored records of a mirror topic, of its partitions, and of what remains when it is detached."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 from typing import Any, TypedDict, Unpack
 
@@ -11,7 +11,7 @@ from clusterlink_engine.model.lag import TopicLag, missing
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.stored import Named, Stored
-from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, is_only_compacted
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, desired_settings, is_only_compacted
 
 
 class Phase(StrEnum):
@@ -118,6 +118,9 @@ class Origin(Stored):
     when they were written. Aborted records exist there, too."""
     kept_retention: dict[str, str] = Field(default_factory=dict)
     """Retention that the topic had as the source, and keeps as the mirror. See `topic_settings.kept_retention`."""
+    kept_settings: dict[str, str] = Field(default_factory=dict)
+    """Settings that the local topic had as the source, and that the link did not synchronize. They take the place of
+    the cluster's defaults. They are not added to `config`, which Terraform may declare."""
     is_restored: bool = False
     """Whether a truncate-and-restore has made it the mirror."""
 
@@ -366,6 +369,11 @@ class MirrorTopic(Named):
         return self.origin.start or (
             link.mirror_start_offset if self.direction is Direction.REMOTE_TO_LOCAL else EARLIEST
         )
+
+    def desired_from(self, source: Mapping[str, str], include: Collection[str]) -> dict[str, str]:
+        """Return the value of `desired` for these settings of the source, and the include list of the link."""
+        kept = {name: value for name, value in self.origin.kept_settings.items() if name in FORCED}
+        return kept | desired_settings(source, include=include, overrides=self.overrides)
 
     def with_source_retention(self, retention: Mapping[str, str]) -> "MirrorTopic":
         """Return the record that remembers the retention of its source, if a restore could not take it from the mirror."""

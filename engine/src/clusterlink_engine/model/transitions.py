@@ -396,6 +396,13 @@ def _without_records(mirror: MirrorTopic) -> MirrorTopic:
     return mirror.model_copy(update={**{name: {} for name in forgotten}, "origin": origin, "knows_groups": True})
 
 
+def _kept_settings(mirror: MirrorTopic, source_config: Mapping[str, str]) -> dict[str, str]:
+    """Return `Origin.kept_settings` for the source, which has these settings that the link does not synchronize."""
+    if not _is_remote(mirror):
+        return {}
+    return {name: value for name, value in source_config.items() if name not in mirror.config}
+
+
 # Commands. Each one raises FailedPreconditionError if it is not possible now.
 
 
@@ -516,7 +523,7 @@ def restore(
     replaces: str,
     partition_count: int,
     replication_factor: int,
-    remote_config: dict[str, str],
+    source_config: dict[str, str],
     saved_ends: Mapping[int, int] | None = None,
     kept_retention: Mapping[str, str] | None = None,
 ) -> MirrorTopic | Unchanged:
@@ -530,8 +537,13 @@ def restore(
         paused=False,
         partition_count=partition_count,
         replication_factor=replication_factor,
-        remote_config=remote_config,
-        origin=Origin(start=start, kept_retention=dict(kept_retention or {}), is_restored=True),
+        remote_config=mirror.remote_config if _is_remote(mirror) else source_config,
+        origin=Origin(
+            start=start,
+            kept_retention=dict(kept_retention or {}),
+            kept_settings=_kept_settings(mirror, source_config),
+            is_restored=True,
+        ),
         replacement=Replacement(replaces=replaces, restoring=True, saved_ends=dict(saved_ends or {})),
         end_offsets=mirror.end_offsets,
         before=mirror,
@@ -656,7 +668,7 @@ def turned(
     mirror: MirrorTopic,
     *,
     replication_factor: int,
-    remote_config: dict[str, str],
+    source_config: dict[str, str],
     desired: dict[str, str],
     warnings: dict[MirrorWarning, str],
     kept_retention: Mapping[str, str] | None = None,
@@ -671,8 +683,13 @@ def turned(
         topic_id=mirror.source_topic_id,
         paused=mirror.stop is Stop.REVERSE_AND_PAUSE,
         replication_factor=replication_factor,
-        remote_config=remote_config,
-        origin=Origin(start_offsets=ends, own_until=ends, kept_retention=dict(kept_retention or {})),
+        remote_config=mirror.remote_config if _is_remote(mirror) else source_config,
+        origin=Origin(
+            start_offsets=ends,
+            own_until=ends,
+            kept_retention=dict(kept_retention or {}),
+            kept_settings=_kept_settings(mirror, source_config),
+        ),
         producer_block=mirror.producer_block,
         desired=desired,
         warnings=warnings,

@@ -65,6 +65,7 @@ _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "abandoned_topics": (12, []),
     "skip_offsets": (12, 0),
     "is_restored": (12, False),
+    "kept_settings": (12, {}),
     "acknowledge": (12, "ASYNC"),
     "sync_timeout_ms": (12, 0),
     "allow_release": (12, False),

@@ -22,7 +22,6 @@ from clusterlink_engine.model.topic_settings import (
     CLEANUP_POLICY,
     FORCED,
     allows,
-    desired_settings,
     differing,
     has_policy,
     is_mirror,
@@ -341,7 +340,7 @@ class TopicConfigSync(MirrorSyncTask):
             # Store them after the settings are applied. Otherwise `damage_of` would mistake a
             # change of the source for a change by another client.
             include = self._link().topic_config_sync.include
-            desired = desired_settings(source, include=include, overrides=mirror.overrides)
+            desired = mirror.desired_from(source, include)
             remembering = mirror.with_source_retention(retention_of(source))
             if desired != mirror.desired or remembering != mirror:
                 await self._access.store(remembering, desired)

@@ -40,7 +40,6 @@ from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.topic_settings import (
     FORCED,
-    desired_settings,
     retention_while_mirrored,
     shortens_retention,
 )
@@ -392,9 +391,7 @@ class MirrorTopics:
             progress=[self._state.progress(name, present.topic_id, index) for index in range(len(present.partitions))],
             # If the mirror topic is paused, the topic config sync does not store them. After a failover, the default
             # retention would delete old records.
-            desired=desired_settings(
-                settings.get(spec.source_topic, {}), include=link.topic_config_sync.include, overrides=mirror.overrides
-            ),
+            desired=mirror.desired_from(settings.get(spec.source_topic, {}), link.topic_config_sync.include),
         ), True
 
     async def _check_settings(self, config: Mapping[str, str]) -> None:

@@ -158,13 +158,12 @@ class Restores:
         wish = mirror.retention_ms_of_source if present else 0
         retention = kept_retention(present, other, has_older_records=False, retention_ms=wish)
         include = self._state.links[mirror.link].topic_config_sync.include
-        config = own_config({**own, **mirror.producer_block}, include=include) if is_remote else mirror.remote_config
         return partial(
             transitions.restore,
             replaces=discarded.topic_id if discarded is not None else "",
             partition_count=len(kept.partitions),
             replication_factor=replicas,
-            remote_config=config,
+            source_config=own_config({**own, **mirror.producer_block}, include=include),
             start=start,
             saved_ends=saved_ends,
             kept_retention=retention,

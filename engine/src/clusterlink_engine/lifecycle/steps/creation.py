@@ -27,7 +27,7 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement, Seed
 from clusterlink_engine.model.setting_limits import tiering
-from clusterlink_engine.model.topic_settings import desired_settings, mirror_settings, retention_of
+from clusterlink_engine.model.topic_settings import mirror_settings, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.error_codes import Code, name_of
@@ -165,16 +165,18 @@ class Creation:
             topic_id=topic.topic_id,
             replication_factor=topic.replication_factor,
             first_offsets=begin.first_offsets,
-            desired=desired_settings(source, include=link.topic_config_sync.include, overrides=mirror.overrides),
+            desired=mirror.desired_from(source, link.topic_config_sync.include),
             seed=seed if begin.settings else None,
         )
         return lambda stored: created(stored).with_source_retention(retention_of(source))
 
     async def _settings(self, mirror: MirrorTopic, flow: ReplicationFlow, source: Mapping[str, str]) -> dict[str, str]:
         """Return the settings of a mirror topic while it is mirrored. `source` contains the settings of its source topic."""
-        return mirror_settings(
+        known = await flow.destination.topics.known_settings()
+        kept = {name: value for name, value in mirror.origin.kept_settings.items() if name in known}
+        return kept | mirror_settings(
             source,
-            known=await flow.destination.topics.known_settings(),
+            known=known,
             include=link_of(self._state, mirror.link).topic_config_sync.include,
             overrides=mirror.overrides,
             replication_factor=max(mirror.replication_factor, 1),
@@ -223,7 +225,7 @@ class Creation:
         source = (await flow.source.admin.settings([mirror.source_topic]))[mirror.source_topic]
         include = link_of(self._state, mirror.link).topic_config_sync.include
         seeded = {"seeded_settings": await self._settings(mirror, flow, source)}
-        desired = desired_settings(source, include=include, overrides=mirror.overrides)
+        desired = mirror.desired_from(source, include)
         await store_step(
             self._state,
             mirror,

@@ -10,7 +10,6 @@ from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import ABOUT_RECORDS
 from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, mirror_settings, own_config
@@ -41,14 +40,11 @@ class Reversal:
     async def _turn(self, mirror: MirrorTopic) -> Change:
         source = self._local_worker.flow(mirror).source
         present, own = await source.admin.settings_and_own(mirror.source_topic)
-        config = mirror.remote_config
-        if mirror.direction is Direction.REMOTE_TO_LOCAL:
-            include = self._state.links[mirror.link].topic_config_sync.include
-            config = own_config({**own, **mirror.producer_block}, include=include)
+        include = self._state.links[mirror.link].topic_config_sync.include
         return partial(
             transitions.turned,
             replication_factor=await source.topics.replication_factor(mirror.source_topic),
-            remote_config=config,
+            source_config=own_config({**own, **mirror.producer_block}, include=include),
             kept_retention=await self._kept_retention(mirror, present),
             # Settings that the topic gets if a failover ends the reversal at this point.
             desired=desired_settings({**present, **mirror.producer_block}, include=(), overrides={}),
@@ -89,7 +85,7 @@ class Reversal:
         flow, include = self._local_worker.flow(mirror), self._state.links[mirror.link].topic_config_sync.include
         source = (await flow.source.admin.settings([mirror.source_topic]))[mirror.source_topic]
         present = (await flow.destination.admin.settings([mirror.name]))[mirror.name]
-        desired = desired_settings(source, include=include, overrides=mirror.overrides)
+        desired = mirror.desired_from(source, include)
         settings = mirror_settings(
             source,
             known=present,
