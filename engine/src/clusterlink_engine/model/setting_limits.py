@@ -9,6 +9,7 @@ MAX_BYTES = "max.message.bytes"
 
 TIERED = "remote.storage.enable"
 _LOCAL_RETENTION = ("local.retention.ms", "local.retention.bytes")
+TIERING = (TIERED, *_LOCAL_RETENTION)
 
 TUNING = frozenset(
     {

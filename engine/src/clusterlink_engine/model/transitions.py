@@ -27,7 +27,9 @@ from clusterlink_engine.model.mirrors import (
     Stopping,
     TopicDisposal,
 )
+from clusterlink_engine.model.setting_limits import TIERING
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.topic_settings import RETENTION
 
 
 class Command(Enum):
@@ -400,7 +402,11 @@ def _kept_settings(mirror: MirrorTopic, source_config: Mapping[str, str]) -> dic
     """Return `Origin.kept_settings` for the source, which has these settings that the link does not synchronize."""
     if not _is_remote(mirror):
         return {}
-    return {name: value for name, value in source_config.items() if name not in mirror.config}
+    return _without(source_config, [*mirror.config, *TIERING])  # Tiering follows the source.
+
+
+def _without(settings: Mapping[str, str], names: Collection[str]) -> dict[str, str]:
+    return {name: value for name, value in settings.items() if name not in names}
 
 
 # Commands. Each one raises FailedPreconditionError if it is not possible now.
@@ -408,9 +414,10 @@ def _kept_settings(mirror: MirrorTopic, source_config: Mapping[str, str]) -> dic
 
 def update(mirror: MirrorTopic, config: Mapping[str, str], retention_ms: int = 0) -> MirrorTopic | Unchanged:
     """Change the settings that the link does not synchronize, and the own retention."""
-    origin = mirror.origin
+    kept = _without(mirror.origin.kept_settings, config)
+    origin = mirror.origin.model_copy(update={"kept_settings": kept})
     if retention_ms != mirror.retention_ms and not _is_remote(mirror):
-        origin = origin.model_copy(update={"kept_retention": {}})
+        origin = origin.model_copy(update={"kept_retention": {}, "kept_settings": _without(kept, RETENTION)})
     found = _next(mirror, Command.UPDATE, config=dict(sorted(config.items())), retention_ms=retention_ms, origin=origin)
     return Unchanged("it had these settings already") if found == mirror else found
 

@@ -174,7 +174,7 @@ class Creation:
         """Return the settings of a mirror topic while it is mirrored. `source` contains the settings of its source topic."""
         known = await flow.destination.topics.known_settings()
         kept = {name: value for name, value in mirror.origin.kept_settings.items() if name in known}
-        return kept | mirror_settings(
+        wanted = mirror_settings(
             source,
             known=known,
             include=link_of(self._state, mirror.link).topic_config_sync.include,
@@ -182,6 +182,8 @@ class Creation:
             replication_factor=max(mirror.replication_factor, 1),
             retention=mirror.own_retention,
         )
+        # They come last, because the later of two settings that contradict each other is left out.
+        return wanted | {name: value for name, value in kept.items() if name not in wanted}
 
     async def seed(self, mirror: MirrorTopic) -> str | None:
         """Seed the topic. When that is complete, apply the settings of the source and make the mirror topic ACTIVE.
