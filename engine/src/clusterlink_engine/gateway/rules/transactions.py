@@ -42,7 +42,7 @@ _MAX_PARTITIONS = 1000
 # Older versions of these requests do not know PRODUCER_FENCED (KIP-588).
 _FENCED_SINCE, _FENCED_IN_INIT_SINCE = 2, 4
 
-# Other clients get no new producer id after TRANSACTION_ABORTABLE.
+# From this version on, franz-go gets a new producer id after TRANSACTION_ABORTABLE. Java and librdkafka do not.
 _FRANZ_GO_ABORTS_SINCE = 1, 22, 4
 
 

@@ -182,7 +182,7 @@ class Creation:
             replication_factor=max(mirror.replication_factor, 1),
             retention=mirror.own_retention,
         )
-        # They come last, because the later of two settings that contradict each other is left out.
+        # Kept settings come last, because the later of two settings that contradict each other is left out.
         return wanted | {name: value for name, value in kept.items() if name not in wanted}
 
     async def seed(self, mirror: MirrorTopic) -> str | None:
