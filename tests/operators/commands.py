@@ -12,6 +12,7 @@ from tests.operators.scene import LOCAL, Scene, Violation
 from tests.operators.stage import Printed
 
 _EXIT_WAITING = 3
+_STAYS_IN_EFFECT = "The command stays in effect"
 _GLANCE_SECONDS = 0.5  # For a command that cannot end.
 
 
@@ -66,6 +67,10 @@ def _goes_on(printed):
     return printed.code in (0, _EXIT_WAITING) or printed.was_interrupted
 
 
+def _is_carried_out(result):
+    return result.get("reason", "") in ("", "UNFINISHED") or _STAYS_IN_EFFECT in result["message"]
+
+
 def run(play, words):
     """Run a command after its dry run, and tell the ledger what the operator has agreed to lose.
 
@@ -81,7 +86,9 @@ def run(play, words):
     if "failed unexpectedly" in command.text:
         raise Violation(3, "the engine crashes", command.text)
     if "results" in (outcome := _json(printed)):
-        names = [one["name"] for one in outcome["results"] if one.get("reason", "") in ("", "UNFINISHED")]
+        names = [one["name"] for one in outcome["results"] if _is_carried_out(one)]
+    elif _STAYS_IN_EFFECT in printed.stderr:
+        names = [mirror.name for mirror in command.named]
     elif "results" in command.preview:
         names = [one["name"] for one in command.preview["results"] if _goes_on(printed) and not one.get("reason")]
     else:

@@ -6,7 +6,7 @@ import pytest
 
 from tests.operators import campaign
 from tests.operators.play import Play, lines_of
-from tests.operators.scene import LOCAL, REMOTE, Violation
+from tests.operators.scene import LOCAL, REMOTE, Place, Violation
 from tests.operators.stage import Stage
 from tests.support import seed, topics
 from tests.support.waiting import MAX_WAIT, wait_until
@@ -37,6 +37,18 @@ def test_a_written_play(stage, file):
         for step in lines_of(line):
             assert play.do(step) != line.endswith("# refused"), "\n".join(play.transcript)
     play.perform([])
+
+
+@pytest.mark.slow
+def test_a_detach_takes_back_a_deletion_that_waits_for_its_cluster(stage):
+    (file,) = [file for file in _PLAYS if file.stem == "deletion-in-an-outage"]
+    play, place = Play(stage), Place("shop-1", REMOTE)
+    for line in lines_of(file.read_text()):
+        play.do(line)
+    before = play.scene.logs[place].id
+    assert play.do("clusterlink mirror delete shop-1 --yes")
+    play.perform(["mend network"])
+    assert play.scene.logs[place].id == before
 
 
 def test_the_ledger_notices_what_happens_behind_its_back(stage):

@@ -44,6 +44,12 @@ class ClusterlinkError(Exception):
         copied.__dict__.update(self.__dict__)
         return copied
 
+    def followed_by(self, sentence: str) -> Self:
+        """Return a copy of this error whose message ends with another sentence."""
+        copied = self.again()
+        copied.args = (f"{str(self).removesuffix('.')}. {sentence}",)
+        return copied
+
 
 class RequestError(ClusterlinkError):
     """The request cannot succeed as it is. A different request may succeed.

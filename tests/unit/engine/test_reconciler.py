@@ -71,7 +71,7 @@ async def test_a_command_does_not_wait_for_the_back_off(scene):
     step.opened.set()
     reconciler = scene.start([mirror_topic(phase="DELETING")], alone(Phase.DELETING, step))
     for _ in range(20):  # without the commands it would take a minute
-        with pytest.raises(ClusterUnavailableError):
+        with pytest.raises(ClusterUnavailableError, match=r"^Away\. The command stays in effect[^.]*\.$"):
             await reconciler.wait_until_left("t", Phase.DELETING)
     assert reconciler.waits_for("t") == "Away."
 
@@ -82,7 +82,7 @@ async def test_a_step_that_has_undone_its_work_tells_why(scene):
         raise _AWAY
 
     reconciler = scene.start([mirror_topic(phase="DELETING")], alone(Phase.DELETING, undo))
-    with pytest.raises(ClusterUnavailableError):
+    with pytest.raises(ClusterUnavailableError, match=r"^Away\.$"):
         await reconciler.wait_until_left("t", Phase.DELETING)
 
 

@@ -28,6 +28,9 @@ _FIRST_SECONDS = 0.03
 # Longest delay after an error of a mirror topic.
 _ERROR_SECONDS = 5.0
 
+# Otherwise an operator takes the error for a refusal, and does not expect that a topic is deleted later.
+_STAYS_IN_EFFECT = "The command stays in effect: the engine carries it out as soon as it can."
+
 
 @dataclass(slots=True, eq=False)
 class _Job(Generic[Subject]):
@@ -114,8 +117,8 @@ class Reconciler(Generic[Subject]):
         """Wait until steps have changed a subject so that a condition is false, or have deleted it.
 
         Raises:
-            ClusterlinkError: First error of a step that began while the condition was true. The reconciler tries again,
-                unless the message says that the subject was not changed.
+            ClusterlinkError: First error of a step that began while the condition was true. If it is still true, the
+                reconciler tries again, and the message says so.
         """
         if not self._is_running:
             raise NotLeadingError("This engine process is stopping.")
@@ -235,9 +238,10 @@ class Reconciler(Generic[Subject]):
         for caller in self._callers.pop(name, ()):
             if caller.done.done():
                 continue  # The command was cancelled.
+            is_pending = subject is not None and caller.condition(subject)
             if error is not None and (began is None or caller.condition(began)):
-                caller.done.set_exception(error)
-            elif subject is None or not caller.condition(subject):
+                caller.done.set_exception(error.followed_by(_STAYS_IN_EFFECT) if is_pending else error)
+            elif not is_pending:
                 caller.done.set_result(None)
             else:
                 self._callers.setdefault(name, []).append(caller)
