@@ -12,7 +12,7 @@ from tests.operators.scene import LOCAL, Scene, Violation
 from tests.operators.stage import Printed
 
 _EXIT_WAITING = 3
-_STAYS_IN_EFFECT = "The command stays in effect"
+_STAYS_IN_EFFECT = "stays in effect: the engine carries it out"
 _GLANCE_SECONDS = 0.5  # For a command that cannot end.
 
 
@@ -160,6 +160,8 @@ def _of_delete(command, mirror, copies):
     (result,) = [one for one in command.preview["results"] if one["name"] == mirror.name]
     if announced and (command.options.delete_topic or result["mirror_topic"].get("incomplete")):
         copies[mirror.place].is_doomed = True
+    elif mirror.place.side != LOCAL and not command.before.is_connected:
+        copies[mirror.place].is_doomed = False  # A detach replaces a deletion that still waits.
 
 
 def _of_rebuild(command, mirror, copies):

@@ -40,15 +40,20 @@ def test_a_written_play(stage, file):
 
 
 @pytest.mark.slow
-def test_a_detach_takes_back_a_deletion_that_waits_for_its_cluster(stage):
+@pytest.mark.parametrize("is_taken_back", [False, True])
+def test_a_deletion_waits_for_its_cluster_unless_a_detach_takes_it_back(stage, is_taken_back):
     (file,) = [file for file in _PLAYS if file.stem == "deletion-in-an-outage"]
-    play, place = Play(stage), Place("shop-1", REMOTE)
+    play = Play(stage)
     for line in lines_of(file.read_text()):
         play.do(line)
-    before = play.scene.logs[place].id
-    assert play.do("clusterlink mirror delete shop-1 --yes")
-    play.perform(["mend network"])
-    assert play.scene.logs[place].id == before
+    assert play.command.printed.code == 1
+    assert "stays in effect" in play.command.printed.stdout + play.command.printed.stderr
+    if is_taken_back:
+        play.do("clusterlink mirror delete shop-1 --yes")
+        assert play.command.printed.code == 0
+    play.do("mend network")
+    wait_until(lambda: "shop-1" not in stage.look().mirrors, MAX_WAIT, "the mirror topic to be gone")
+    assert (Place("shop-1", REMOTE) in stage.look().logs) == is_taken_back
 
 
 def test_the_ledger_notices_what_happens_behind_its_back(stage):

@@ -11,6 +11,8 @@ from typing import Self
 
 from clusterlink_engine.printable import command_line, printable
 
+STAYS_IN_EFFECT = "stays in effect: the engine carries it out as soon as it can."
+
 
 class Side(StrEnum):
     """One of the two clusters of a link."""
@@ -44,10 +46,11 @@ class ClusterlinkError(Exception):
         copied.__dict__.update(self.__dict__)
         return copied
 
-    def followed_by(self, sentence: str) -> Self:
-        """Return a copy of this error whose message ends with another sentence."""
+    def of_stored_change(self, name: str) -> Self:
+        """Return a copy of this error that says that a change still happens, so that nobody takes it for a refusal."""
         copied = self.again()
-        copied.args = (f"{str(self).removesuffix('.')}. {sentence}",)
+        message = str(self).removesuffix(".")
+        copied.args = (f'{message}. The change of "{name}" {STAYS_IN_EFFECT}',)
         return copied
 
 

@@ -17,7 +17,13 @@ from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.server import Server
-from clusterlink_engine.errors import InvalidArgumentError, NotFoundError, PermissionDeniedError
+from clusterlink_engine.errors import (
+    ClusterUnavailableError,
+    InvalidArgumentError,
+    NotFoundError,
+    PermissionDeniedError,
+    Side,
+)
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model.events import Event, EventKind, encode
 from clusterlink_engine.settings import Api
@@ -157,6 +163,19 @@ async def test_the_result_of_a_command_is_part_of_its_event() -> None:
     assert (refused.state, refused.message) == ("MIRROR_TOPIC_NOT_FOUND", "Refused: There is none.")
     (interrupted,) = await reported("MirrorTopicService", "DeleteMirrorTopic", request, asyncio.CancelledError())
     assert interrupted.state == "INTERNAL"
+
+
+async def test_a_change_that_continues_is_no_refusal() -> None:
+    away = ClusterUnavailableError("Away.", side=Side.REMOTE).of_stored_change("b")
+    results = [
+        v1.MirrorTopicResult(name="a", reason="UNFINISHED"),
+        v1.MirrorTopicResult(name="b", reason=away.reason, message=str(away)),
+    ]
+    request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_DELETE, link="dr", all=True)
+    response = v1.ChangeMirrorTopicsResponse(results=results)
+    (event,) = await reported("MirrorTopicService", "ChangeMirrorTopics", request, response)
+    assert event.message.endswith(f" 2 of 2 are still being changed: a (UNFINISHED), b ({away.reason}).")
+    assert "not changed" not in event.message
 
 
 async def test_a_change_of_many_mirror_topics_is_one_event_that_names_the_refusals() -> None:

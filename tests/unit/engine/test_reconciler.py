@@ -11,6 +11,7 @@ from clusterlink_engine.errors import ClusterlinkError, ClusterUnavailableError,
 from clusterlink_engine.lifecycle import reconciler as reconciling
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.step import Step, alone
+from clusterlink_engine.lifecycle.steps.removal import Removal
 from clusterlink_engine.lifecycle.steps.table import all_steps
 from clusterlink_engine.model.mirrors import Phase
 from tests.support.stored import mirror_topic, parts_of, state_of, with_fields
@@ -71,7 +72,7 @@ async def test_a_command_does_not_wait_for_the_back_off(scene):
     step.opened.set()
     reconciler = scene.start([mirror_topic(phase="DELETING")], alone(Phase.DELETING, step))
     for _ in range(20):  # without the commands it would take a minute
-        with pytest.raises(ClusterUnavailableError, match=r"^Away\. The command stays in effect[^.]*\.$"):
+        with pytest.raises(ClusterUnavailableError, match=r"^Away\. The change of .t. stays in effect[^.]*\.$"):
             await reconciler.wait_until_left("t", Phase.DELETING)
     assert reconciler.waits_for("t") == "Away."
 
@@ -126,6 +127,21 @@ async def test_a_command_is_not_told_the_error_of_what_it_replaces(scene):
     assert not (await asyncio.wait({deleted}, timeout=0.2))[0], "the topic would be created after its deletion"
     create.opened.set()
     await deleted
+
+
+async def test_a_deletion_that_waits_for_its_cluster_ends_when_a_detach_replaces_it(scene, monkeypatch):
+    deleted = []
+    delete = _Gate(lambda: deleted.append("t"))
+    monkeypatch.setattr(Removal, "delete", delete)
+    monkeypatch.setattr(Removal, "detach", scene.stop)
+    steps = all_steps(parts_of(state_of()[0], Mock(), Mock()), Mock(), Mock(), Mock())
+    reconciler = scene.start([mirror_topic(phase="DELETING")], *steps)
+    await delete.entered.wait()
+    await scene.change(phase=Phase.DETACHING)
+    await asyncio.wait_for(reconciler.wait_until_left("t", Phase.DETACHING), MAX_WAIT)
+    delete.opened.set()
+    await asyncio.sleep(0)
+    assert not deleted
 
 
 async def test_producers_are_not_blocked_again_before_they_are_released(scene):

@@ -16,7 +16,7 @@ from urllib.parse import unquote
 
 from clusterlink_engine.api.access import is_command
 from clusterlink_engine.api.plain import short_name
-from clusterlink_engine.errors import ClusterlinkError, RequestError
+from clusterlink_engine.errors import STAYS_IN_EFFECT, ClusterlinkError, RequestError, UnfinishedError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
@@ -322,11 +322,16 @@ def _details(request: Any) -> Iterable[str]:
 
 
 def _refusals(response: v1.ChangeMirrorTopicsResponse) -> Iterable[str]:
-    """Yield a sentence about the mirror topics that were not changed."""
-    refused = [result for result in response.results if result.reason]
-    if refused:
-        reasons = some_of([f"{result.name} ({result.reason})" for result in refused], 10)
-        yield f"{len(refused)} of {len(response.results)} were not changed: {reasons}."
+    """Yield sentences about the mirror topics that were not changed, or not yet."""
+    refused: list[str] = []
+    pending: list[str] = []
+    for result in response.results:
+        if result.reason:
+            is_pending = result.reason == UnfinishedError.reason or result.message.endswith(STAYS_IN_EFFECT)
+            (pending if is_pending else refused).append(f"{result.name} ({result.reason})")
+    for names, words in ((refused, "were not changed"), (pending, "are still being changed")):
+        if names:
+            yield f"{len(names)} of {len(response.results)} {words}: {some_of(names, 10)}."
     if unchanged := sum(bool(result.mirror_topic.note) for result in response.results):
         yield f"For {unchanged} of {len(response.results)} there was nothing to do."
 

@@ -28,9 +28,6 @@ _FIRST_SECONDS = 0.03
 # Longest delay after an error of a mirror topic.
 _ERROR_SECONDS = 5.0
 
-# Otherwise an operator takes the error for a refusal, and does not expect that a topic is deleted later.
-_STAYS_IN_EFFECT = "The command stays in effect: the engine carries it out as soon as it can."
-
 
 @dataclass(slots=True, eq=False)
 class _Job(Generic[Subject]):
@@ -121,7 +118,7 @@ class Reconciler(Generic[Subject]):
                 reconciler tries again, and the message says so.
         """
         if not self._is_running:
-            raise NotLeadingError("This engine process is stopping.")
+            raise NotLeadingError("This engine process is stopping.").of_stored_change(name)
         caller = _Caller(condition, asyncio.get_running_loop().create_future())
         self._callers.setdefault(name, []).append(caller)
         self.wake(name)
@@ -240,7 +237,7 @@ class Reconciler(Generic[Subject]):
                 continue  # The command was cancelled.
             is_pending = subject is not None and caller.condition(subject)
             if error is not None and (began is None or caller.condition(began)):
-                caller.done.set_exception(error.followed_by(_STAYS_IN_EFFECT) if is_pending else error)
+                caller.done.set_exception(error.of_stored_change(name) if is_pending else error)
             elif not is_pending:
                 caller.done.set_result(None)
             else:

@@ -64,10 +64,11 @@ def alone(
     when: Enum | Callable[[Subject], object],
     run: Callable[[Subject], Awaitable[str | None]],
     look_seconds: float = LOOK_SECONDS,
+    cancel_seconds: float | None = None,
 ) -> Step[Subject]:
     """Return a step that each subject takes by itself."""
 
     async def run_single(subjects: Sequence[Subject]) -> Waits:
         return {subjects[0].name: await run(subjects[0])}
 
-    return Step(when, run_single, lambda subject: subject.name, look_seconds=look_seconds)
+    return Step(when, run_single, lambda subject: subject.name, cancel_seconds, look_seconds)

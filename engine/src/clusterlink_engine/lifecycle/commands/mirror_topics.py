@@ -320,8 +320,11 @@ class MirrorTopics:
             if mirror.phase is Phase.STOPPED and phase is Phase.DETACHING:
                 await self._state.transact(lambda: removal_changes(self._state, mirror))
                 return
-            await apply_one(self._state, name, link, partial(transitions.remove, disposal=disposal))
-        await self._reconciler.wait_until_left(name, Phase.DETACHING, Phase.DELETING)
+            removed = await apply_one(self._state, name, link, partial(transitions.remove, disposal=disposal))
+        # Its own phase comes first, so that it does not get the error of the command that it has replaced.
+        await self._reconciler.wait_until_left(name, removed.record().phase)
+        if name in self._state.mirrors:
+            await self._reconciler.wait_until_left(name, Phase.DETACHING, Phase.DELETING)
 
     async def _plan(
         self, spec: MirrorTopicSpec, name: str, client_token: str, link: Link, source: TopicInfo

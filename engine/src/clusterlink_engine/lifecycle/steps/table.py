@@ -53,7 +53,8 @@ def all_steps(
         _jointly(Phase.RELEASING, sealing.release, _CANCEL_SECONDS),
         _jointly(Phase.REVERSING, reversal.prepare_mirrors, _CANCEL_SECONDS),
         alone(Phase.DETACHING, removal.detach),
-        alone(Phase.DELETING, removal.delete),
+        # After a detach has replaced it, an attempt must not delete the topic when its cluster returns.
+        alone(Phase.DELETING, removal.delete, cancel_seconds=_CANCEL_SECONDS),
         alone(lambda mirror: mirror.producer_block and not mirror.needs_block, blocks.release),
         alone(lambda mirror: mirror.stopping.unsealed, LateSeals(parts).write, _LEADERLESS_SECONDS),
         alone(lambda mirror: mirror.is_restoring and mirror.phase is Phase.ACTIVE, restore_offsets),
