@@ -47,7 +47,7 @@ class ClusterlinkError(Exception):
         return copied
 
     def of_stored_change(self, name: str) -> Self:
-        """Return a copy of this error that says that a change still happens, so that nobody takes it for a refusal."""
+        """Return a copy of this error that says that a change still happens, because it looks like a refusal."""
         copied = self.again()
         message = str(self).removesuffix(".")
         copied.args = (f'{message}. The change of "{name}" {STAYS_IN_EFFECT}',)
