@@ -106,8 +106,7 @@ class EngineProcess(engine.EngineProcess):
     def launch(self) -> None:
         """Start the process without waiting for it, and remember where its part of the log begins."""
         self._launched_at = len(self.log()) if self.log_file.exists() else 0
-        with patch.dict(os.environ, offline.WITHOUT_DNS):
-            super().launch()
+        self._spawn(self.command, env=engine.own_environment() | offline.WITHOUT_DNS)
 
     def twin(self) -> "EngineProcess":
         """Return another process with the same settings, and so with the same address. It is not started yet."""
