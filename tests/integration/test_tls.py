@@ -244,9 +244,9 @@ def test_the_files_of_the_local_cluster_change(
     for part, text in (("ca", AUTHORITY.pem), ("certificate", before.certificate), ("key", before.key)):
         files[part].write_text(text)
     tls = {f"{part}_file": str(path) for part, path in files.items()}
-    engine = start_engine(
-        secured.servers("CHOOSY"), settings={"local_cluster": {"security_protocol": "SSL", "tls": tls}}
-    )
+    # The same process must go on, and a starting broker can take longer to respond than the tests' usual session.
+    settings = {"local_cluster": {"security_protocol": "SSL", "tls": tls}, "replication": {"session_ms": 30_000}}
+    engine = start_engine(secured.servers("CHOOSY"), settings=settings)
     _write(secured, topic_name)
     link = v1.Link(name="link", topic_prefix="mirror.")
     link.remote_cluster.bootstrap_servers.append(secured.bootstrap_servers)
