@@ -133,10 +133,13 @@ def test_without_permission_for_the_topic_events_stay_in_memory_until_it_is_gran
 
     wait_until(lambda: "TOPIC_AUTHORIZATION_FAILED" in " ".join(warnings()), 60, "the engine to say what is missing")
     source.nodes[0].kill()
-    wait_until(lambda: events(engine)[-1].state == "UNAVAILABLE", 60, "the failure of the source to be an event")
+    wait_until(lambda: "UNAVAILABLE" in [event.state for event in events(engine)], 60, "the failure to be an event")
     in_memory = events(engine)
-    assert [event.method for event in in_memory] == ["", "CreateLink", *["CreateMirrorTopic"] * 3, ""]
-    assert "3 mirror topics of the link" in in_memory[-1].message
+    # The config sync reports its own error, whenever one of its runs meets the dead source.
+    others = [event for event in in_memory if not event.message.startswith("TopicConfigsSync: ")]
+    assert [event.method for event in others] == ["", "CreateLink", *["CreateMirrorTopic"] * 3, ""]
+    assert others[-1].state == "UNAVAILABLE"
+    assert "3 mirror topics of the link" in others[-1].message
     assert engine.log().count("events cannot be stored") == 1
 
     rights.grant(local.bootstrap_servers, "alice", for_events)
