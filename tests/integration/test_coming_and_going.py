@@ -40,7 +40,9 @@ def test_topics_that_come_and_go_leave_nothing_behind(
     rounds: int,
     at_once: int,
 ) -> None:
-    source, engine = source_cluster.bootstrap_servers, start_engine()
+    source = source_cluster.bootstrap_servers
+    # The first round sets the baseline, but a second connection for writing would open only when the first is busy.
+    engine = start_engine(settings={"replication": {"produce_connections": 1}})
     auto = v1.AutoCreateMirrorTopics(enable=True, filters=[v1.Filter(name=topic_name, pattern_type="PREFIXED")])
     engine.create_link("link", source, auto_create_mirror_topics=auto, config={"metadata.max.age.ms": "1000"})
 
@@ -51,6 +53,8 @@ def test_topics_that_come_and_go_leave_nothing_behind(
             produce.write(source, name, produce.varied(20))
         for name in names:
             wait_until(lambda name=name: engine.is_caught_up(name, source_cluster), 60, f"{name} to be mirrored")  # type: ignore[misc]
+        # Otherwise the periodic check for readiness would connect to the source's coordinator at any later time.
+        engine.links.GetLinkReadiness(v1.GetLinkReadinessRequest(link="link"), timeout=30)
         for name in names:
             topics.delete(source, name)
         for name in names:
@@ -63,10 +67,10 @@ def test_topics_that_come_and_go_leave_nothing_behind(
 
     def is_as_before() -> bool:
         now = _held(engine, source_cluster, destination_cluster)
-        return (
-            now.connections <= before.connections + 2
-            and now.tasks <= before.tasks + 4
-            and now.resident < before.resident + 20 * _MIB
-        )
+        # The baseline can lack the connections for the source's metadata and for the sizes of logs.
+        assert now.connections <= before.connections + 2, now
+        assert now.tasks <= before.tasks + 4, now
+        assert now.resident < before.resident + 20 * _MIB, now
+        return True
 
     wait_until(is_as_before, 30, f"the engine to hold what it held before ({before})")
