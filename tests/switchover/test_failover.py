@@ -18,7 +18,7 @@ from tests.switchover import disaster, roles
 from tests.switchover.applications import Java, Librdkafka
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.engine import StoppingEngine
-from tests.switchover.raw_producer import RawProducer
+from tests.switchover.raw_producer import PASSING, RawProducer
 
 pytestmark = pytest.mark.kafka
 
@@ -132,6 +132,9 @@ def test_a_repeated_batch_gets_its_offset_and_a_lost_one_is_not_waited_for(new_d
     assert [producer.send({0: (sequence, 1)}, _PRODUCE)[0][:2] for sequence in (1, 2)] == [
         each[:2] for each in written[1:]
     ]
+    producer.passing = ()
+    assert producer.send({0: (7, 1)}, _PRODUCE)[0][0] == Code.REQUEST_TIMED_OUT  # It has overtaken the next one.
+    producer.passing = PASSING
     error, offset, *_ = producer.send({0: (6, 1)}, _PRODUCE)[0]
     assert (error, offset) == (Code.NONE, last[1] + 1)
 

@@ -6,15 +6,18 @@ from contextlib import closing
 import pytest
 from confluent_kafka import Producer
 
+from clusterlink_engine.wire.error_codes import Code
 from tests.support import cutover, topics
 from tests.support.waiting import wait_until
 from tests.switchover import disaster, roles
 from tests.switchover.applications import Librdkafka
 from tests.switchover.drill import LINK, ROUTE
+from tests.switchover.raw_producer import RawProducer
 
 pytestmark = pytest.mark.kafka
 
 _ROLES = (roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.EAGER, roles.KIP_848, roles.ASSIGN)
+_PRODUCE = 9
 
 
 @pytest.fixture
@@ -56,6 +59,21 @@ def test_a_disaster_loses_nothing_although_the_gateway_dies_too(new_synchronous,
     assert result["loss"]["summary"] == "No acknowledged record was lost."
     assert disaster.finish(drill, "local") == []
     assert disaster.read_and_gone(drill, "local") == []
+
+
+def test_no_batch_overtakes_another_after_a_disaster(new_synchronous, start_cluster):
+    # librdkafka takes the success of a batch for that of all earlier ones.
+    drill = new_synchronous(start_cluster())
+    producer = RawProducer(drill.inputs[0], drill.ports.start)
+
+    def send(sequence):
+        return producer.send({0: (sequence, 1)}, _PRODUCE)[0][:2]
+
+    _, offset = send(0)
+    drill.clusters["remote"].nodes[0].kill()
+    disaster.fail_over(drill)
+    assert [send(2)[0], send(2)[0]] == [Code.OUT_OF_ORDER_SEQUENCE_NUMBER] * 2
+    assert [send(1), send(2)] == [(Code.NONE, offset + 1), (Code.NONE, offset + 2)]
 
 
 @pytest.mark.slow

@@ -4,6 +4,7 @@ import struct
 
 import pytest
 
+from clusterlink_engine.api.convert_routes import desired_state
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model import failovers, route_tables, transitions
 from clusterlink_engine.model.gateway_reports import Witness
@@ -97,6 +98,18 @@ def test_only_offsets_that_clients_may_have_seen_are_skipped(reason, wanted):
     assert failovers.first_unused(route, _MIRROR.changed(end_offsets={0: 10, 1: 9})) == wanted
 
 
+@pytest.mark.parametrize(
+    ("seen", "reason", "knows_batches", "is_exact"),
+    [(10, "", True, True), (11, "", True, False), (10, "silent", True, False), (10, "", False, False)],
+)
+def test_sequences_are_exact_only_without_a_loss_and_with_the_last_batches(seen, reason, knows_batches, is_exact):
+    mirrors = {"t": _MIRROR.changed(end_offsets={0: 10})}
+    route = failovers.fenced(failovers.started(_ROUTE, mirrors, 0, (), 1), [Witness(ends={"t": (seen,)})], reason, [])
+    route = failovers.switched(route, mirrors, ProducerTables(), [], 2, knows_batches=knows_batches)
+    stored = records.decode("route/apps", records.encode("route/apps", route))
+    assert desired_state(stored, 3).has_exact_sequences is is_exact
+
+
 def test_records_get_the_newer_format_only_if_they_use_it():
     failed_over = failovers.updated(failovers.started(_ROUTE, {"t": _MIRROR}, 0, (), 1), loss=Loss(1, 1))
     progress = PartitionProgress(name="t/0", topic_id="1")
@@ -130,5 +143,5 @@ def test_a_topic_is_not_abandoned_any_more_when_it_is_mirrored_again_or_leaves_t
 def test_a_topic_that_is_still_a_mirror_after_the_failover_gets_no_records():
     mirrors = {"t": _MIRROR}
     route = failovers.fenced(failovers.started(_ROUTE, mirrors, 0, (), 1), [], "", [])
-    route = failovers.switched(route, mirrors, ProducerTables(), [], 2)
+    route = failovers.switched(route, mirrors, ProducerTables(), [], 2, knows_batches=True)
     assert (failovers.still_abandoned(route, mirrors), failovers.still_abandoned(route, {})) == (("t",), ())

@@ -13,7 +13,7 @@ from kafka.protocol.producer.transaction import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.sequences import MovedBatch, Sequences
+from clusterlink_engine.gateway.sequences import MovedBatch
 from clusterlink_engine.model.producer_ids import virtual_id
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
@@ -92,19 +92,20 @@ def test_no_batch_of_a_lost_transaction_reaches_the_cluster():
 
 
 @pytest.mark.parametrize(
-    ("may_overtake", "sequences", "verdicts"),
+    ("is_exact", "sequences", "verdicts"),
     [
-        (False, (14, 16), "SEND IN_DOUBT"),
-        (True, (10, 12), "SEND IN_DOUBT"),
-        (True, (14, 16, 10), "AGAIN IN_DOUBT SEND"),
-        (True, (14, 12, 14, 12), "AGAIN AGAIN IN_DOUBT SEND"),
+        (False, (14, 16, 14), "AGAIN IN_DOUBT SEND"),
+        (False, (10, 12), "SEND IN_DOUBT"),
+        (False, (14, 16, 10), "AGAIN IN_DOUBT SEND"),
+        (False, (14, 12, 14, 12), "AGAIN AGAIN IN_DOUBT SEND"),
+        (True, (14, 14, 10), "IN_DOUBT IN_DOUBT SEND"),
     ],
 )
-def test_a_batch_after_a_gap_goes_first_only_if_it_cannot_have_overtaken_another(may_overtake, sequences, verdicts):
-    table, found = Sequences(has_gaps=True), []
-    table.follow([v1.ProducerSequence(topic="t", producer_id=_OLD, last_sequence=9)])
+def test_a_batch_after_a_gap_goes_first_only_if_it_cannot_have_overtaken_another(is_exact, sequences, verdicts):
+    entry = v1.ProducerSequence(topic="t", producer_id=_OLD, last_sequence=9)
+    table, found = _failed_over(sequences=[entry], has_exact_sequences=is_exact).sequences, []
     for doubt_id, sequence in enumerate(sequences, start=1):
-        moved = MovedBatch(("t", 0, _OLD), 0, sequence, 2, is_transactional=False, may_overtake=may_overtake)
+        moved = MovedBatch(("t", 0, _OLD), 0, sequence, 2, is_transactional=False)
         found.append(table.judge(moved, doubt_id).name)
         assert table.judge(moved, doubt_id).name == found[-1]
     assert found == verdicts.split()

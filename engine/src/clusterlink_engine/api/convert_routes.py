@@ -232,6 +232,7 @@ def desired_state(stored: Route, now_ms: int) -> v1.GatewayOrders:
         transactional_ids=map(_moved_id, stored.tables.transactional_ids),
         handovers=map(_handover, stored.handovers),
         failover_generation=stored.failover.generation if stored.failover else 0,
+        has_exact_sequences=stored.failover is not None and stored.failover.has_exact_sequences,
         lost_transactional_ids=[
             v1.MovedTransactionalId(name=name, shown_id=producer_id, shown_epoch=epoch)
             for name, (producer_id, epoch) in (stored.failover.transactional_ids if stored.failover else {}).items()

@@ -156,7 +156,8 @@ class RouteView:
             for cluster_id in self.brokers.keys() - {desired.active_cluster_id, desired.target_cluster_id}:
                 del self.brokers[cluster_id]
             self.active_problem = self.target_problem = None
-            self.sequences = Sequences(has_gaps=desired.generation == desired.failover_generation)
+            is_failover = desired.generation == desired.failover_generation
+            self.sequences = Sequences(has_gaps=is_failover and not desired.has_exact_sequences)
             self.witness, self.open_transactions = Witness(), RecentNames()
             self.standby = self._new_standby()
             self.on_standby_work()

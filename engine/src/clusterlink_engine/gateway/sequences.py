@@ -14,18 +14,13 @@ from clusterlink_proto import v1
 
 
 class MovedBatch(NamedTuple):
-    """Batch that the active cluster cannot judge by itself, in the values of the client.
-
-    Attributes:
-        may_overtake: Whether its client can send it over a new connection before it repeats earlier ones.
-    """
+    """Batch that the active cluster cannot judge by itself, in the values of the client."""
 
     key: SequenceKey
     epoch: int
     sequence: int
     records: int
     is_transactional: bool
-    may_overtake: bool = False
 
 
 class Verdict(Enum):
@@ -86,7 +81,8 @@ class Sequences:
         following = (entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0
         first, first_doubt_id = self._lowest_sent(batch, doubt_id) if self._has_gaps else (following, 0)
         if batch.sequence == first:
-            is_unproven = batch.may_overtake and first != following and first_doubt_id == doubt_id
+            # Earlier batches may still be on their way over another connection, or to another gateway.
+            is_unproven = first != following and first_doubt_id == doubt_id
             return Verdict.AGAIN if is_unproven else Verdict.SEND
         # The first batch may have gone through another gateway, or its response was lost.
         return Verdict.OUT_OF_ORDER if is_current else Verdict.IN_DOUBT

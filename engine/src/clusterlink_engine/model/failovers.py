@@ -274,11 +274,15 @@ def after_source(mirror: MirrorTopic, skip: int, seen: Mapping[int, int]) -> dic
     return {index: offset for index, offset in wanted.items() if offset > mirror.end_offsets[index]}
 
 
-def switched(route: Route, mirrors: Mirrors, tables: ProducerTables, warnings: Sequence[str], now: int) -> Route:
-    """Send the clients to the local cluster."""
+def switched(
+    route: Route, mirrors: Mirrors, tables: ProducerTables, warnings: Sequence[str], now: int, *, knows_batches: bool
+) -> Route:
+    """Send the clients to the local cluster. `knows_batches` is whether the tables reach the ends of all its logs."""
     failover, moving = failover_of(route), switchovers.moving(route, mirrors)
     lost = loss(failover.seen_ends, {mirror.name: mirror.end_offsets for mirror in moving}, failover.unknown_reason)
-    route = switchovers.updated(updated(route, seen_ends={}, loss=lost), pending=tables, groups_held_at=now)
+    is_exact = knows_batches and not lost.records and not lost.unknown_reason
+    route = updated(route, seen_ends={}, loss=lost, has_exact_sequences=is_exact)
+    route = switchovers.updated(route, pending=tables, groups_held_at=now)
     unstopped = tuple(mirror.name for mirror in moving if mirror.phase is not Phase.STOPPED)
     return switchovers.switched(route, mirrors, route.handovers, warnings, now).changed(abandoned_topics=unstopped)
 

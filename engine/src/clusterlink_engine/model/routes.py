@@ -230,6 +230,8 @@ class Failover(Stored):
     """Why clients may have seen more."""
     loss: Loss | None = None
     """Set with the phase SETTLING."""
+    has_exact_sequences: bool = False
+    """Whether no producer can have an acknowledged batch after its entry in the table of sequences."""
     transactional_ids: dict[str, PreparedId] = Field(default_factory=dict)
     """Producer id and epoch that the last producer of each transactional id knew."""
     has_fenced_old_cluster: bool = False

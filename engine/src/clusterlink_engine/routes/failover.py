@@ -125,9 +125,8 @@ async def fail_over(stage: Stage) -> str | None:
         )
         where = f"does not know the last batches of {some_of(unknown)}" if unknown else "has no room for all producers"
         doubled = [f"Idempotent producers may have doubled records, because the engine {where}."]
-        return failovers.switched(
-            route, state.mirrors, tables, warnings + doubled * (bool(unknown) or not has_all), now
-        )
+        texts = warnings + doubled * (bool(unknown) or not has_all)
+        return failovers.switched(route, state.mirrors, tables, texts, now, knows_batches=not unknown)
 
     await stage.store(switched)
     return None

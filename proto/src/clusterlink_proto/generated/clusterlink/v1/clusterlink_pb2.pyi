@@ -5298,6 +5298,7 @@ class GatewayOrders(google.protobuf.message.Message):
     ALLOW_RELEASE_FIELD_NUMBER: builtins.int
     UNMIRRORED_TOPICS_FIELD_NUMBER: builtins.int
     HAS_WAITING_CLIENTS_FIELD_NUMBER: builtins.int
+    HAS_EXACT_SEQUENCES_FIELD_NUMBER: builtins.int
     revision: builtins.int
     """It grows with each change of the route."""
     phase: global___RoutePhase.ValueType
@@ -5325,6 +5326,8 @@ class GatewayOrders(google.protobuf.message.Message):
     allow_release: builtins.bool
     has_waiting_clients: builtins.bool
     """Whether the route is synchronous and has a standby, also if no topic is protected yet."""
+    has_exact_sequences: builtins.bool
+    """Whether the last failover has lost nothing and knows the last batches, so each producer continues right after its entry."""
     @property
     def broker_ports(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]: ...
     @property
@@ -5394,8 +5397,9 @@ class GatewayOrders(google.protobuf.message.Message):
         allow_release: builtins.bool = ...,
         unmirrored_topics: collections.abc.Iterable[builtins.str] | None = ...,
         has_waiting_clients: builtins.bool = ...,
+        has_exact_sequences: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_topics", b"abandoned_topics", "active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "allow_release", b"allow_release", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "failover_generation", b"failover_generation", "generation", b"generation", "handovers", b"handovers", "has_waiting_clients", b"has_waiting_clients", "lost_transactional_ids", b"lost_transactional_ids", "phase", b"phase", "processes", b"processes", "protected_topics", b"protected_topics", "protection_revision", b"protection_revision", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "sync_timeout_ms", b"sync_timeout_ms", "target_bootstrap_servers", b"target_bootstrap_servers", "target_cluster_id", b"target_cluster_id", "topics", b"topics", "transactional_ids", b"transactional_ids", "unmirrored_topics", b"unmirrored_topics"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_topics", b"abandoned_topics", "active", b"active", "active_cluster_id", b"active_cluster_id", "advertise", b"advertise", "allow_release", b"allow_release", "apis", b"apis", "attempt", b"attempt", "bootstrap_servers", b"bootstrap_servers", "broker_ports", b"broker_ports", "cluster_id", b"cluster_id", "failover_generation", b"failover_generation", "generation", b"generation", "handovers", b"handovers", "has_exact_sequences", b"has_exact_sequences", "has_waiting_clients", b"has_waiting_clients", "lost_transactional_ids", b"lost_transactional_ids", "phase", b"phase", "processes", b"processes", "protected_topics", b"protected_topics", "protection_revision", b"protection_revision", "release_after_ms", b"release_after_ms", "revision", b"revision", "sequences", b"sequences", "sync_timeout_ms", b"sync_timeout_ms", "target_bootstrap_servers", b"target_bootstrap_servers", "target_cluster_id", b"target_cluster_id", "topics", b"topics", "transactional_ids", b"transactional_ids", "unmirrored_topics", b"unmirrored_topics"]) -> None: ...
 
 global___GatewayOrders = GatewayOrders
 
