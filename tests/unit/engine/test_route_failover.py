@@ -10,7 +10,7 @@ from clusterlink_engine.model import failovers, route_tables, transitions
 from clusterlink_engine.model.gateway_reports import Witness
 from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress, Phase, SourceAtFailover
 from clusterlink_engine.model.producer_ids import generation_of, virtual_id, written_id
-from clusterlink_engine.model.routes import Loss, ProducerTables, Route
+from clusterlink_engine.model.routes import Acknowledge, Loss, ProducerSequence, ProducerTables, Route
 from clusterlink_engine.replication.recent_batches import RecentBatches
 from clusterlink_engine.state import records
 from tests.support.gateway import batch
@@ -28,6 +28,10 @@ def _fetched(producer_id, offsets):
     return memoryview(b"".join(struct.pack(">q", at) + batch(producer_id, sequence=at)[8:] for at in offsets))
 
 
+def _tables(last_sequence, now):
+    return ProducerTables(sequences=(ProducerSequence("t", 0, _SHOWN, 0, last_sequence, now),))
+
+
 def _saved(*fetches):
     recent = RecentBatches(None)
     for fetched in fetches:
@@ -37,10 +41,10 @@ def _saved(*fetches):
     return recent.saved
 
 
-def test_the_last_five_whole_batches_of_producers_behind_gateways_are_kept_once():
+def test_the_last_six_whole_batches_of_producers_behind_gateways_are_kept_once():
     saved = _saved(_fetched(_WRITTEN, range(7)), _fetched(_WRITTEN, range(5, 10))[:-1], _fetched(7, [9]))
     assert [(found.producer_id, found.batch.offset) for found in saved.batches] == [
-        (_WRITTEN, at) for at in range(4, 9)
+        (_WRITTEN, at) for at in range(3, 9)
     ]
 
 
@@ -98,16 +102,18 @@ def test_only_offsets_that_clients_may_have_seen_are_skipped(reason, wanted):
     assert failovers.first_unused(route, _MIRROR.changed(end_offsets={0: 10, 1: 9})) == wanted
 
 
-@pytest.mark.parametrize(
-    ("seen", "reason", "knows_batches", "is_exact"),
-    [(10, "", True, True), (11, "", True, False), (10, "silent", True, False), (10, "", False, False)],
-)
-def test_sequences_are_exact_only_without_a_loss_and_with_the_last_batches(seen, reason, knows_batches, is_exact):
-    mirrors = {"t": _MIRROR.changed(end_offsets={0: 10})}
-    route = failovers.fenced(failovers.started(_ROUTE, mirrors, 0, (), 1), [Witness(ends={"t": (seen,)})], reason, [])
-    route = failovers.switched(route, mirrors, ProducerTables(), [], 2, knows_batches=knows_batches)
+@pytest.mark.parametrize("doubt", ["", "async", "loss", "unknown loss", "unknown batches", "earlier entry"])
+def test_sequences_are_exact_only_without_any_doubt(doubt):
+    mirrors, tables = {"t": _MIRROR.changed(end_offsets={0: 10})}, _tables(9, now=2)
+    route = _ROUTE.changed(
+        acknowledge=Acknowledge.ASYNC if doubt == "async" else Acknowledge.SYNC,
+        tables=tables if doubt == "earlier entry" else _tables(3, now=1),
+    )
+    witness, reason = Witness(ends={"t": (11 if doubt == "loss" else 10,)}), "silent" * (doubt == "unknown loss")
+    route = failovers.fenced(failovers.started(route, mirrors, 0, (), 1), [witness], reason, [])
+    route = failovers.switched(route, mirrors, tables, [], 2, knows_batches=doubt != "unknown batches")
     stored = records.decode("route/apps", records.encode("route/apps", route))
-    assert desired_state(stored, 3).has_exact_sequences is is_exact
+    assert desired_state(stored, 3).has_exact_sequences is (not doubt)
 
 
 def test_records_get_the_newer_format_only_if_they_use_it():

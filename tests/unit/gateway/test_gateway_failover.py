@@ -111,6 +111,15 @@ def test_a_batch_after_a_gap_goes_first_only_if_it_cannot_have_overtaken_another
     assert found == verdicts.split()
 
 
+@pytest.mark.parametrize(("is_exact", "verdicts"), [(False, "AGAIN AGAIN SEND"), (True, "AGAIN AGAIN OUT_OF_ORDER")])
+def test_only_a_repeated_first_batch_can_be_out_of_order(is_exact, verdicts):
+    table, found = _failed_over(has_exact_sequences=is_exact).sequences, []
+    for doubt_id, sequence in enumerate((14, 16, 14), start=1):
+        table.follow([v1.ProducerSequence(topic="t", producer_id=_OLD, last_sequence=9, doubt_id=doubt_id)])
+        found.append(table.judge(MovedBatch(("t", 0, _OLD), 0, sequence, 2, is_transactional=False), doubt_id).name)
+    assert found == verdicts.split()
+
+
 def test_a_lost_producer_gets_a_new_id_unless_it_is_a_zombie():
     def init(epoch):
         return Talk(

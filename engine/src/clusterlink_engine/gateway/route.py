@@ -157,7 +157,7 @@ class RouteView:
                 del self.brokers[cluster_id]
             self.active_problem = self.target_problem = None
             is_failover = desired.generation == desired.failover_generation
-            self.sequences = Sequences(has_gaps=is_failover and not desired.has_exact_sequences)
+            self.sequences = Sequences(is_failover=is_failover, is_exact=desired.has_exact_sequences)
             self.witness, self.open_transactions = Witness(), RecentNames()
             self.standby = self._new_standby()
             self.on_standby_work()

@@ -44,9 +44,9 @@ class Sequences:
         has_news: Whether there are doubts that no report has had yet.
     """
 
-    def __init__(self, *, has_gaps: bool = False) -> None:
-        """Start without entries. With `has_gaps`, a failover may have lost acknowledged batches after them."""
-        self._has_gaps = has_gaps
+    def __init__(self, *, is_failover: bool = False, is_exact: bool = False) -> None:
+        """Start without entries. After a failover, acknowledged batches may follow them, unless `is_exact`."""
+        self._is_failover, self._has_gaps = is_failover, is_failover and not is_exact
         # Epoch and first sequence that were sent after an entry, with the doubt id of their first request.
         self._lowest: dict[SequenceKey, tuple[int, int, int]] = {}
         self.entries: dict[SequenceKey, v1.ProducerSequence] = {}
@@ -79,13 +79,17 @@ class Sequences:
         if batch.epoch == entry.epoch and is_behind(batch.sequence, entry.last_sequence):
             return self._judge_repeated(batch, entry, is_current=is_current)
         following = (entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0
-        first, first_doubt_id = self._lowest_sent(batch, doubt_id) if self._has_gaps else (following, 0)
-        if batch.sequence == first:
-            # Earlier batches may still be on their way over another connection, or to another gateway.
-            is_unproven = first != following and first_doubt_id == doubt_id
-            return Verdict.AGAIN if is_unproven else Verdict.SEND
-        # The first batch may have gone through another gateway, or its response was lost.
-        return Verdict.OUT_OF_ORDER if is_current else Verdict.IN_DOUBT
+        lowest, lowest_doubt_id = self._lowest_sent(batch, doubt_id) if self._is_failover else (following, 0)
+        if batch.sequence == following:
+            return Verdict.SEND
+        # Until a client repeats its lowest batch, earlier ones may be on their way over another connection.
+        is_first = batch.sequence == lowest and lowest_doubt_id != doubt_id
+        if self._has_gaps and batch.sequence == lowest:
+            return Verdict.SEND if is_first else Verdict.AGAIN
+        if not is_current:  # The first batch may have gone through another gateway, or its response was lost.
+            return Verdict.IN_DOUBT
+        # After OUT_OF_ORDER, librdkafka would send its unconfirmed batches in a new epoch, and so double them.
+        return Verdict.AGAIN if self._is_failover and not is_first else Verdict.OUT_OF_ORDER
 
     def _lowest_sent(self, batch: MovedBatch, doubt_id: int) -> tuple[int, int]:
         """Return the lowest sequence of a producer with its doubt id. A client repeats its batches in their order."""

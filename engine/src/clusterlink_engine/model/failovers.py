@@ -277,10 +277,12 @@ def after_source(mirror: MirrorTopic, skip: int, seen: Mapping[int, int]) -> dic
 def switched(
     route: Route, mirrors: Mirrors, tables: ProducerTables, warnings: Sequence[str], now: int, *, knows_batches: bool
 ) -> Route:
-    """Send the clients to the local cluster. `knows_batches` is whether the tables reach the ends of all its logs."""
+    """Send the clients to the local cluster. `knows_batches` is whether the last batches of each partition are known."""
     failover, moving = failover_of(route), switchovers.moving(route, mirrors)
     lost = loss(failover.seen_ends, {mirror.name: mirror.end_offsets for mirror in moving}, failover.unknown_reason)
-    is_exact = knows_batches and not lost.records and not lost.unknown_reason
+    # An entry from an earlier switchover can be out of date.
+    is_current = knows_batches and set(route.tables.sequences).isdisjoint(tables.sequences)
+    is_exact = is_current and route.is_synchronous and not lost.records and not lost.unknown_reason
     route = updated(route, seen_ends={}, loss=lost, has_exact_sequences=is_exact)
     route = switchovers.updated(route, pending=tables, groups_held_at=now)
     unstopped = tuple(mirror.name for mirror in moving if mirror.phase is not Phase.STOPPED)

@@ -17,6 +17,9 @@ _FORMAT: Final = 2
 
 _MAX_PRODUCERS: Final = 1000
 
+# The mirror can lack all batches that a producer has in flight. The one before them shows where it has to continue.
+_MAX_BATCHES: Final = REMEMBERED_BATCHES + 1
+
 # A client repeats a batch only until its delivery timeout has passed.
 _KEEP_MS: Final = 10 * 60_000
 
@@ -51,7 +54,7 @@ class RecentBatches:
     def _headers_of(self, producer_id: int, offset: int, now_ms: int) -> deque[tuple[int, ...]]:
         """Return the headers of a producer below an offset. Later ones are being fetched again."""
         if self._seen_at.pop(producer_id, None) is None:
-            self._headers[producer_id] = deque(maxlen=REMEMBERED_BATCHES)
+            self._headers[producer_id] = deque(maxlen=_MAX_BATCHES)
             if len(self._headers) > _MAX_PRODUCERS:
                 oldest = next(iter(self._seen_at))
                 del self._headers[oldest], self._seen_at[oldest]
