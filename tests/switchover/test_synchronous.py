@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 from tests.switchover import disaster, roles
 from tests.switchover.applications import Librdkafka
 from tests.switchover.drill import LINK, ROUTE
-from tests.switchover.raw_producer import RawProducer
+from tests.switchover.raw_producer import PASSING, RawProducer
 
 pytestmark = pytest.mark.kafka
 
@@ -70,10 +70,14 @@ def test_no_batch_overtakes_another_after_a_disaster(new_synchronous, start_clus
         return producer.send({0: (sequence, 1)}, _PRODUCE)[0][:2]
 
     _, offset = send(0)
+    unknown = RawProducer(drill.inputs[0], drill.ports.start)  # The engine has seen none of its batches.
+    unknown.passing = [code for code in PASSING if code != Code.REQUEST_TIMED_OUT]
     drill.clusters["remote"].nodes[0].kill()
     disaster.fail_over(drill)
     assert [send(2)[0], send(2)[0]] == [Code.OUT_OF_ORDER_SEQUENCE_NUMBER] * 2
     assert [send(1), send(2)] == [(Code.NONE, offset + 1), (Code.NONE, offset + 2)]
+    found = [unknown.send({0: (sequence, 1)}, _PRODUCE)[0][:2] for sequence in (8, 7, 8, 7, 8)]
+    assert found == [(Code.REQUEST_TIMED_OUT, -1)] * 3 + [(Code.NONE, offset + 3), (Code.NONE, offset + 4)]
 
 
 @pytest.mark.slow

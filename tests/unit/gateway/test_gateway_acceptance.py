@@ -10,7 +10,8 @@ from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import RefusalError, Request
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest as Beat
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatResponse as Beaten
-from clusterlink_engine.gateway.route import MAX_RECENT_NAMES, MigratingOffsets, RecentNames
+from clusterlink_engine.gateway.recent_names import MAX_RECENT_NAMES, RecentNames
+from clusterlink_engine.gateway.route import MigratingOffsets
 from clusterlink_engine.gateway.rules.addresses import MAX_COORDINATORS
 from clusterlink_engine.gateway.rules.requests import exchange_of
 from clusterlink_engine.wire.error_codes import Code

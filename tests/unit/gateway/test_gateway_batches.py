@@ -81,7 +81,7 @@ def test_a_repeated_batch_gets_its_offset_when_the_engine_has_found_it(version):
     assert (part.error_code, part.base_offset, part.log_append_time_ms) == (0, 106, 55)
     assert part.log_start_offset == (_LOG_START if version >= 5 else -1)
     assert not route.sequences.report(route.clock())
-    assert not route.sequences.continued
+    assert ("t", 0, OLD) not in route.sequences.continued
     assert _parts(_ask(route, 3, 8, 2))[0].base_offset == 108
 
 
@@ -131,7 +131,7 @@ def test_other_batches_of_the_request_are_written_and_the_partitions_keep_their_
     assert [part.index for part in talk.sent.topic_data[0].partition_data] == [1]
     parts = _parts(talk.respond(produced({1: 0})))
     assert [(part.index, part.error_code) for part in parts] == [(0, 0), (1, 0), (2, _OUT_OF_ORDER)]
-    assert route.sequences.continued == {("t", 1, OLD)}
+    assert [("t", index, OLD) in route.sequences.continued for index in range(3)] == [False, True, False]
 
 
 def test_a_repeated_batch_without_acknowledgement_is_dropped():

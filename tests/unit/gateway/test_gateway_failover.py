@@ -1,5 +1,6 @@
 """What a gateway does for a failover: its witness, lost transactions, and held joins."""
 
+from itertools import count
 from uuid import uuid4
 
 import pytest
@@ -22,6 +23,7 @@ from tests.support.gateway_scene import WRITE, gateway_scene, read_frame, runs, 
 
 _OLD = virtual_id(7, 1)
 _LAST = v1.MovedTransactionalId(name="tx", shown_id=_OLD, shown_epoch=3)
+_DOUBT_IDS = count(1)
 _REMOTE = {"active": v1.ROUTE_SIDE_REMOTE, "generation": 1}
 
 
@@ -118,6 +120,46 @@ def test_only_a_repeated_first_batch_can_be_out_of_order(is_exact, verdicts):
         table.follow([v1.ProducerSequence(topic="t", producer_id=_OLD, last_sequence=9, doubt_id=doubt_id)])
         found.append(table.judge(MovedBatch(("t", 0, _OLD), 0, sequence, 2, is_transactional=False), doubt_id).name)
     assert found == verdicts.split()
+
+
+def _verdicts(route, *batches, producer_id=_OLD):
+    moved = [MovedBatch(("t", 0, producer_id), *batch, 2, is_transactional=False) for batch in batches]
+    return " ".join(route.sequences.judge(batch, next(_DOUBT_IDS)).name for batch in moved)
+
+
+@pytest.mark.parametrize("generation", [2, 3])
+@pytest.mark.parametrize(
+    ("batches", "verdicts"),
+    [
+        ([(0, 14), (0, 16), (0, 16), (0, 14)], "AGAIN AGAIN AGAIN SEND"),
+        ([(0, 14), (0, 12), (0, 14), (0, 12)], "AGAIN AGAIN AGAIN SEND"),
+        ([(0, 2), (0, 0), (0, 2)], "AGAIN SEND AGAIN"),
+        ([(0, 14), (1, 0), (0, 14), (1, 14)], "AGAIN SEND AGAIN AGAIN"),
+    ],
+)
+def test_a_producer_without_an_entry_stays_in_order_until_it_has_written(generation, batches, verdicts):
+    route = _failed_over(generation=generation, has_exact_sequences=True)
+    assert _verdicts(route, *batches) == verdicts
+    route.sequences.note_written(("t", 0, _OLD))
+    route.sequences.follow([])
+    assert _verdicts(route, (1, 20)) == "SEND"
+
+
+def test_only_a_producer_from_before_a_failover_has_to_repeat_its_first_batch():
+    assert _verdicts(_failed_over(), (0, 14), producer_id=virtual_id(7, 2)) == "SEND"
+    assert _verdicts(route_with(), (0, 14)) == "SEND"
+
+
+@pytest.mark.parametrize("entries", [[], [v1.ProducerSequence(topic="t", producer_id=_OLD, last_sequence=9)]])
+def test_a_lowest_batch_that_is_not_repeated_blocks_the_others_only_for_a_while(entries):
+    now = [100.0]
+    route = _failed_over(clock=lambda: now[0], sequences=entries)
+    for _ in range(3):
+        assert "SEND" not in _verdicts(route, (0, 14), (0, 16), (0, 16)).split()[1:]
+        now[0] += 19
+    assert "SEND" not in _verdicts(route, (0, 16), (0, 16))
+    now[0] += 1
+    assert _verdicts(route, (0, 16), (0, 16)) == "AGAIN SEND"
 
 
 def test_a_lost_producer_gets_a_new_id_unless_it_is_a_zombie():

@@ -1,7 +1,7 @@
 """What a gateway knows of its route: the desired state, indexed for the rules, and what it has seen itself. No I/O."""
 
-from collections import OrderedDict, defaultdict
-from collections.abc import Callable, Hashable, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from math import inf
 from typing import Any
@@ -10,6 +10,7 @@ from uuid import UUID
 from clusterlink_engine.address import parse_address
 from clusterlink_engine.gateway.awaited import Awaited, Offset
 from clusterlink_engine.gateway.holds import Holds
+from clusterlink_engine.gateway.recent_names import RecentNames
 from clusterlink_engine.gateway.sequences import Sequences
 from clusterlink_engine.gateway.standby import Standby
 from clusterlink_engine.gateway.witness import Witness
@@ -19,8 +20,6 @@ Address = tuple[str, int]
 
 # Members of KIP-848 groups learn of assignments only by heartbeats. So these stay frequent after a switchover.
 _SHORT_HEARTBEATS_SECONDS = 8.0
-
-MAX_RECENT_NAMES = 50_000
 
 # A little below the default limit of the API.
 _REPORT_BYTES = 500 * 1024
@@ -35,26 +34,6 @@ _MAX_OFFSETS_BYTES, _OFFSET_BYTES = 32 * 1024 * 1024, 400
 
 OffsetKey = tuple[str, str, int]
 """Member id, topic and partition."""
-
-
-class RecentNames:
-    """Set that forgets its oldest names. It keeps only their hashes, because a name can have 32 KiB."""
-
-    def __init__(self) -> None:
-        self._hashes: OrderedDict[int, None] = OrderedDict()
-
-    def __contains__(self, name: Hashable) -> bool:
-        return hash(name) in self._hashes
-
-    def add(self, name: Hashable) -> None:
-        """Add a name."""
-        self._hashes[hash(name)] = None
-        if len(self._hashes) > MAX_RECENT_NAMES:
-            self._hashes.popitem(last=False)
-
-    def discard(self, name: Hashable) -> None:
-        """Remove a name if it is present."""
-        self._hashes.pop(hash(name), None)
 
 
 class MigratingOffsets:
@@ -124,7 +103,7 @@ class RouteView:
         self.apis: dict[int, tuple[int, int]] = {}
         self.virtual_ids: dict[bytes, bytes] = {}
         self.active_ids: dict[bytes, bytes] = {}
-        self.sequences = Sequences()
+        self.sequences = Sequences(self.desired, clock)
         self.witness = Witness()
         self.on_standby_work: Callable[[], None] = lambda: None
         self.standby = self._new_standby()
@@ -156,8 +135,7 @@ class RouteView:
             for cluster_id in self.brokers.keys() - {desired.active_cluster_id, desired.target_cluster_id}:
                 del self.brokers[cluster_id]
             self.active_problem = self.target_problem = None
-            is_failover = desired.generation == desired.failover_generation
-            self.sequences = Sequences(is_failover=is_failover, is_exact=desired.has_exact_sequences)
+            self.sequences = Sequences(desired, self.clock)
             self.witness, self.open_transactions = Witness(), RecentNames()
             self.standby = self._new_standby()
             self.on_standby_work()

@@ -2,15 +2,25 @@
 
 The active cluster does not know such a producer, and takes any sequence number as its first one. So it would write a
 repeated batch again. It would also let a batch overtake the first, and a client would take the refusal of the first for
-a success.
+a success. After a failover, the table can lack such a producer, so its batches are kept in order without an entry too.
 """
 
-from collections.abc import Iterable
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from clusterlink_engine.gateway.recent_names import MAX_RECENT_NAMES, RecentNames
 from clusterlink_engine.model.doubts import MAX_DOUBTS, SEQUENCES, SequenceKey, WrittenBatch, is_behind, settles
+from clusterlink_engine.model.producer_ids import is_from_before
 from clusterlink_proto import v1
+
+# Pairs of producer and partition that are known to have continued. One that is forgotten costs its client a retry.
+_MAX_CONTINUED: Final = 500_000
+
+# A client that sends later batches for this long without its lowest one has given it up, or has sent it to another gateway.
+# Five requests that wait for the engine behind each other take less.
+_LOWEST_SECONDS: Final = 20.0
 
 
 class MovedBatch(NamedTuple):
@@ -35,35 +45,54 @@ class Verdict(Enum):
     """The client has to repeat its batches, which shows its first one."""
 
 
+class _Lowest(NamedTuple):
+    """Lowest batch that a producer has sent, with the doubt id of its first request and the time of its last."""
+
+    epoch: int
+    sequence: int
+    doubt_id: int
+    sent_at: float
+
+
 class Sequences:
     """Table of the last sequence numbers from before a switchover.
 
     Attributes:
         entries: The table.
-        continued: Entries whose producer has written to the active cluster.
+        continued: Keys whose producer has written to the active cluster.
         has_news: Whether there are doubts that no report has had yet.
     """
 
-    def __init__(self, *, is_failover: bool = False, is_exact: bool = False) -> None:
-        """Start without entries. After a failover, acknowledged batches may follow them, unless `is_exact`."""
-        self._is_failover, self._has_gaps = is_failover, is_failover and not is_exact
-        # Epoch and first sequence that were sent after an entry, with the doubt id of their first request.
-        self._lowest: dict[SequenceKey, tuple[int, int, int]] = {}
+    def __init__(self, desired: v1.GatewayOrders, clock: Callable[[], float]) -> None:
+        """Start the generation of a desired state, without entries."""
+        self._generation, self._failover_generation = desired.generation, desired.failover_generation
+        self._is_failover = desired.generation == desired.failover_generation
+        self._has_gaps = self._is_failover and not desired.has_exact_sequences  # Lost batches may follow the entries.
+        self._clock = clock
+        self._lowest: OrderedDict[SequenceKey, _Lowest] = OrderedDict()
         self.entries: dict[SequenceKey, v1.ProducerSequence] = {}
-        self.continued: set[SequenceKey] = set()
+        self.continued = RecentNames(_MAX_CONTINUED)
         self.has_news = False
         self._doubts: dict[int, tuple[MovedBatch, float]] = {}
 
     def follow(self, entries: Iterable[v1.ProducerSequence]) -> None:
         """Apply the table of a new desired state in the same generation."""
         self.entries = {(entry.topic, entry.partition, entry.producer_id): entry for entry in entries}
-        self.continued = {key for key, entry in self.entries.items() if entry.has_continued or key in self.continued}
+        for key, entry in self.entries.items():
+            if entry.has_continued:
+                self.note_written(key)
+
+    def note_written(self, key: SequenceKey) -> None:
+        """Register that the active cluster has a batch of a producer, so that it keeps the later ones in order."""
+        self.continued.add(key)
+        self._lowest.pop(key, None)
 
     def is_routine(self, key: SequenceKey, epoch: int, sequence: int, *, is_transactional: bool) -> bool:
         """Return whether the active cluster can judge a batch by itself."""
         entry = self.entries.get(key)
         if entry is None:
-            return True
+            is_lost = is_from_before(key[2], self._failover_generation, self._generation)
+            return not is_lost or is_transactional or key in self.continued
         if key not in self.continued:
             return is_transactional and epoch != entry.epoch  # The coordinator knows which epoch is valid.
         return is_transactional or epoch != entry.epoch or not is_behind(sequence, entry.last_sequence)
@@ -72,33 +101,43 @@ class Sequences:
         """Return the verdict, or the batch in the log that this one repeats. `doubt_id` is that of `ask`."""
         if self.is_routine(batch.key, batch.epoch, batch.sequence, is_transactional=batch.is_transactional):
             return Verdict.SEND
-        entry = self.entries[batch.key]
+        entry = self.entries.get(batch.key)
+        if entry is None:
+            _, is_first = self._rank(batch, doubt_id)
+            return Verdict.SEND if is_first or batch.sequence == 0 else Verdict.AGAIN
         if batch.epoch < entry.epoch:
             return Verdict.OLD_EPOCH
         is_current = entry.doubt_id == doubt_id
         if batch.epoch == entry.epoch and is_behind(batch.sequence, entry.last_sequence):
             return self._judge_repeated(batch, entry, is_current=is_current)
         following = (entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0
-        lowest, lowest_doubt_id = self._lowest_sent(batch, doubt_id) if self._is_failover else (following, 0)
+        is_lowest, is_first = self._rank(batch, doubt_id) if self._is_failover else (False, False)
         if batch.sequence == following:
             return Verdict.SEND
-        # Until a client repeats its lowest batch, earlier ones may be on their way over another connection.
-        is_first = batch.sequence == lowest and lowest_doubt_id != doubt_id
-        if self._has_gaps and batch.sequence == lowest:
+        if self._has_gaps and is_lowest:
             return Verdict.SEND if is_first else Verdict.AGAIN
         if not is_current:  # The first batch may have gone through another gateway, or its response was lost.
             return Verdict.IN_DOUBT
         # After OUT_OF_ORDER, librdkafka would send its unconfirmed batches in a new epoch, and so double them.
         return Verdict.AGAIN if self._is_failover and not is_first else Verdict.OUT_OF_ORDER
 
-    def _lowest_sent(self, batch: MovedBatch, doubt_id: int) -> tuple[int, int]:
-        """Return the lowest sequence of a producer with its doubt id. A client repeats its batches in their order."""
-        epoch, lowest, _ = self._lowest.get(batch.key, (-1, 0, 0))
-        if batch.epoch > epoch or (
-            batch.epoch == epoch and lowest != batch.sequence and is_behind(batch.sequence, lowest)
-        ):
-            self._lowest[batch.key] = batch.epoch, batch.sequence, doubt_id
-        return self._lowest[batch.key][1:]
+    def _rank(self, batch: MovedBatch, doubt_id: int) -> tuple[bool, bool]:
+        """Return whether a batch is the lowest that its producer has sent, and whether it is known to be its first.
+
+        A client repeats its batches in their order. Until it repeats the lowest, earlier ones may be on their way.
+        """
+        now, lowest = self._clock(), self._lowest.get(batch.key)
+        if lowest is not None and (batch.epoch, batch.sequence) == (lowest.epoch, lowest.sequence):
+            self._lowest[batch.key] = lowest._replace(sent_at=now)
+            return True, doubt_id != lowest.doubt_id
+        if lowest is not None and now < lowest.sent_at + _LOWEST_SECONDS:
+            is_lower = batch.epoch == lowest.epoch and is_behind(batch.sequence, lowest.sequence)
+            if not is_lower and batch.epoch <= lowest.epoch:
+                return False, False
+        self._lowest[batch.key] = _Lowest(batch.epoch, batch.sequence, doubt_id, now)
+        if len(self._lowest) > MAX_RECENT_NAMES:
+            self._lowest.popitem(last=False)
+        return True, False
 
     def _judge_repeated(
         self, batch: MovedBatch, entry: v1.ProducerSequence, *, is_current: bool

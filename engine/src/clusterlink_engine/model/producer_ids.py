@@ -31,6 +31,11 @@ def generation_of(shown: int, generation: int) -> int:
     return generation - (_tag(generation, _SHOWN_TAGS) - tag) % _SHOWN_TAGS if 0 < tag <= _SHOWN_TAGS else generation
 
 
+def is_from_before(shown: int, since: int, generation: int) -> bool:
+    """Return whether a client has got an id before the generation `since`, which is 0 if there is none."""
+    return since > 0 and generation_of(shown, generation) < since
+
+
 def written_id(shown: int, generation: int) -> int:
     """Return the id with which a producer without transactions writes to the active cluster."""
     return shown % (1 << _WRITTEN_AT) + (_tag(generation, _WRITTEN_TAGS) << _WRITTEN_AT)

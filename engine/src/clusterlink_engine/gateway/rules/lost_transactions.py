@@ -5,7 +5,7 @@ Their transaction fails with an error after which every client aborts it, asks f
 
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.route import RouteView
-from clusterlink_engine.model.producer_ids import generation_of
+from clusterlink_engine.model.producer_ids import generation_of, is_from_before
 from clusterlink_engine.wire.error_codes import Code
 
 _OF_STREAMS = "-StreamThread-"
@@ -13,8 +13,7 @@ _OF_STREAMS = "-StreamThread-"
 
 def is_lost(route: RouteView, producer_id: int) -> bool:
     """Return whether a client has got its producer id before the last failover."""
-    since = route.desired.failover_generation
-    return since > 0 and generation_of(producer_id, route.generation) < since
+    return is_from_before(producer_id, route.desired.failover_generation, route.generation)
 
 
 def is_zombie(route: RouteView, name: str, producer_id: int, epoch: int) -> bool:

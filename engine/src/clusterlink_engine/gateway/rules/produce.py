@@ -100,11 +100,9 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
     frame = yield from _send_others(request, route, own)
     results = _results(frame, request.version)
     _note_offsets(route, client, records, results, asked_at)
-    route.sequences.continued.update(
-        moved[topic, index][0].key
-        for topic, index, error, _ in results
-        if not error and (topic, index) in moved and (topic, index) not in own
-    )
+    for topic, index, error, _ in results:
+        if not error and (topic, index) in moved and (topic, index) not in own:
+            route.sequences.note_written(moved[topic, index][0].key)
     _note_use(route, client, results, without_idempotence, has_acks=bool(acks))
     if not acks and any(error for _, _, error, _ in results):
         raise RefusalError("a write with acks=0 was refused, so a broker would close the connection too")
@@ -181,7 +179,7 @@ def _translate(route: RouteView, name: str, topic: str, index: int, batch: memor
         _set_producer(batch, active_id, active_epoch, (sequence - shift) % SEQUENCES if shift else sequence)
     else:
         _set_producer(batch, written_id(producer_id, route.generation), epoch, sequence)
-    if entry is None or route.sequences.is_routine(key, epoch, sequence, is_transactional=bool(name)):
+    if route.sequences.is_routine(key, epoch, sequence, is_transactional=bool(name)):
         return None
     if CRC.unpack_from(batch, CRC_AT)[0] != crc32c(batch[ATTRIBUTES_AT:]):
         return None  # The broker refuses it.
