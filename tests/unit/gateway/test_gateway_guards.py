@@ -6,7 +6,12 @@ import logging
 import pytest
 from kafka.protocol.consumer import fetch
 from kafka.protocol.metadata.api_versions import ApiVersionsRequest
-from kafka.protocol.sasl import SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse
+from kafka.protocol.sasl import (
+    SaslAuthenticateRequest,
+    SaslAuthenticateResponse,
+    SaslHandshakeRequest,
+    SaslHandshakeResponse,
+)
 
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.connection_states import State
@@ -70,6 +75,20 @@ async def test_an_idle_client_stays_if_its_broker_needs_no_login():
         await soon(lambda: scene.gateway.states()[State.SERVING])
         writer.write(WRITE)
         assert await read_frame(reader) is not None
+
+
+@pytest.mark.parametrize(("phase", "may_end"), [("SETTLING", True), ("FENCING", False)])
+async def test_a_switchover_lets_a_login_end_but_passes_no_other_request(phase, may_end):
+    async with gateway_scene() as scene:
+        reader, writer = await scene.client(frame_of(SaslHandshakeRequest(mechanism="PLAIN"), 1))
+        assert await read_frame(reader) is not None
+        await scene.follow(phase, generation=3)
+        writer.write(frame_of(SaslAuthenticateRequest(auth_bytes=b"\0alice\0s"), 1))
+        assert (await read_frame(reader) is not None) == may_end
+        writer.write(WRITE)
+        assert await read_frame(reader) is None
+        assert set(scene.keys) <= {SaslHandshakeRequest.API_KEY, SaslAuthenticateRequest.API_KEY}
+        assert not any(scene.gateway.traffic.faults.values())
 
 
 @runs

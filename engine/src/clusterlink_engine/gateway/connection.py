@@ -126,6 +126,7 @@ class Connection:
         self._timer: asyncio.TimerHandle | None = None
         self._right_broker_until = -inf  # Time until which the broker is taken for the right one.
         self._is_login_due = self._has_responded = self._has_served = self._is_held = False
+        self._is_past_login = self._is_retired = False
 
     # Commands of the owner.
 
@@ -156,6 +157,15 @@ class Connection:
         """Close the connection so that the client tries again."""
         self._reset_if_unused(is_idle=True)
         self.close()
+
+    def retire(self) -> None:
+        """Interrupt the connection, because its broker belongs to the former cluster.
+
+        A SASL login may end first, because kafkajs would take the end of the connection for a wrong password.
+        """
+        self._is_retired = True
+        if self._is_past_login or not self.client.mechanism:
+            self.interrupt()
 
     def close(self) -> None:
         """Close the connection. The client can still read the responses that it was sent."""
@@ -361,6 +371,9 @@ class Connection:
 
     def _check_broker(self, exchange: Exchange | None) -> Exchange:
         """Check the broker before an exchange. It closes the connection instead if the client has not logged in."""
+        self._is_past_login = True
+        if self._is_retired:
+            raise _WrongBrokerError
         yield from find_brokers(self._route)
         broker_id = self.client.broker_id
         # An id that the active cluster lacks leads to any broker, from which the client learns the new ids.
@@ -375,6 +388,9 @@ class Connection:
 
     def _refuse(self, error: Exception) -> None:
         """End the connection at a bad request. The earlier ones get their responses, as from a broker."""
+        if isinstance(error, _WrongBrokerError):
+            self.interrupt()
+            return
         self._owner.blame(self, Fault.BAD_REQUEST, _reason(error))
         self._input = bytearray()
         self._on(Event.CLOSE if self.state is State.ORPHANED else Event.DRAIN)

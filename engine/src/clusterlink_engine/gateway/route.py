@@ -130,7 +130,7 @@ class RouteView:
         return (desired.generation, desired.active_cluster_id) != (self.generation, self.desired.active_cluster_id)
 
     def follow(self, desired: v1.GatewayOrders) -> None:
-        """Apply a new desired state. If it switches the route, all connections must be closed before any rule continues."""
+        """Apply a new desired state. If it switches the route, all connections must be retired before any rule continues."""
         if self.is_switched_by(desired):
             for cluster_id in self.brokers.keys() - {desired.active_cluster_id, desired.target_cluster_id}:
                 del self.brokers[cluster_id]

@@ -95,8 +95,10 @@ class Gateway:
             for connection in list(self._pool.open):
                 if connection.state in _WITHOUT_BROKER:
                     waiting.append(connection)
-                else:
+                elif desired.phase in FENCED_PHASES:
                     connection.interrupt()
+                else:
+                    connection.retire()
         if (desired.phase, desired.active) != (self.route.desired.phase, self.route.desired.active):
             phase, side = v1.RoutePhase.Name(desired.phase), v1.RouteSide.Name(desired.active)
             log.info("%s, active is %s", phase.removeprefix("ROUTE_PHASE_"), side.removeprefix("ROUTE_SIDE_"))
