@@ -62,6 +62,12 @@ def test_the_table_has_the_values_of_the_client():
     assert [found.offset for found in entry.lookup.batches] == [0, 1, 2]
 
 
+def test_a_producer_keeps_its_entry_if_the_mirror_lacks_all_its_five_batches_in_flight():
+    written = [found for found in _saved(_fetched(_WRITTEN, range(9))).batches if found.batch.offset < 9 - 5]
+    tables, _ = route_tables.tables_after_failover(ProducerTables(), {("t", 0): written}, generation=1, now=5)
+    assert [entry.last_sequence for entry in tables.sequences] == [3]
+
+
 def test_a_table_that_is_too_large_says_so():
     (found,) = _saved(_fetched(_WRITTEN, [0])).batches
     fetched = {("t", index): [found] for index in range(10_001)}

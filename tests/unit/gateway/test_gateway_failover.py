@@ -140,7 +140,7 @@ def _verdicts(route, *batches, producer_id=_OLD):
 def test_a_producer_without_an_entry_stays_in_order_until_it_has_written(generation, batches, verdicts):
     route = _failed_over(generation=generation, has_exact_sequences=True)
     assert _verdicts(route, *batches) == verdicts
-    route.sequences.note_written(("t", 0, _OLD))
+    route.sequences.note_written([("t", 0, _OLD)])
     route.sequences.follow([])
     assert _verdicts(route, (1, 20)) == "SEND"
 

@@ -78,14 +78,13 @@ class Sequences:
     def follow(self, entries: Iterable[v1.ProducerSequence]) -> None:
         """Apply the table of a new desired state in the same generation."""
         self.entries = {(entry.topic, entry.partition, entry.producer_id): entry for entry in entries}
-        for key, entry in self.entries.items():
-            if entry.has_continued:
-                self.note_written(key)
+        self.note_written(key for key, entry in self.entries.items() if entry.has_continued)
 
-    def note_written(self, key: SequenceKey) -> None:
-        """Register that the active cluster has a batch of a producer, so that it keeps the later ones in order."""
-        self.continued.add(key)
-        self._lowest.pop(key, None)
+    def note_written(self, keys: Iterable[SequenceKey]) -> None:
+        """Register that the active cluster has batches of producers, so that it keeps their later ones in order."""
+        for key in keys:
+            self.continued.add(key)
+            self._lowest.pop(key, None)
 
     def is_routine(self, key: SequenceKey, epoch: int, sequence: int, *, is_transactional: bool) -> bool:
         """Return whether the active cluster can judge a batch by itself."""

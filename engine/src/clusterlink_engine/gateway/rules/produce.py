@@ -100,9 +100,11 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
     frame = yield from _send_others(request, route, own)
     results = _results(frame, request.version)
     _note_offsets(route, client, records, results, asked_at)
-    for topic, index, error, _ in results:
-        if not error and (topic, index) in moved and (topic, index) not in own:
-            route.sequences.note_written(moved[topic, index][0].key)
+    route.sequences.note_written(
+        moved[topic, index][0].key
+        for topic, index, error, _ in results
+        if not error and (topic, index) in moved and (topic, index) not in own
+    )
     _note_use(route, client, results, without_idempotence, has_acks=bool(acks))
     if not acks and any(error for _, _, error, _ in results):
         raise RefusalError("a write with acks=0 was refused, so a broker would close the connection too")
