@@ -8,7 +8,7 @@ from types import ModuleType
 
 from clusterlink_engine import errors
 from clusterlink_engine.api.errors import code_of
-from clusterlink_engine.model import states, transitions
+from clusterlink_engine.model import states, transition_table
 from clusterlink_engine.sync import task
 from generator.markdown import Entry, codes, definitions, paragraph
 from generator.sources import ENGINE
@@ -94,6 +94,6 @@ def _refusals() -> dict[str, set[str]]:
                 for keyword in node.keywords:
                     if keyword.arg == "reason" and isinstance(keyword.value, ast.Constant):
                         reasons[_code(kinds[node.func.id])].add(str(keyword.value.value))
-    for refusal in (value for value in vars(transitions).values() if isinstance(value, transitions.Refusal)):
+    for refusal in (value for value in vars(transition_table).values() if isinstance(value, transition_table.Refusal)):
         reasons[_code(errors.FailedPreconditionError)].add(refusal.reason)
     return reasons

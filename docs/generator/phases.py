@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.routes import NEXT_PHASES, RoutePhase
-from clusterlink_engine.model.transitions import TABLE, Cell, If, Result
+from clusterlink_engine.model.transition_table import TABLE, Cell, If, Result
 from generator.markdown import paragraph, table_head, table_row
 from generator.sources import ROOT
 

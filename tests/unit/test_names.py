@@ -13,7 +13,7 @@ _SOURCES = ("engine/src", "proto/src", "provider/src")
 _HOMES = {
     "Finding": "checks/finding.py",
     "Limits": "model/limits.py",
-    "Refusal": "model/transitions.py",
+    "Refusal": "model/transition_table.py",
     "Step": "lifecycle/step.py",
 }
 

@@ -10,14 +10,14 @@ from clusterlink_engine.checks.finding import one_for_each_code
 from clusterlink_engine.checks.permissions import Scope
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, Side
-from clusterlink_engine.model import transitions
+from clusterlink_engine.model import transition_table
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.links import AclSync, LinkMode
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.renaming import check_acl_sync, check_new_mirror
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.model.transitions import Command
+from clusterlink_engine.model.transition_table import Command
 from clusterlink_proto import v1
 from tests.support.fake_advice import consequences_of
 from tests.support.stored import LINK, mirror_topic
@@ -34,7 +34,7 @@ def _copy(**fields):
 @pytest.mark.parametrize("command", [Command.REVERSE_AND_START, Command.REVERSE_AND_PAUSE, Command.RESTORE])
 def test_the_direction_never_changes(command, phase):
     with pytest.raises(FailedPreconditionError, match='"copy" has another name than its source "orders"') as caught:
-        transitions.outcome(_copy(phase=phase), command)
+        transition_table.outcome(_copy(phase=phase), command)
     assert caught.value.reason == "MIRROR_TOPIC_RENAMED"
 
 

@@ -5,7 +5,7 @@ from functools import cache, partial
 import pytest
 
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.model import transitions
+from clusterlink_engine.model import transition_table, transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
     JointStop,
@@ -18,7 +18,7 @@ from clusterlink_engine.model.mirrors import (
     StopOptions,
     TopicDisposal,
 )
-from clusterlink_engine.model.transitions import TABLE, VALID_IN, Command, Result, Unchanged
+from clusterlink_engine.model.transition_table import TABLE, VALID_IN, Command, Result, Unchanged
 from clusterlink_engine.state import records
 from tests.support.stored import mirror_topic
 
@@ -140,7 +140,7 @@ def test_every_command_has_a_clear_outcome_in_every_phase(command, phase):
             assert found.note
         else:
             assert found != mirror, "a command that changes nothing says so"
-            assert found.phase is transitions.outcome(mirror, command)
+            assert found.phase is transition_table.outcome(mirror, command)
 
 
 @pytest.mark.parametrize("command", Command, ids=lambda command: command.name)
@@ -245,14 +245,16 @@ def test_a_failover_of_a_sealed_mirror_topic_does_not_look_at_it_again():
 @pytest.mark.parametrize("phase", [Phase.CREATING, Phase.SEEDING])
 def test_a_topic_with_fillers_is_not_kept_because_its_deletion_takes_long(phase):
     deleting = transitions.remove(mirror_topic(phase=phase), TopicDisposal.DELETE_TOPIC)
-    assert transitions.outcome(deleting, Command.KEEP_TOPIC) is Phase.DELETING
+    assert transition_table.outcome(deleting, Command.KEEP_TOPIC) is Phase.DELETING
 
 
 @pytest.mark.parametrize("direction", Direction)
 @pytest.mark.parametrize("phase", [Phase.CREATING, Phase.SEEDING, Phase.ACTIVE])
 def test_the_previews_know_whether_a_topic_is_kept(phase, direction):
     mirror = mirror_topic(phase=phase, direction=direction, paused=True)
-    assert transitions.is_incomplete(mirror) == (transitions.outcome(mirror, Command.KEEP_TOPIC) is Phase.DELETING)
+    assert transition_table.is_incomplete(mirror) == (
+        transition_table.outcome(mirror, Command.KEEP_TOPIC) is Phase.DELETING
+    )
 
 
 def test_a_topic_that_is_attached_again_keeps_its_head():

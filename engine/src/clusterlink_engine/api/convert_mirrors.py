@@ -19,7 +19,7 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
-from clusterlink_engine.model.transitions import is_incomplete
+from clusterlink_engine.model.transition_table import is_incomplete
 from clusterlink_engine.replication.status import Blocker, PartitionStatus, silence_of
 from clusterlink_engine.wire.records.contents import Record
 from clusterlink_proto import v1

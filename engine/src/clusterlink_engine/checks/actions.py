@@ -4,11 +4,11 @@ from collections.abc import Mapping
 from enum import StrEnum, auto
 from typing import NamedTuple
 
-from clusterlink_engine.model import transitions
+from clusterlink_engine.model import transition_table
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.model.transitions import Command
+from clusterlink_engine.model.transition_table import Command
 from clusterlink_engine.printable import command_line
 
 
@@ -130,6 +130,6 @@ def allowed(
         (Action.RESTORE, Command.RESTORE, may_turn),
         (Action.DELETE, Command.KEEP_TOPIC, True),
     )
-    found = [action for action, command, applies in candidates if applies and transitions.changes(mirror, command)]
+    found = [action for action, command, applies in candidates if applies and transition_table.changes(mirror, command)]
     found += [Action.CLEAR_WARNINGS] * may_clear + [Action.ACKNOWLEDGE] * is_stopped
     return found + [Action.VERIFY] * (mirror.phase is Phase.ACTIVE)

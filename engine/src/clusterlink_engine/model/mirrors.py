@@ -283,7 +283,7 @@ class MirrorTopic(Named):
     (`SyncedGroup`). False for a topic that an earlier version mirrored, or that was detached in the
     meantime."""
 
-    # Valid in some phases: see `transitions.VALID_IN`.
+    # Valid in some phases: see `transition_table.VALID_IN`.
 
     seed: Seed = Seed()
     stopping: Stopping = Stopping()

@@ -1,6 +1,6 @@
 """What a link cannot have together with a mirror topic whose name the user chose. Pure.
 
-`model.transitions` refuses the failback of such a mirror topic.
+`model.transition_table` refuses the failback of such a mirror topic.
 """
 
 from collections.abc import Iterable

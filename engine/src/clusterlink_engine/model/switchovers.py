@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TypedDict, Unpack
 
 from clusterlink_engine.errors import FailedPreconditionError, Side
-from clusterlink_engine.model import route_rules, transitions
+from clusterlink_engine.model import route_rules, transition_table, transitions
 from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, Stop, StopOptions
 from clusterlink_engine.model.routes import (
     HOLDING_WRITES,
@@ -126,7 +126,7 @@ def started(route: Route, to: Side, max_pause_ms: int, mirrors: Mirrors, now: in
     if problem := _unfit(preparing, mirrors):
         raise FailedPreconditionError(problem, field="name", reason="MIRROR_TOPIC_NOT_READY")
     for mirror in moving(preparing, mirrors):
-        transitions.outcome(mirror, transitions.Command.REVERSE_AND_START)
+        transition_table.outcome(mirror, transition_table.Command.REVERSE_AND_START)
     return preparing
 
 

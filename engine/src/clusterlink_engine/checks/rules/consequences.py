@@ -19,7 +19,7 @@ from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST
 from clusterlink_engine.model.states import ONLY_COPY
 from clusterlink_engine.model.topic_settings import shortens_retention
-from clusterlink_engine.model.transitions import Unchanged
+from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.printable import command_line, some_of
 from clusterlink_proto import v1
 

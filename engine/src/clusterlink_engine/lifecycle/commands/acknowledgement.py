@@ -4,7 +4,7 @@ from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.transitions import Unchanged
+from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.state.store import StateStore
 
 

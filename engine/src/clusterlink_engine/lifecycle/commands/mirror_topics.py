@@ -29,7 +29,7 @@ from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, require_creation, source_of
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
-from clusterlink_engine.model import renaming, transitions
+from clusterlink_engine.model import renaming, transition_table, transitions
 from clusterlink_engine.model.active_side import has_moved
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Origin, Phase, Seed, TopicDisposal
@@ -43,7 +43,7 @@ from clusterlink_engine.model.topic_settings import (
     retention_while_mirrored,
     shortens_retention,
 )
-from clusterlink_engine.model.transitions import Command, Unchanged
+from clusterlink_engine.model.transition_table import Command, Unchanged
 from clusterlink_engine.printable import counted
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
@@ -174,7 +174,7 @@ class MirrorTopics:
                 )
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
-            transitions.outcome(mirror, Command.UPDATE)
+            transition_table.outcome(mirror, Command.UPDATE)
             owner = link_of(self._state, mirror.link)
             wanted = dict(config) if "config" in fields else mirror.config
             spec = MirrorTopicSpec(
@@ -231,7 +231,7 @@ class MirrorTopics:
         """
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
-            found = transitions.outcome(mirror, Command.REBUILD)
+            found = transition_table.outcome(mirror, Command.REBUILD)
             is_wrong = isinstance(found, Phase) and await self._needs_rebuild(mirror)
             note = (
                 found.note if isinstance(found, Unchanged) else "" if is_wrong else "it is neither FAILED nor DEGRADED"
@@ -311,7 +311,7 @@ class MirrorTopics:
         """
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
-            phase = transitions.outcome(mirror, Command[disposal.name])
+            phase = transition_table.outcome(mirror, Command[disposal.name])
             if not is_forced:
                 check_not_in_use(mirror, self._state.routes.values())
             if validate_only:

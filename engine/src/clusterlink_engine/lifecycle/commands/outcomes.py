@@ -6,7 +6,7 @@ from typing import NamedTuple
 from clusterlink_engine.errors import ClusterlinkError, RequestError
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.model.transitions import Unchanged
+from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 

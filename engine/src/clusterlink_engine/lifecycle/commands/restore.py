@@ -20,14 +20,14 @@ from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped, committed_offsets
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
-from clusterlink_engine.model import failovers, transitions
+from clusterlink_engine.model import failovers, transition_table, transitions
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.model.topic_settings import kept_retention, own_config
-from clusterlink_engine.model.transitions import Command, Unchanged
+from clusterlink_engine.model.transition_table import Command, Unchanged
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.records import key_of
@@ -74,7 +74,7 @@ class Restores:
             check_start_offset(start, "start_offset")
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
-            if isinstance(phase := transitions.outcome(mirror, Command.RESTORE), Unchanged):
+            if isinstance(phase := transition_table.outcome(mirror, Command.RESTORE), Unchanged):
                 return Outcome(name, mirror, note=phase.note, truncations=())
             failovers.check_not_active(mirror, self._state.routes.values())
             if mirror.stopping.unsealed:

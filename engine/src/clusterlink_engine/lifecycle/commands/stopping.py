@@ -22,7 +22,7 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, Stop, StopOptions
 from clusterlink_engine.model.route_rules import check_not_in_use, check_not_switching, check_not_turned_away
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.model.transitions import Unchanged
+from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.state.records import key_of
 
 

@@ -1,0 +1,346 @@
+"""State machine of a mirror topic: what each command of a user, and each result of a step, does in each phase. No I/O."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import NamedTuple
+
+from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import (
+    MirrorTopic,
+    Phase,
+    Stop,
+)
+
+
+class Command(Enum):
+    """What a user asks for."""
+
+    UPDATE = auto()
+    PAUSE = auto()
+    RESUME = auto()
+    REBUILD = auto()
+    PROMOTE = auto()
+    REVERSE_AND_START = auto()
+    REVERSE_AND_PAUSE = auto()
+    CANCEL = auto()
+    FAILOVER = auto()
+    UNBLOCK = auto()
+    ACKNOWLEDGE = auto()
+    RESTORE = auto()
+    KEEP_TOPIC = auto()
+    DELETE_TOPIC = auto()
+    DELETE_TOPIC_WITH_DATA = auto()
+
+
+class Result(Enum):
+    """What a step of the reconciler has done or found."""
+
+    CLEARED = auto()
+    SOURCE_REPLACED = auto()
+    CREATED = auto()
+    CREATED_WITH_FILLERS = auto()
+    ATTACHED = auto()
+    SEEDED = auto()
+    ABANDONED = auto()
+    CAUGHT_UP = auto()
+    SEALED = auto()
+    RELEASED = auto()
+    TURNED = auto()
+    PREPARED = auto()
+    REFUSED = auto()
+
+
+class Unchanged(NamedTuple):
+    """Success of a command that has nothing to do. `note` says why."""
+
+    note: str
+
+
+class Refusal(NamedTuple):
+    """Error of a command. `text` can name fields of the record, as in `{m.name}`."""
+
+    reason: str
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class If:
+    """Cell of the table that depends on more than the phase."""
+
+    condition: Callable[[MirrorTopic], object]
+    then: "Cell"
+    otherwise: "Cell"
+
+
+class Special(Enum):
+    """Cells that name no phase of their own."""
+
+    SAME = auto()
+    """The record changes, but not its phase."""
+    BEFORE = auto()
+    """The phase is that of `MirrorTopic.before`."""
+    AS_BEFORE = auto()
+    """The command does what it would have done with `MirrorTopic.before`."""
+
+
+Cell = Phase | Unchanged | Refusal | If | Special
+
+CLEARING, CREATING, SEEDING, ACTIVE = Phase.CLEARING, Phase.CREATING, Phase.SEEDING, Phase.ACTIVE
+PROMOTING, SEALING, RELEASING, STOPPED = Phase.PROMOTING, Phase.SEALING, Phase.RELEASING, Phase.STOPPED
+REVERSING, DETACHING, DELETING = Phase.REVERSING, Phase.DETACHING, Phase.DELETING
+
+VALID_IN: Mapping[str, frozenset[Phase]] = {
+    "seed": frozenset({SEEDING, SEALING, DETACHING, DELETING}),
+    "stopping": frozenset({PROMOTING, SEALING, RELEASING, STOPPED, DETACHING, DELETING}),
+    "joint_stop": frozenset({PROMOTING, SEALING, RELEASING, REVERSING}),
+    "seals": frozenset({RELEASING, STOPPED, REVERSING, ACTIVE, DETACHING, DELETING}),
+    "before": frozenset({CLEARING, DETACHING, DELETING}),
+}
+"""Phases in which fields of `MirrorTopic` can have a value. In all others they are empty."""
+
+IN_PROGRESS = Unchanged("this is in progress already")
+NOT_COPIED = Refusal(
+    "MIRROR_TOPIC_NOT_READY",
+    'The first copy of the mirror topic "{m.name}" is not complete; wait until it is ACTIVE, or fail over.',
+)
+_NOTHING_COPIED = Refusal(
+    "MIRROR_TOPIC_NOT_READY",
+    'No record of "{m.source_topic}" has been copied yet, so a failover is not possible. Delete the mirror topic '
+    '"{m.name}" instead.',
+)
+HAS_FAILED = Refusal(
+    "MIRROR_TOPIC_FAILED",
+    'The mirror topic "{m.name}" has FAILED, so it will never have all records of its source; fail over instead.',
+)
+_LEAVING = Refusal("MIRROR_TOPIC_NOT_READY", 'The mirror topic "{m.name}" is being deleted or detached.')
+TURNING = Refusal("MIRROR_TOPIC_NOT_READY", 'The mirror topic "{m.name}" is being reversed; wait until it is ACTIVE.')
+OTHER_STOP = Refusal(
+    "STOPPING", 'The operation {m.stop} of the mirror topic "{m.name}" is already in progress; cancel it first.'
+)
+_STOPPING = Refusal(
+    "STOPPING", 'The mirror topic "{m.name}" is being stopped or reversed; wait until that is complete.'
+)
+_BLOCKED = Refusal(
+    "STOPPING",
+    'Producers at the source of the mirror topic "{m.name}" are blocked; cancel its promote or reverse first.',
+)
+_STOPPED = Refusal(
+    "MIRROR_TOPIC_STOPPED", 'The mirroring of the topic "{m.name}" by the link "{m.link}" is already stopped.'
+)
+_WAS_STOPPED = Refusal("MIRROR_TOPIC_STOPPED", 'The mirror topic "{m.name}" was stopped, so it cannot be changed.')
+_IS_STOPPED = Refusal("MIRROR_TOPIC_STOPPED", 'The mirror topic "{m.name}" is being stopped, so it cannot be changed.')
+_NOT_STOPPED = Refusal(
+    "MIRROR_TOPIC_NOT_STOPPED",
+    'The mirror topic "{m.name}" is not STOPPED, so its source is still in use; promote it or fail over first.',
+)
+_TOO_LATE = Refusal(
+    "NOT_PROMOTING", 'The mirroring of "{m.name}" is already being stopped, so this cannot be cancelled any more.'
+)
+_NOT_PROMOTING = Refusal(
+    "NOT_PROMOTING", 'The mirror topic "{m.name}" is not being promoted or reversed, so there is nothing to cancel.'
+)
+_HAS_OTHER_DATA = Refusal(
+    "MIRROR_TOPIC_STOPPED",
+    'The topic "{m.name}" is a normal topic now, and other clients may have written to it, so the engine does not '
+    "delete it. Use KEEP_TOPIC to remove only the mirror topic, or DELETE_TOPIC_WITH_DATA to delete both.",
+)
+_RENAMED = Refusal(
+    "MIRROR_TOPIC_RENAMED",
+    'The mirror topic "{m.name}" has another name than its source "{m.source_topic}", so its direction cannot change. '
+    "To copy it back, promote it or fail over, and mirror it with a link of the other cluster.",
+)
+
+
+def is_remote(mirror: MirrorTopic) -> bool:
+    """Return whether the mirror is on the remote cluster."""
+    return mirror.direction is Direction.LOCAL_TO_REMOTE
+
+
+def _has_fillers(mirror: MirrorTopic) -> bool:
+    """Return whether the topic is not a copy of its source yet, so that consumers must not see it."""
+    former = mirror.before if mirror.phase is DELETING and mirror.before is not None else mirror
+    return former.phase in (CREATING, SEEDING)
+
+
+def is_incomplete(mirror: MirrorTopic) -> bool:
+    """Return whether KEEP_TOPIC leaves no topic. A rebuild that is CLEARING may have deleted it already."""
+    return not is_remote(mirror) and (mirror.phase is CLEARING or _has_fillers(mirror))
+
+
+def can_take_back(mirror: MirrorTopic) -> bool:
+    """Return whether a detach can be taken back. A rebuild may have deleted the topic."""
+    return not is_remote(mirror) and mirror.before is not None and mirror.before.topic_id == mirror.topic_id
+
+
+def _row(otherwise: Cell, cells: Mapping[Phase | tuple[Phase, ...], Cell]) -> dict[Phase, Cell]:
+    """Return the cells of all phases. A key of `cells` is one phase or several."""
+    named = {phase: cell for key, cell in cells.items() for phase in (key if isinstance(key, tuple) else (key,))}
+    return {phase: named.get(phase, otherwise) for phase in Phase}
+
+
+def _while_mirrored(cell: Cell, cells: Mapping[Phase | tuple[Phase, ...], Cell] | None = None) -> dict[Phase, Cell]:
+    """Return the row of a command that is refused as soon as the mirroring is being stopped."""
+    unless_stopped = If(lambda mirror: mirror.stop, _IS_STOPPED, cell)
+    return _row(unless_stopped, {(PROMOTING, SEALING, RELEASING): _IS_STOPPED, STOPPED: _WAS_STOPPED, **(cells or {})})
+
+
+def _failback(row: Mapping[Phase, Cell]) -> dict[Phase, Cell]:
+    """Return the row of a command that changes the direction. Afterwards, one name stands for both topics."""
+
+    def has_other_name(mirror: MirrorTopic) -> bool:
+        return mirror.renamed and mirror.name != mirror.source_topic  # For a prefix, the mode of the link refuses.
+
+    return {phase: If(has_other_name, _RENAMED, cell) for phase, cell in row.items()}
+
+
+def _orderly_stop(stop: Stop) -> dict[Phase, Cell]:
+    """Return the row of a promote or reverse."""
+
+    def is_same(mirror: MirrorTopic) -> bool:
+        return mirror.stop is stop
+
+    return _row(
+        NOT_COPIED,
+        {
+            ACTIVE: If(lambda mirror: mirror.is_restoring, NOT_COPIED, PROMOTING),
+            PROMOTING: If(is_same, PROMOTING, OTHER_STOP),
+            (SEALING, RELEASING): If(is_same, IN_PROGRESS, _STOPPING),
+            STOPPED: If(is_same, Unchanged("it was a normal topic already"), _STOPPED),
+            REVERSING: IN_PROGRESS if stop.is_reverse else TURNING,
+            (DETACHING, DELETING): _LEAVING,
+        },
+    )
+
+
+def _removal(cell: Cell, *, stopped: Cell, stopping: Cell = _STOPPING) -> dict[Phase, Cell]:
+    """Return the row of a deletion. It would lose the settings that unblock the producers of the source."""
+
+    def unless_blocked(then: Cell) -> Cell:
+        return If(lambda mirror: mirror.producer_block, _BLOCKED, then)
+
+    return _row(
+        unless_blocked(cell),
+        {
+            (SEALING, RELEASING): unless_blocked(stopping),
+            REVERSING: stopping,
+            STOPPED: stopped,
+            (DETACHING, DELETING): cell,
+        },
+    )
+
+
+TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
+    Command.UPDATE: _while_mirrored(Special.SAME),
+    Command.PAUSE: _while_mirrored(If(lambda mirror: mirror.paused, Unchanged("it was paused already"), Special.SAME)),
+    Command.RESUME: _while_mirrored(If(lambda mirror: mirror.paused, Special.SAME, Unchanged("it was not paused"))),
+    Command.REBUILD: _while_mirrored(
+        Unchanged("it is not being mirrored"), {(SEEDING, ACTIVE): CLEARING, (CLEARING, CREATING): IN_PROGRESS}
+    ),
+    Command.PROMOTE: _orderly_stop(Stop.PROMOTE),
+    Command.REVERSE_AND_START: _failback(_orderly_stop(Stop.REVERSE_AND_START)),
+    Command.REVERSE_AND_PAUSE: _failback(_orderly_stop(Stop.REVERSE_AND_PAUSE)),
+    Command.CANCEL: _row(
+        _NOT_PROMOTING,
+        {
+            PROMOTING: ACTIVE,
+            ACTIVE: Unchanged("it was not being promoted or reversed"),
+            (SEALING, RELEASING): _TOO_LATE,
+        },
+    ),
+    Command.FAILOVER: _row(
+        SEALING,
+        {
+            (CLEARING, CREATING): _NOTHING_COPIED,
+            (SEALING, RELEASING): If(lambda mirror: mirror.is_being_reversed, Special.SAME, IN_PROGRESS),
+            STOPPED: If(
+                lambda mirror: mirror.stop is Stop.FAILOVER, Unchanged("it was a normal topic already"), _STOPPED
+            ),
+            DETACHING: If(can_take_back, Special.AS_BEFORE, _LEAVING),
+            DELETING: _LEAVING,
+        },
+    ),
+    Command.ACKNOWLEDGE: _row(_NOT_STOPPED, {STOPPED: Special.SAME}),
+    Command.UNBLOCK: _row(
+        Unchanged("its producers were not blocked"),
+        {
+            (PROMOTING, SEALING, RELEASING, REVERSING): _STOPPING,
+            STOPPED: If(
+                lambda mirror: mirror.producer_block, Special.SAME, Unchanged("its producers were not blocked")
+            ),
+        },
+    ),
+    Command.RESTORE: _failback(
+        _row(
+            _NOT_STOPPED,
+            {
+                STOPPED: CLEARING,
+                (CLEARING, CREATING, SEEDING): If(lambda mirror: mirror.is_restoring, IN_PROGRESS, _NOT_STOPPED),
+                # A mirror topic has a start of its own if it was created for a failback.
+                ACTIVE: If(
+                    lambda mirror: mirror.is_restoring,
+                    IN_PROGRESS,
+                    If(lambda mirror: mirror.origin.start, Unchanged("it was restored already"), _NOT_STOPPED),
+                ),
+            },
+        )
+    ),
+    # A mirror on the remote cluster can always be kept, because that cluster may be gone permanently.
+    Command.KEEP_TOPIC: _removal(
+        If(is_remote, DETACHING, If(_has_fillers, DELETING, DETACHING)),
+        stopped=DETACHING,
+        stopping=If(is_remote, DETACHING, _STOPPING),
+    ),
+    Command.DELETE_TOPIC: _removal(DELETING, stopped=_HAS_OTHER_DATA),
+    Command.DELETE_TOPIC_WITH_DATA: _removal(DELETING, stopped=DELETING),
+    Result.CLEARED: {CLEARING: CREATING},
+    Result.SOURCE_REPLACED: {CREATING: CLEARING},
+    Result.CREATED: {CREATING: ACTIVE},
+    Result.CREATED_WITH_FILLERS: {CREATING: SEEDING},
+    Result.ATTACHED: {CREATING: ACTIVE},
+    Result.SEEDED: {SEEDING: ACTIVE},
+    Result.ABANDONED: {PROMOTING: ACTIVE},
+    Result.CAUGHT_UP: {PROMOTING: SEALING},  # The point of no return.
+    Result.SEALED: {SEALING: RELEASING},
+    Result.RELEASED: {RELEASING: STOPPED},
+    Result.TURNED: {RELEASING: REVERSING},
+    Result.PREPARED: {REVERSING: ACTIVE},
+    Result.REFUSED: dict.fromkeys((CLEARING, DETACHING, DELETING), Special.BEFORE),
+}
+"""The next phase. Commands have a cell for every phase. A step is stored only in the phase in which it ran."""
+
+
+def outcome(mirror: MirrorTopic, trigger: Command | Result) -> Phase | Unchanged:
+    """Return the phase in which a mirror topic is after a command or a step, or why a command has nothing to do.
+
+    Raises:
+        FailedPreconditionError: The command is not possible now.
+    """
+    match cell := _cell(mirror, trigger):
+        case Refusal():
+            raise error_of(mirror, cell)
+        case Special.SAME:
+            return mirror.phase
+        case Special.BEFORE:
+            return mirror.before.phase if mirror.before is not None else ACTIVE
+        case Special.AS_BEFORE:
+            return outcome(mirror.before or mirror, trigger)
+    return cell
+
+
+def changes(mirror: MirrorTopic, command: Command) -> bool:
+    """Return whether a command is possible now, and has something to do."""
+    return not isinstance(_cell(mirror, command), (Refusal, Unchanged))
+
+
+def _cell(mirror: MirrorTopic, trigger: Command | Result) -> Phase | Unchanged | Refusal | Special:
+    cell = TABLE[trigger][mirror.phase]
+    while isinstance(cell, If):
+        cell = cell.then if cell.condition(mirror) else cell.otherwise
+    return cell
+
+
+def error_of(mirror: MirrorTopic, refusal: Refusal) -> FailedPreconditionError:
+    """Return the error for a refusal, with the values of a mirror topic."""
+    return FailedPreconditionError(refusal.text.format(m=mirror), field="name", reason=refusal.reason)
