@@ -169,8 +169,10 @@ class KafkaCluster:
         for mechanism in (ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512):
             info = ScramCredentialInfo(mechanism, 4096)
             change = [UserScramCredentialUpsertion(user, info, password.encode())]
-            for future in client.alter_user_scram_credentials(change).values():  # type: ignore[arg-type] # the type stubs are too narrow
-                future.result(_SCRAM_SECONDS)
+            try:
+                _upsert(client, change)
+            except KafkaException:  # The bootstrap connection can end a moment after the metadata have arrived.
+                _upsert(client, change)
 
     def start(self) -> None:
         """Launch the cluster and wait until it responds."""
@@ -220,3 +222,8 @@ def running(*clusters: KafkaCluster) -> Iterator[None]:
     finally:
         for cluster in clusters:
             cluster.close()
+
+
+def _upsert(client: AdminClient, change: list[UserScramCredentialUpsertion]) -> None:
+    for future in client.alter_user_scram_credentials(change).values():  # type: ignore[arg-type] # the type stubs are too narrow
+        future.result(_SCRAM_SECONDS)
