@@ -4,6 +4,7 @@ import random
 
 import pytest
 from kafka.protocol.consumer.offsets import ListOffsetsResponse
+from kafka.protocol.metadata.api_versions import ApiVersionsRequest
 from kafka.protocol.producer.produce import ProduceResponse
 
 from clusterlink_engine.gateway.clients import Client
@@ -132,6 +133,37 @@ def test_other_batches_of_the_request_are_written_and_the_partitions_keep_their_
     parts = _parts(talk.respond(produced({1: 0})))
     assert [(part.index, part.error_code) for part in parts] == [(0, 0), (1, 0), (2, _OUT_OF_ORDER)]
     assert [("t", index, OLD) in route.sequences.continued for index in range(3)] == [False, True, False]
+
+
+@pytest.mark.parametrize("entries", [[], _table()], ids=["no entry", "gap"])
+@pytest.mark.parametrize(
+    ("software", "api_versions", "version", "must_repeat"),
+    [
+        pytest.param("librdkafka 2.16.0", 3, 7, True, id="librdkafka"),
+        pytest.param("", 0, 7, True, id="old librdkafka"),
+        pytest.param("", None, 9, True, id="old franz-go"),
+        pytest.param("sarama v1.62.0", 3, 9, False, id="sarama"),
+        pytest.param("", 2, 7, False, id="kafkajs"),
+        pytest.param("", None, 7, False, id="further connection of kafkajs"),
+    ],
+)
+def test_after_a_failover_only_a_client_with_several_batches_in_flight_repeats_its_first(
+    entries, software, api_versions, version, must_repeat
+):
+    route, client = route_with(failover_generation=2, sequences=entries), Client("10.0.0.1")
+    if api_versions is not None:
+        Talk(route, ApiVersionsRequest(), api_versions, client)
+    client.software = software
+    if must_repeat:
+        assert _error(_checked(Talk(route, produce(batch(OLD, 3, 14)), version, client))) == Code.REQUEST_TIMED_OUT
+    assert _is_written(Talk(route, produce(batch(OLD, 3, 14)), version, client))
+
+
+def test_a_batch_for_another_leader_does_not_delay_later_ones():
+    route = route_with(failover_generation=2)
+    talk = _checked(Talk(route, produce(batch(OLD, 3, 14)), 9), Code.NOT_LEADER_OR_FOLLOWER)
+    assert (_error(talk), _error(_ask(route, 3, 100))) == (Code.NOT_LEADER_OR_FOLLOWER, Code.REQUEST_TIMED_OUT)
+    assert _is_written(Talk(route, produce(batch(OLD, 3, 100)), 9))
 
 
 def test_a_repeated_batch_without_acknowledgement_is_dropped():

@@ -14,7 +14,7 @@ from kafka.protocol.producer.transaction import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.sequences import MovedBatch
+from clusterlink_engine.gateway.sequences import MovedBatch, Verdict
 from clusterlink_engine.model.producer_ids import virtual_id
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import v1
@@ -134,6 +134,7 @@ def _verdicts(route, *batches, producer_id=_OLD):
         ([(0, 14), (0, 16), (0, 16), (0, 14)], "AGAIN AGAIN AGAIN SEND"),
         ([(0, 14), (0, 12), (0, 14), (0, 12)], "AGAIN AGAIN AGAIN SEND"),
         ([(0, 2), (0, 0), (0, 2)], "AGAIN SEND AGAIN"),
+        ([(0, 2**31 - 2), (0, 0)], "AGAIN AGAIN"),
         ([(0, 14), (1, 0), (0, 14), (1, 14)], "AGAIN SEND AGAIN AGAIN"),
     ],
 )
@@ -160,6 +161,17 @@ def test_a_lowest_batch_that_is_not_repeated_blocks_the_others_only_for_a_while(
     assert "SEND" not in _verdicts(route, (0, 16), (0, 16))
     now[0] += 1
     assert _verdicts(route, (0, 16), (0, 16)) == "AGAIN SEND"
+
+
+def test_more_producers_than_there_is_room_for_go_on_in_turns():
+    table, waiting = _failed_over().sequences, [("t", index, _OLD) for index in range(51_000)]
+    left = []
+    for _ in range(4):
+        batches = (MovedBatch(key, 0, 14, 2, is_transactional=False) for key in waiting)
+        table.note_written([batch.key for batch in batches if table.judge(batch, next(_DOUBT_IDS)) is Verdict.SEND])
+        waiting = [key for key in waiting if key not in table.continued]
+        left.append(len(waiting))
+    assert left == [51_000, 1000, 1000, 0]
 
 
 def test_a_lost_producer_gets_a_new_id_unless_it_is_a_zombie():

@@ -8,6 +8,8 @@ from collections.abc import Callable, Collection, Iterable
 from time import monotonic
 from typing import NamedTuple
 
+from kafka.protocol.metadata.api_versions import ApiVersionsRequest
+
 from clusterlink_engine.gateway.awaited import Awaited, Transaction
 from clusterlink_engine.model.gateway_reports import VERSIONS_PER_KEY
 from clusterlink_proto import v1
@@ -29,7 +31,10 @@ _CONSUMER_GROUP_HEARTBEAT = 68
 _Identity = tuple[str, str, str, str]
 
 # Beginnings of `Client.software`.
-_JAVA, _FRANZ_GO = "apache-kafka-java ", "kgo "
+_JAVA, _FRANZ_GO, _SARAMA = "apache-kafka-java ", "kgo ", "sarama "
+
+_FIRST_API_VERSIONS = ApiVersionsRequest.API_KEY * VERSIONS_PER_KEY
+_KAFKAJS_PRODUCE_VERSION = 7
 
 
 class Client:
@@ -96,6 +101,15 @@ class Client:
         Older versions name their software only on their first connection to a broker, so their version is often unknown.
         """
         return not self.software or self.software.startswith(_FRANZ_GO)
+
+    def may_pipeline(self, produce_version: int) -> bool:
+        """Return whether the client can have several batches of a partition in flight, unlike sarama and kafkajs.
+
+        Among the libraries without a name, franz-go uses a later Produce, and old librdkafka version 0 of ApiVersions.
+        """
+        if self.software:
+            return not self.software.startswith(_SARAMA)
+        return produce_version > _KAFKAJS_PRODUCE_VERSION or _FIRST_API_VERSIONS in self.request_versions
 
     def is_franz_go_since(self, version: tuple[int, int, int]) -> bool:
         """Return whether the client has named this version of franz-go, or a later one."""

@@ -94,7 +94,7 @@ class Owner(ABC):
 
 
 class _WrongBrokerError(RefusalError):
-    """The connection leads to another broker than its port stands for. The next connection will reach the right one."""
+    """The connection leads to another broker than its port stands for, or to the former cluster. The next one will not."""
 
 
 class Connection:
@@ -126,7 +126,8 @@ class Connection:
         self._timer: asyncio.TimerHandle | None = None
         self._right_broker_until = -inf  # Time until which the broker is taken for the right one.
         self._is_login_due = self._has_responded = self._has_served = self._is_held = False
-        self._is_past_login = self._is_retired = False
+        self._is_past_login = False  # Whether the client has sent a request that needs a login.
+        self._is_retired = False
 
     # Commands of the owner.
 
@@ -161,7 +162,8 @@ class Connection:
     def retire(self) -> None:
         """Interrupt the connection, because its broker belongs to the former cluster.
 
-        A SASL login may end first, because kafkajs would take the end of the connection for a wrong password.
+        During its first SASL login, wait for the request after it, because kafkajs takes a closed connection for a wrong
+        password.
         """
         self._is_retired = True
         if self._is_past_login or not self.client.mechanism:
@@ -388,7 +390,7 @@ class Connection:
 
     def _refuse(self, error: Exception) -> None:
         """End the connection at a bad request. The earlier ones get their responses, as from a broker."""
-        if isinstance(error, _WrongBrokerError):
+        if isinstance(error, _WrongBrokerError):  # The client is not at fault.
             self.interrupt()
             return
         self._owner.blame(self, Fault.BAD_REQUEST, _reason(error))

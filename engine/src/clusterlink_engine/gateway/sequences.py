@@ -10,16 +10,19 @@ from collections.abc import Callable, Iterable
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from clusterlink_engine.gateway.recent_names import MAX_RECENT_NAMES, RecentNames
+from clusterlink_engine.gateway.recent_names import RecentNames
 from clusterlink_engine.model.doubts import MAX_DOUBTS, SEQUENCES, SequenceKey, WrittenBatch, is_behind, settles
 from clusterlink_engine.model.producer_ids import is_from_before
 from clusterlink_proto import v1
 
-# Pairs of producer and partition that are known to have continued. One that is forgotten costs its client a retry.
+# Pairs of producer and partition that are known to have continued, in 63 MB. A forgotten one costs its client a retry.
 _MAX_CONTINUED: Final = 500_000
 
-# A client that sends later batches for this long without its lowest one has given it up, or has sent it to another gateway.
-# Five requests that wait for the engine behind each other take less.
+# Pairs whose lowest batch is remembered. Further ones get AGAIN until there is room.
+_MAX_LOWEST: Final = 50_000
+
+# Time after which a lowest batch that is not repeated is forgotten. Its client has given it up, or has sent it to another
+# gateway. This must exceed five waits for the engine in `rules.moved_batches`.
 _LOWEST_SECONDS: Final = 20.0
 
 
@@ -31,6 +34,8 @@ class MovedBatch(NamedTuple):
     sequence: int
     records: int
     is_transactional: bool
+    is_pipelined: bool = True
+    """Whether its client can have other batches of the partition in flight."""
 
 
 class Verdict(Enum):
@@ -45,8 +50,17 @@ class Verdict(Enum):
     """The client has to repeat its batches, which shows its first one."""
 
 
+class _Rank(Enum):
+    """Place of a batch among those that its producer has sent."""
+
+    LATER = auto()
+    LOWEST = auto()
+    """Earlier ones may still be on their way."""
+    FIRST = auto()
+
+
 class _Lowest(NamedTuple):
-    """Lowest batch that a producer has sent, with the doubt id of its first request and the time of its last."""
+    """Lowest batch that a producer has sent. `doubt_id` is from its first request, and `sent_at` from its latest."""
 
     epoch: int
     sequence: int
@@ -69,7 +83,7 @@ class Sequences:
         self._is_failover = desired.generation == desired.failover_generation
         self._has_gaps = self._is_failover and not desired.has_exact_sequences  # Lost batches may follow the entries.
         self._clock = clock
-        self._lowest: OrderedDict[SequenceKey, _Lowest] = OrderedDict()
+        self._lowest: OrderedDict[SequenceKey, _Lowest] = OrderedDict()  # The least recently sent first.
         self.entries: dict[SequenceKey, v1.ProducerSequence] = {}
         self.continued = RecentNames(_MAX_CONTINUED)
         self.has_news = False
@@ -96,47 +110,56 @@ class Sequences:
             return is_transactional and epoch != entry.epoch  # The coordinator knows which epoch is valid.
         return is_transactional or epoch != entry.epoch or not is_behind(sequence, entry.last_sequence)
 
-    def judge(self, batch: MovedBatch, doubt_id: int) -> Verdict | WrittenBatch:
-        """Return the verdict, or the batch in the log that this one repeats. `doubt_id` is that of `ask`."""
+    def judge(self, batch: MovedBatch, doubt_id: int, *, may_write: bool = True) -> Verdict | WrittenBatch:
+        """Register a batch, and return the verdict, or the batch in the log that it repeats.
+
+        Args:
+            batch: The batch.
+            doubt_id: That of `ask`. It is the same in all calls for one request.
+            may_write: Whether the leader has shown that the client may write. Until then, the batch takes no memory.
+        """
         if self.is_routine(batch.key, batch.epoch, batch.sequence, is_transactional=batch.is_transactional):
             return Verdict.SEND
         entry = self.entries.get(batch.key)
         if entry is None:
-            _, is_first = self._rank(batch, doubt_id)
-            return Verdict.SEND if is_first or batch.sequence == 0 else Verdict.AGAIN
+            rank = self._note_sent(batch, doubt_id, may_add=may_write)
+            is_first = rank is _Rank.FIRST or (rank is _Rank.LOWEST and batch.sequence == 0)
+            return Verdict.SEND if is_first else Verdict.AGAIN
         if batch.epoch < entry.epoch:
             return Verdict.OLD_EPOCH
         is_current = entry.doubt_id == doubt_id
         if batch.epoch == entry.epoch and is_behind(batch.sequence, entry.last_sequence):
             return self._judge_repeated(batch, entry, is_current=is_current)
-        following = (entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0
-        is_lowest, is_first = self._rank(batch, doubt_id) if self._is_failover else (False, False)
-        if batch.sequence == following:
+        rank = self._note_sent(batch, doubt_id, may_add=may_write) if self._is_failover else _Rank.FIRST
+        if batch.sequence == ((entry.last_sequence + 1) % SEQUENCES if batch.epoch == entry.epoch else 0):
             return Verdict.SEND
-        if self._has_gaps and is_lowest:
-            return Verdict.SEND if is_first else Verdict.AGAIN
+        if self._has_gaps and rank is not _Rank.LATER:
+            return Verdict.SEND if rank is _Rank.FIRST else Verdict.AGAIN
         if not is_current:  # The first batch may have gone through another gateway, or its response was lost.
             return Verdict.IN_DOUBT
-        # After OUT_OF_ORDER, librdkafka would send its unconfirmed batches in a new epoch, and so double them.
-        return Verdict.AGAIN if self._is_failover and not is_first else Verdict.OUT_OF_ORDER
+        # Ask for a repeat first, because after OUT_OF_ORDER librdkafka would double its unconfirmed batches in a new epoch.
+        return Verdict.OUT_OF_ORDER if rank is _Rank.FIRST else Verdict.AGAIN
 
-    def _rank(self, batch: MovedBatch, doubt_id: int) -> tuple[bool, bool]:
-        """Return whether a batch is the lowest that its producer has sent, and whether it is known to be its first.
-
-        A client repeats its batches in their order. Until it repeats the lowest, earlier ones may be on their way.
-        """
-        now, lowest = self._clock(), self._lowest.get(batch.key)
-        if lowest is not None and (batch.epoch, batch.sequence) == (lowest.epoch, lowest.sequence):
-            self._lowest[batch.key] = lowest._replace(sent_at=now)
-            return True, doubt_id != lowest.doubt_id
-        if lowest is not None and now < lowest.sent_at + _LOWEST_SECONDS:
-            is_lower = batch.epoch == lowest.epoch and is_behind(batch.sequence, lowest.sequence)
-            if not is_lower and batch.epoch <= lowest.epoch:
-                return False, False
-        self._lowest[batch.key] = _Lowest(batch.epoch, batch.sequence, doubt_id, now)
-        if len(self._lowest) > MAX_RECENT_NAMES:
+    def _note_sent(self, batch: MovedBatch, doubt_id: int, *, may_add: bool) -> _Rank:
+        """Register a batch. A client repeats its batches in their order, so a lowest one that it repeats is its first."""
+        if not batch.is_pipelined:
+            return _Rank.FIRST  # A retry would do harm, because kafkajs then reuses the sequences of other partitions.
+        now = self._clock()
+        while self._lowest and next(iter(self._lowest.values())).sent_at + _LOWEST_SECONDS <= now:
             self._lowest.popitem(last=False)
-        return True, False
+        sent, lowest = _Lowest(batch.epoch, batch.sequence, doubt_id, now), self._lowest.get(batch.key)
+        if lowest is None:
+            if not may_add or len(self._lowest) >= _MAX_LOWEST:
+                return _Rank.LOWEST
+        elif (batch.epoch, batch.sequence) == (lowest.epoch, lowest.sequence):
+            sent = lowest._replace(sent_at=now)
+        elif batch.epoch < lowest.epoch or (
+            batch.epoch == lowest.epoch and not is_behind(batch.sequence, lowest.sequence)
+        ):
+            return _Rank.LATER
+        self._lowest[batch.key] = sent
+        self._lowest.move_to_end(batch.key)
+        return _Rank.LOWEST if sent.doubt_id == doubt_id else _Rank.FIRST
 
     def _judge_repeated(
         self, batch: MovedBatch, entry: v1.ProducerSequence, *, is_current: bool

@@ -95,7 +95,7 @@ class Gateway:
             for connection in list(self._pool.open):
                 if connection.state in _WITHOUT_BROKER:
                     waiting.append(connection)
-                elif desired.phase in FENCED_PHASES:
+                elif desired.phase in FENCED_PHASES:  # A login at a lost cluster would not end.
                     connection.interrupt()
                 else:
                     connection.retire()

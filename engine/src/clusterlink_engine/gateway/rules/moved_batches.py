@@ -61,7 +61,7 @@ def own_responses(
     kept = {
         partition: content
         for partition, (batch, content) in moved.items()
-        if route.sequences.judge(batch, ids[partition]) is not Verdict.SEND
+        if route.sequences.judge(batch, ids[partition], may_write=False) is not Verdict.SEND
     }
     if not kept:
         return {}

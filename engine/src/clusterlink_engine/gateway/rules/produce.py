@@ -79,7 +79,7 @@ def produce(request: Request, route: RouteView, client: Client) -> Exchange:
             if not client.lacks_idempotence:
                 without_idempotence.add((topic, index))
         elif (found := _translate(route, name, topic, index, batch)) is not None and -1 <= acks <= 1:
-            moved[topic, index] = found, batch
+            moved[topic, index] = found._replace(is_pipelined=client.may_pipeline(request.version)), batch
     if acks == 1 and not name and any(topic in route.standby.topics for topic, _ in records):
         # After a change of the leader, another record could take the offset.
         _INT16.pack_into(request.frame, acks_at, -1)
