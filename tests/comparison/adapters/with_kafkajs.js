@@ -63,18 +63,24 @@ async function produce(member) {
   await producer.disconnect();
 }
 
+// kafkajs returns the records of an aborted transaction that encloses another aborted one, also without a gateway. That
+// would hide such a fault of the gateway. So the producers take turns to abort.
+let aborting = null;
+
 async function transact(member) {
   const producer = await transactional(member);
-  for (let turn = 1; member.isOpen; turn++) {
+  for (let turn = 1, due = ABORTS_EVERY; member.isOpen; turn++) {
     const [messages, results] = [[], []];
     const transaction = await producer.transaction();
+    if (turn >= due) aborting ??= member;
     try {
       while (messages.length < RECORDS_IN_TRANSACTION) {
         messages.push(member.nextMessage());
         results.push(await transaction.send({ topic: member.task.topic, messages: messages.slice(-1) }));
         await sleep(PAUSE_MS);
       }
-      if (turn % ABORTS_EVERY === 0) {
+      if (aborting === member) {
+        due = turn + ABORTS_EVERY;
         await transaction.abort();
         continue;
       }
@@ -83,6 +89,8 @@ async function transact(member) {
     } catch (error) {
       messages.forEach((message) => member.sayFailed(message, error));
       await transaction.abort();
+    } finally {
+      if (aborting === member) aborting = null;
     }
   }
   await producer.disconnect();
