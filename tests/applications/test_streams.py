@@ -26,7 +26,11 @@ def _working(move, *options):
 def test_the_counts_are_wrong_if_a_promote_ignores_groups(new_move):
     """The comparison can fail: the offsets on the input are frozen, and the application goes on."""
     move = _working(new_move(Streams))
+    # On a busy machine, a running application would end its backlog before the command starts.
+    move.application.stop()
+    move.application.feed(_LINES // 10)
     move.engine.run("mirror", "promote", move.application.input, "--ignore-groups")
+    move.application.start(move.source)
     move.wait_for_share(1)
     move.run("promote", "--ignore-groups")
     move.application.stop()
