@@ -108,7 +108,9 @@ class Author:
 
     def _reach(self, option, move, name):
         """Yield the steps before a move. An obstacle comes last, because it would prevent the others."""
-        bring = getattr(self._prepare, OPTIONS[option].words) if not self._is_true(option, name) else None
+        # The words of other levels are flags: they belong to the command that creates or updates the object.
+        needs_steps = not self._is_true(option, name) and OPTIONS[option].level == "steps"
+        bring = getattr(self._prepare, OPTIONS[option].words) if needs_steps else None
         if self._random.random() < _ACCIDENTS:
             yield from self._accident(name)
         if bring and not OPTIONS[option].is_obstacle and name in self._scene.mirrors:
