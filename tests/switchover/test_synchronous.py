@@ -10,7 +10,7 @@ from clusterlink_engine.wire.error_codes import Code
 from tests.support import cutover, topics
 from tests.support.waiting import wait_until
 from tests.switchover import disaster, roles
-from tests.switchover.applications import Librdkafka
+from tests.switchover.applications import PARTITIONS, Librdkafka
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.raw_producer import PASSING, RawProducer
 
@@ -78,6 +78,24 @@ def test_no_batch_overtakes_another_after_a_disaster(new_synchronous, start_clus
     assert [send(1), send(2)] == [(Code.NONE, offset + 1), (Code.NONE, offset + 2)]
     found = [unknown.send({0: (sequence, 1)}, _PRODUCE)[0][:2] for sequence in (8, 7, 8, 7, 8)]
     assert found == [(Code.REQUEST_TIMED_OUT, -1)] * 3 + [(Code.NONE, offset + 3), (Code.NONE, offset + 4)]
+
+
+@pytest.mark.slow
+def test_many_producers_get_their_repeated_batches_confirmed_after_a_disaster(new_synchronous, start_cluster):
+    drill = new_synchronous(start_cluster())
+    producers = [RawProducer(drill.inputs[0], drill.ports.start) for _ in range(1100 // PARTITIONS)]
+
+    def send_all():
+        responses = [producer.send(dict.fromkeys(range(PARTITIONS), (0, 1)), _PRODUCE) for producer in producers]
+        return [{index: fields[:2] for index, fields in response.items()} for response in responses]
+
+    written = send_all()
+    assert {code for response in written for code, _ in response.values()} == {Code.NONE}
+    drill.clusters["remote"].nodes[0].kill()
+    disaster.fail_over(drill)
+    # A batch after a gap makes the engine store a lookup, which must not displace the batches of other producers.
+    assert producers[-1].send({0: (2, 1)}, _PRODUCE)[0][0] == Code.OUT_OF_ORDER_SEQUENCE_NUMBER
+    assert send_all() == written
 
 
 @pytest.mark.slow

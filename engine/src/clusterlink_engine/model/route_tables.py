@@ -1,10 +1,13 @@
 """Tables with which gateways continue the producers of a route on another cluster. No I/O.
 
 All values in the tables are those that the clients know. Times are milliseconds since 1970.
+
+After a switchover, lookups are a cache of the logs. After a failover, they are the only record of the last batches,
+because the old cluster is gone. They then stay as long as their entries, if there is room.
 """
 
 import zlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from clusterlink_engine.model.doubts import SEQUENCES, FetchedBatch, Lookup, SequenceKey, last_batches
@@ -20,7 +23,8 @@ from clusterlink_engine.model.routes import (
 # The record of a route has two sets of tables during a switchover, and brokers limit its compressed size to 1 MiB.
 MAX_TABLE_BYTES = 350_000
 
-# Entries that keep their lookup. They add less than 150 KB to the tables that are in use.
+# Size that lookups may add to the tables that are in use, and a number of lookups that always fits into it.
+_MAX_LOOKUP_BYTES = 150_000
 _MAX_LOOKUPS = 1000
 
 # A client can repeat a batch of the old cluster until its delivery timeout has passed.
@@ -201,7 +205,9 @@ def continued(
     return tables.model_copy(update={"sequences": tuple(map(marked, tables.sequences))})
 
 
-def looked_up(tables: ProducerTables, found: Sequence[LookedUp], *, generation: int) -> ProducerTables:
+def looked_up(
+    tables: ProducerTables, found: Sequence[LookedUp], *, generation: int, is_failed_over: bool = False
+) -> ProducerTables:
     """Return the tables with new lookups, and without the oldest ones if there are too many."""
     producers = [producer for result in found for producer in result.producers]
     tables = continued(tables, producers, generation=generation, now=max(result.lookup.at for result in found))
@@ -212,23 +218,34 @@ def looked_up(tables: ProducerTables, found: Sequence[LookedUp], *, generation: 
             written = written_id(entry.producer_id, generation)
             if any(other.producer_id == written and other.epoch > entry.epoch for other in others):
                 del entries[key]  # The broker refuses all batches of the entry's epoch by itself.
-    for _, key in sorted((entry.lookup.at, key) for key, entry in entries.items() if entry.lookup)[:-_MAX_LOOKUPS]:
-        entries[key] = entries[key]._replace(lookup=None)
-    return tables.model_copy(update={"sequences": tuple(entries.values())})
+    tables = tables.model_copy(update={"sequences": tuple(entries.values())})
+    if is_failed_over and _stored_bytes(tables) <= MAX_TABLE_BYTES + _MAX_LOOKUP_BYTES:
+        return tables
+    by_age = sorted((entry.lookup.at, entry.key) for entry in tables.sequences if entry.lookup)
+    return _without_lookups(tables, {key for _, key in by_age[:-_MAX_LOOKUPS]})
 
 
-def expired(tables: ProducerTables, now: int) -> ProducerTables:
+def expired(tables: ProducerTables, now: int, *, is_failed_over: bool = False) -> ProducerTables:
     """Return the tables without the entries and lookups that are no longer needed.
 
     The entries of transactional producers stay, because gateways lower the sequence numbers by them.
     """
-    return _without_older(tables, now, _SILENT_MS)
+    tables = _without_older(tables, now, _SILENT_MS)
+    if is_failed_over:
+        return tables
+    stale = {entry.key for entry in tables.sequences if entry.lookup and now - entry.lookup.at >= _CONTINUED_MS}
+    return _without_lookups(tables, stale)
+
+
+def _without_lookups(tables: ProducerTables, keys: Container[SequenceKey]) -> ProducerTables:
+    sequences = tuple(entry._replace(lookup=None) if entry.key in keys else entry for entry in tables.sequences)
+    return tables.model_copy(update={"sequences": sequences})
 
 
 def _without_older(tables: ProducerTables, now: int, silent_ms: int) -> ProducerTables:
     transactional = {(moved.virtual_id, moved.virtual_epoch) for moved in tables.transactional_ids}
     kept = tuple(
-        entry._replace(lookup=None) if entry.lookup and now - entry.lookup.at >= _CONTINUED_MS else entry
+        entry
         for entry in tables.sequences
         if _pair(entry) in transactional or now - entry.since < (_CONTINUED_MS if entry.has_continued else silent_ms)
     )
@@ -242,9 +259,11 @@ def entry_count(tables: ProducerTables) -> int:
 
 def is_too_large(tables: ProducerTables) -> bool:
     """Return whether the tables do not fit into the record of a route."""
-    if entry_count(tables) > MAX_TABLE_ENTRIES:
-        return True
-    return len(zlib.compress(tables.model_dump_json().encode(), level=1)) > MAX_TABLE_BYTES
+    return entry_count(tables) > MAX_TABLE_ENTRIES or _stored_bytes(tables) > MAX_TABLE_BYTES
+
+
+def _stored_bytes(tables: ProducerTables) -> int:
+    return len(zlib.compress(tables.model_dump_json().encode(), level=1))
 
 
 def size_problem(tables: ProducerTables) -> str:

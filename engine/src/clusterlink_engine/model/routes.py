@@ -93,7 +93,7 @@ class ProducerSequence(NamedTuple):
     Attributes:
         since: Time in milliseconds since 1970 at which the entry was read, or at which the producer has continued.
         has_continued: Whether the active cluster has the batch after it.
-        lookup: Last batches of the producer, if a gateway has recently asked for them.
+        lookup: Last batches of the producer, if a failover has stored them or a gateway has recently asked for them.
     """
 
     topic: str
@@ -344,6 +344,11 @@ class Route(RouteSpec):
     def is_failover(self) -> bool:
         """Whether `switchover` is that of a failover."""
         return self.failover is not None and self.failover.attempt == self.attempt
+
+    @property
+    def is_failed_over(self) -> bool:
+        """Whether a failover began the current generation."""
+        return self.failover is not None and self.failover.generation == self.generation
 
     @property
     def is_switching(self) -> bool:

@@ -73,7 +73,10 @@ async def look_up_batches(stage: Stage) -> None:
 
 
 def _with_lookups(route: Route, found: list[LookedUp]) -> Route:
-    return route.changed(tables=route_tables.looked_up(route.tables, found, generation=route.generation))
+    tables = route_tables.looked_up(
+        route.tables, found, generation=route.generation, is_failed_over=route.is_failed_over
+    )
+    return route.changed(tables=tables)
 
 
 def _open_doubts(stage: Stage) -> dict[ProducerSequence, Doubt]:

@@ -144,9 +144,8 @@ async def read_tables(
     transactions = await describe_transactions(old, prepared)
     producers = await producers_of(old, topics)
     # After a failover, the next batch of a quiet producer need not follow its entry.
-    has_gaps = route.failover is not None and route.failover.generation == route.generation
     tables = route_tables.next_tables(
-        ProducerTables() if has_gaps else route.tables,
+        ProducerTables() if route.is_failed_over else route.tables,
         producers,
         transactions,
         prepared,
@@ -166,7 +165,7 @@ async def refreshed_tables(active: Cluster, route: Route, now: int) -> ProducerT
     Raises:
         KafkaError: A request failed.
     """
-    tables = route_tables.expired(route.tables, now)
+    tables = route_tables.expired(route.tables, now, is_failed_over=route.is_failed_over)
     waiting = {(entry.topic, entry.partition) for entry in tables.sequences if not entry.has_continued}
     if not waiting:
         return tables
