@@ -217,18 +217,18 @@ def test_only_the_newest_lookups_are_kept() -> None:
 
 
 def test_after_a_failover_a_lookup_lasts_as_long_as_its_entry() -> None:
-    assert expired(_with_lookup(), 23 * _HOUR, is_failed_over=True) == _with_lookup()
-    assert expired(_with_lookup(), 25 * _HOUR, is_failed_over=True) == _NONE
+    assert expired(_with_lookup(), 23 * _HOUR, is_after_failover=True) == _with_lookup()
+    assert expired(_with_lookup(), 25 * _HOUR, is_after_failover=True) == _NONE
 
 
-@pytest.mark.parametrize(("count", "kept"), [(3000, 3000), (MAX_TABLE_ENTRIES, 1000)])
+@pytest.mark.parametrize(("count", "kept"), [(3000, 3000), (6500, 5500)])
 def test_after_a_failover_lookups_are_dropped_only_for_lack_of_room(count: int, kept: int) -> None:
     def entry(index: int) -> ProducerSequence:
         batches = tuple(WrittenBatch(at, 1, secrets.randbits(40), secrets.randbits(40)) for at in range(5))
         return ProducerSequence("orders", index, _CLIENT, 0, 4, lookup=Lookup(0, 0, batches))
 
     tables = ProducerTables(sequences=tuple(map(entry, range(count))))
-    found = looked_up(tables, [LookedUp(("orders", 0, _CLIENT), _LOOKUP, ())], generation=2, is_failed_over=True)
+    found = looked_up(tables, [LookedUp(("orders", 0, _CLIENT), _LOOKUP, ())], generation=2, is_after_failover=True)
     assert (found.sequences[0].lookup, sum(1 for each in found.sequences if each.lookup)) == (_LOOKUP, kept)
 
 

@@ -206,7 +206,7 @@ def continued(
 
 
 def looked_up(
-    tables: ProducerTables, found: Sequence[LookedUp], *, generation: int, is_failed_over: bool = False
+    tables: ProducerTables, found: Sequence[LookedUp], *, generation: int, is_after_failover: bool = False
 ) -> ProducerTables:
     """Return the tables with new lookups, and without the oldest ones if there are too many."""
     producers = [producer for result in found for producer in result.producers]
@@ -219,19 +219,20 @@ def looked_up(
             if any(other.producer_id == written and other.epoch > entry.epoch for other in others):
                 del entries[key]  # The broker refuses all batches of the entry's epoch by itself.
     tables = tables.model_copy(update={"sequences": tuple(entries.values())})
-    if is_failed_over and _stored_bytes(tables) <= MAX_TABLE_BYTES + _MAX_LOOKUP_BYTES:
-        return tables
     by_age = sorted((entry.lookup.at, entry.key) for entry in tables.sequences if entry.lookup)
-    return _without_lookups(tables, {key for _, key in by_age[:-_MAX_LOOKUPS]})
+    excess = [key for _, key in by_age[:-_MAX_LOOKUPS]]
+    while excess and (not is_after_failover or _stored_bytes(tables) > MAX_TABLE_BYTES + _MAX_LOOKUP_BYTES):
+        tables, excess = _without_lookups(tables, set(excess[:_MAX_LOOKUPS])), excess[_MAX_LOOKUPS:]
+    return tables
 
 
-def expired(tables: ProducerTables, now: int, *, is_failed_over: bool = False) -> ProducerTables:
+def expired(tables: ProducerTables, now: int, *, is_after_failover: bool = False) -> ProducerTables:
     """Return the tables without the entries and lookups that are no longer needed.
 
     The entries of transactional producers stay, because gateways lower the sequence numbers by them.
     """
     tables = _without_older(tables, now, _SILENT_MS)
-    if is_failed_over:
+    if is_after_failover:
         return tables
     stale = {entry.key for entry in tables.sequences if entry.lookup and now - entry.lookup.at >= _CONTINUED_MS}
     return _without_lookups(tables, stale)

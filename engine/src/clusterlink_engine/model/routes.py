@@ -346,7 +346,7 @@ class Route(RouteSpec):
         return self.failover is not None and self.failover.attempt == self.attempt
 
     @property
-    def is_failed_over(self) -> bool:
+    def is_after_failover(self) -> bool:
         """Whether a failover began the current generation."""
         return self.failover is not None and self.failover.generation == self.generation
 

@@ -74,7 +74,7 @@ async def look_up_batches(stage: Stage) -> None:
 
 def _with_lookups(route: Route, found: list[LookedUp]) -> Route:
     tables = route_tables.looked_up(
-        route.tables, found, generation=route.generation, is_failed_over=route.is_failed_over
+        route.tables, found, generation=route.generation, is_after_failover=route.is_after_failover
     )
     return route.changed(tables=tables)
 

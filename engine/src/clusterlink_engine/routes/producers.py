@@ -145,7 +145,7 @@ async def read_tables(
     producers = await producers_of(old, topics)
     # After a failover, the next batch of a quiet producer need not follow its entry.
     tables = route_tables.next_tables(
-        ProducerTables() if route.is_failed_over else route.tables,
+        ProducerTables() if route.is_after_failover else route.tables,
         producers,
         transactions,
         prepared,
@@ -165,7 +165,7 @@ async def refreshed_tables(active: Cluster, route: Route, now: int) -> ProducerT
     Raises:
         KafkaError: A request failed.
     """
-    tables = route_tables.expired(route.tables, now, is_failed_over=route.is_failed_over)
+    tables = route_tables.expired(route.tables, now, is_after_failover=route.is_after_failover)
     waiting = {(entry.topic, entry.partition) for entry in tables.sequences if not entry.has_continued}
     if not waiting:
         return tables
