@@ -116,6 +116,8 @@ async def test_partitions_have_the_state_of_their_topic_and_ages_grow(browser: B
         browser.wait_for("Source ends at")
         assert _texts(browser, "tbody .state") == ["SOURCE UNAVAILABLE"]
         assert "unknown to unknown" not in browser.text
+        # The page would correct its clock by the Date header of a response that is still in flight.
+        browser.evaluate("Headers.prototype.get = () => null")
         browser.evaluate(
             "window.fetch = () => new Promise(() => {}); const real = Date.now; Date.now = () => real() + 570000"
         )
