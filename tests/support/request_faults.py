@@ -1,18 +1,21 @@
-"""A proxy that breaks one type of request in one of three ways, and passes everything else to a real broker."""
+"""A proxy that breaks some types of request, and passes everything else to a real broker."""
 
 import asyncio
 import struct
 from collections import Counter
 from contextlib import suppress
 
+from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.api_names import API_NAMES
 from tests.support import topics
 from tests.support.proxy import Proxy, read_frame
 from tests.support.schemas import Codec
 
 REFUSED, SILENT, NO_EFFECT = "refused", "silent", "no-effect"
+BUSY = "busy"  # Only for the requests of transactions, which a client then repeats.
 
 ERROR_NAME, _ERROR = "INVALID_REQUEST", 42
+_ERRORS = {REFUSED: _ERROR, NO_EFFECT: Code.NONE, BUSY: Code.CONCURRENT_TRANSACTIONS}
 
 _READS = (
     "Describe",
@@ -45,12 +48,12 @@ class FaultyProxy(Proxy):
     def __init__(self, port, **others):
         super().__init__(port, 0, **others)
         self.seen = Counter()
-        self._broken = ("", "")
+        self._broken = {}
         self._faked = Counter()  # Records that were acknowledged and not appended, by partition.
         self._writers = set()
 
-    def break_requests(self, name, fault):
-        self._broken = name, fault
+    def break_requests(self, name, fault, **others):
+        self._broken = {name: fault, **others}
 
     def cut_connections(self):
         """Make the client send the requests of a new connection, too."""
@@ -58,7 +61,7 @@ class FaultyProxy(Proxy):
         self._loop.call_soon_threadsafe(lambda: [writer.transport.abort() for writer in self._writers])
 
     def heal(self):
-        self._broken = ("", "")
+        self._broken = {}
 
     async def _connect(self, reader, writer):
         with suppress(OSError, asyncio.IncompleteReadError):
@@ -79,11 +82,11 @@ class FaultyProxy(Proxy):
         key, version, _, id_size = struct.unpack_from(">hhih", frame, 4)
         name = API_NAMES.get(key, "")
         self.seen[name] += 1
-        fault = self._broken[1] if name == self._broken[0] else ""
+        fault = self._broken.get(name, "")
         if name == "DescribeProducers":  # The engine reads the log end again.
             self._faked.clear()
         if fault == SILENT:
-            while self._broken[0]:  # noqa: ASYNC110 - another thread ends it
+            while self._broken:  # noqa: ASYNC110 - another thread ends it
                 await asyncio.sleep(0.2)
             return None
         if fault or name == "ApiVersions":
@@ -106,7 +109,7 @@ class FaultyProxy(Proxy):
         return head + codec.encode(_changed(codec.decode(response[len(head) :]), name, fault))
 
     async def _invent(self, codec, name, request, fault):
-        response = codec.respond(request, _ERROR if fault == REFUSED else 0)
+        response = codec.respond(request, _ERRORS[fault])
         if name == "Produce" and fault == NO_EFFECT:
             for asked, results in zip(request["TopicData"], response["Responses"], strict=True):
                 topic = asked["Name"].decode()

@@ -11,6 +11,8 @@ from kafka.protocol.producer.transaction import (
     EndTxnResponse,
     InitProducerIdRequest,
     InitProducerIdResponse,
+    TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
 )
 
 from clusterlink_engine.gateway.clients import Client
@@ -86,6 +88,27 @@ def test_a_lost_commit_gets_an_error_from_which_its_library_recovers(software, e
     request = EndTxnRequest(transactional_id="tx", producer_id=_OLD, producer_epoch=epoch, committed=True)
     talk = Talk(_failed_over(), request, 3, client).respond(EndTxnResponse(error_code=Code.INVALID_PRODUCER_ID_MAPPING))
     assert talk.got(EndTxnResponse).error_code == error
+
+
+@pytest.mark.parametrize(
+    ("software", "client_id", "epoch", "error"),
+    [
+        ("apache-kafka-java 4.1.2", "app", 3, Code.NONE),
+        ("apache-kafka-java 4.1.2", "app", 2, Code.ILLEGAL_GENERATION),
+        ("apache-kafka-java 4.1.2", "app-StreamThread-1-producer", 3, Code.ILLEGAL_GENERATION),
+        ("kgo v1.22.4", "app", 3, Code.ILLEGAL_GENERATION),
+        ("", "app", 3, Code.ILLEGAL_GENERATION),
+    ],
+)
+def test_no_offset_of_a_lost_transaction_reaches_the_cluster(software, client_id, epoch, error):
+    client, kind = Client("10.0.0.1"), TxnOffsetCommitRequest.TxnOffsetCommitRequestTopic
+    client.software = software
+    topic = kind(name="t", partitions=[kind.TxnOffsetCommitRequestPartition(partition_index=1, committed_offset=5)])
+    request = TxnOffsetCommitRequest(
+        transactional_id="tx", group_id="g", producer_id=_OLD, producer_epoch=epoch, topics=[topic]
+    )
+    (result,) = Talk(_failed_over(), request, 3, client, client_id=client_id).got(TxnOffsetCommitResponse).topics
+    assert [(result.name, part.partition_index, part.error_code) for part in result.partitions] == [("t", 1, error)]
 
 
 def test_no_batch_of_a_lost_transaction_reaches_the_cluster():

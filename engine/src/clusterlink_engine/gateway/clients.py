@@ -90,6 +90,11 @@ class Client:
         return self.names > _MAX_NAMES
 
     @property
+    def is_java(self) -> bool:
+        """Whether the client has named itself as the Java library."""
+        return self.software.startswith(_JAVA)
+
+    @property
     def may_be_librdkafka(self) -> bool:
         """Whether the client needs the precautions for librdkafka, whose wrappers choose any name."""
         return not self.software.startswith((_JAVA, _FRANZ_GO))

@@ -190,8 +190,11 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
 
 def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate TxnOffsetCommit. A coordinator accepts it without a member, so a migrating member sends it that way."""
-    if _lost(request, route, client, TxnOffsetCommitRequest):  # Not every coordinator would check the transaction.
-        return request.response(_without_generation(request.decode(TxnOffsetCommitRequest)))
+    if error := _lost(request, route, client, TxnOffsetCommitRequest):
+        # ILLEGAL_GENERATION lets a client abort, as after a rebalance. But Java can still have an AddPartitionsToTxn
+        # to send, and never recovers if that is refused during an abort. So its commit fails instead.
+        is_deferred = error == Code.UNKNOWN_PRODUCER_ID and client.is_java
+        return _drop_offsets(request, Code.NONE if is_deferred else Code.ILLEGAL_GENERATION)
     head = _translated(request, route, TxnOffsetCommitRequest)
     yield from route.holds.wait(Held.WRITES)
     frame: Frame = request.frame
@@ -206,18 +209,15 @@ def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchan
     return frame
 
 
-def _without_generation(commit: Any) -> Any:
-    """Return the response that lets a client abort its transaction, as after a rebalance."""
+def _drop_offsets(request: Request, error: int) -> Frame:
+    """Respond to the TxnOffsetCommit of a lost producer, because not every coordinator would check its transaction."""
     kind = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
-    refused = partial(kind.TxnOffsetCommitResponsePartition, error_code=Code.ILLEGAL_GENERATION)
-    return TxnOffsetCommitResponse(
-        topics=[
-            kind(
-                name=topic.name, partitions=[refused(partition_index=part.partition_index) for part in topic.partitions]
-            )
-            for topic in commit.topics
-        ]
-    )
+    result = partial(kind.TxnOffsetCommitResponsePartition, error_code=error)
+    topics = [
+        kind(name=topic.name, partitions=[result(partition_index=part.partition_index) for part in topic.partitions])
+        for topic in request.decode(TxnOffsetCommitRequest).topics
+    ]
+    return request.response(TxnOffsetCommitResponse(topics=topics))
 
 
 def end_transaction(request: Request, route: RouteView, client: Client) -> Exchange:
