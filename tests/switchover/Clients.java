@@ -10,7 +10,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -150,8 +149,7 @@ public final class Clients implements ConsumerRebalanceListener {
                 Map<TopicPartition, OffsetAndMetadata> ends = new HashMap<>();
                 for (ConsumerRecord<String, String> record : records) {
                     String value = task.get("role") + " " + record.topic() + " " + record.offset() + " " + record.value();
-                    producer.send(new ProducerRecord<>(task.get("output"), record.partition(), null, value),
-                        ends.isEmpty() ? Clients::delayAfterFailure : null);
+                    producer.send(new ProducerRecord<>(task.get("output"), record.partition(), null, value));
                     ends.put(new TopicPartition(record.topic(), record.partition()), new OffsetAndMetadata(record.offset() + 1));
                 }
                 producer.sendOffsetsToTransaction(ends, consumer.groupMetadata());
@@ -206,13 +204,6 @@ public final class Clients implements ConsumerRebalanceListener {
                     say(failure + value + " " + error);
                 }
             });
-        }
-    }
-
-    /** Delay the network thread, as a callback that logs would, so that the application's abort overtakes it. */
-    private static void delayAfterFailure(Object result, Exception error) {
-        if (error != null) {
-            LockSupport.parkNanos(Duration.ofMillis(100).toNanos());
         }
     }
 

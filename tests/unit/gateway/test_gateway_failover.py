@@ -7,6 +7,8 @@ import pytest
 from kafka.protocol.consumer.group import HeartbeatResponse, JoinGroupRequest
 from kafka.protocol.producer.produce import ProduceResponse
 from kafka.protocol.producer.transaction import (
+    AddPartitionsToTxnRequest,
+    AddPartitionsToTxnResponse,
     EndTxnRequest,
     EndTxnResponse,
     InitProducerIdRequest,
@@ -109,6 +111,28 @@ def test_no_offset_of_a_lost_transaction_reaches_the_cluster(software, client_id
     )
     (result,) = Talk(_failed_over(), request, 3, client, client_id=client_id).got(TxnOffsetCommitResponse).topics
     assert [(result.name, part.partition_index, part.error_code) for part in result.partitions] == [("t", 1, error)]
+
+
+@pytest.mark.parametrize(
+    ("software", "epoch", "errors"),
+    [
+        ("apache-kafka-java 4.1.2", 3, [Code.CONCURRENT_TRANSACTIONS, Code.UNKNOWN_PRODUCER_ID]),
+        ("apache-kafka-java 4.1.2", 2, [Code.COORDINATOR_NOT_AVAILABLE, Code.PRODUCER_FENCED]),
+        ("kgo v1.22.4", 3, [Code.COORDINATOR_NOT_AVAILABLE, Code.UNKNOWN_PRODUCER_ID]),
+    ],
+)
+def test_java_repeats_the_partitions_of_a_lost_transaction_once(software, epoch, errors):
+    client, kind = Client("10.0.0.1"), AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
+    client.software = software
+    request = AddPartitionsToTxnRequest(
+        v3_and_below_transactional_id="tx", v3_and_below_producer_id=_OLD, v3_and_below_producer_epoch=epoch
+    )
+    for refusal, error in zip((Code.COORDINATOR_NOT_AVAILABLE, Code.INVALID_PRODUCER_ID_MAPPING), errors, strict=True):
+        topic = kind(results_by_partition=[kind.AddPartitionsToTxnPartitionResult(partition_error_code=refusal)])
+        talk = Talk(_failed_over(), request, 3, client)
+        talk.respond(AddPartitionsToTxnResponse(results_by_topic_v3_and_below=[topic]))
+        (result,) = talk.got(AddPartitionsToTxnResponse).results_by_topic_v3_and_below
+        assert result.results_by_partition[0].partition_error_code == error
 
 
 def test_no_batch_of_a_lost_transaction_reaches_the_cluster():

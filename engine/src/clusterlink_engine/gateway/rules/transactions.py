@@ -90,6 +90,14 @@ def _refuse(request: Request, response: Any, error: int) -> Exchange:
     return None
 
 
+def _defer(request: Request) -> Exchange:
+    """Let a lost producer repeat its AddPartitionsToTxn, whatever the coordinator's refusal is."""
+    busy = _ERROR.pack(Code.CONCURRENT_TRANSACTIONS)
+    rewrite = rewriter(AddPartitionsToTxnResponse, request.version, {"partition_error_code": lambda _: busy})
+    yield Send(request.frame, reply=Reply.RELAY, rewrite=rewrite)
+    return None
+
+
 def init_producer_id(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate InitProducerId, which also ends an open transaction."""
     head = head_of(request, InitProducerIdRequest)
@@ -152,8 +160,15 @@ def _open_transaction(route: RouteView, client: Client, name: str) -> None:
 
 
 def add_partitions(request: Request, route: RouteView, client: Client) -> Exchange:
-    """Translate AddPartitionsToTxn."""
+    """Translate AddPartitionsToTxn.
+
+    At an error, Java keeps the offsets of a queued TxnOffsetCommit, and commits them with its next transaction. So a
+    lost producer first has to repeat this request, which moves it behind that one.
+    """
     if error := _lost(request, route, client, AddPartitionsToTxnRequest, "v3_and_below_"):
+        if error == Code.UNKNOWN_PRODUCER_ID and client.is_java and not client.was_deferred:
+            client.was_deferred = True
+            return (yield from _defer(request))
         return (yield from _refuse(request, AddPartitionsToTxnResponse, error))
     name = _translated(request, route, AddPartitionsToTxnRequest, "v3_and_below_").v3_and_below_transactional_id
     kind = _hold_of(route, name)
@@ -192,7 +207,7 @@ def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchan
     """Translate TxnOffsetCommit. A coordinator accepts it without a member, so a migrating member sends it that way."""
     if error := _lost(request, route, client, TxnOffsetCommitRequest):
         # ILLEGAL_GENERATION lets a client abort, as after a rebalance. But Java can still have an AddPartitionsToTxn
-        # to send, and never recovers if that is refused during an abort. So its commit fails instead.
+        # to send, and never recovers if that is refused during an abort. So it gets its error there, or at EndTxn.
         is_deferred = error == Code.UNKNOWN_PRODUCER_ID and client.is_java
         return _drop_offsets(request, Code.NONE if is_deferred else Code.ILLEGAL_GENERATION)
     head = _translated(request, route, TxnOffsetCommitRequest)
