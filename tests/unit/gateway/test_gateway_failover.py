@@ -27,6 +27,7 @@ from tests.support.gateway_scene import WRITE, gateway_scene, read_frame, runs, 
 
 _OLD = virtual_id(7, 1)
 _LAST = v1.MovedTransactionalId(name="tx", shown_id=_OLD, shown_epoch=3)
+_JAVA = "apache-kafka-java 4.1.2"
 _DOUBT_IDS = count(1)
 _REMOTE = {"active": v1.ROUTE_SIDE_REMOTE, "generation": 1}
 
@@ -95,9 +96,9 @@ def test_a_lost_commit_gets_an_error_from_which_its_library_recovers(software, e
 @pytest.mark.parametrize(
     ("software", "client_id", "epoch", "error"),
     [
-        ("apache-kafka-java 4.1.2", "app", 3, Code.NONE),
-        ("apache-kafka-java 4.1.2", "app", 2, Code.ILLEGAL_GENERATION),
-        ("apache-kafka-java 4.1.2", "app-StreamThread-1-producer", 3, Code.ILLEGAL_GENERATION),
+        (_JAVA, "app", 3, Code.NONE),
+        (_JAVA, "app", 2, Code.ILLEGAL_GENERATION),
+        (_JAVA, "app-StreamThread-1-producer", 3, Code.ILLEGAL_GENERATION),
         ("kgo v1.22.4", "app", 3, Code.ILLEGAL_GENERATION),
         ("", "app", 3, Code.ILLEGAL_GENERATION),
     ],
@@ -113,26 +114,41 @@ def test_no_offset_of_a_lost_transaction_reaches_the_cluster(software, client_id
     assert [(result.name, part.partition_index, part.error_code) for part in result.partitions] == [("t", 1, error)]
 
 
+def _add_partition(client, index, epoch=3, refusal=Code.INVALID_PRODUCER_ID_MAPPING):
+    request = AddPartitionsToTxnRequest(
+        v3_and_below_transactional_id="tx",
+        v3_and_below_producer_id=_OLD,
+        v3_and_below_producer_epoch=epoch,
+        v3_and_below_topics=[AddPartitionsToTxnRequest.AddPartitionsToTxnTopic(name="t", partitions=[index])],
+    )
+    kind = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
+    topic = kind(results_by_partition=[kind.AddPartitionsToTxnPartitionResult(partition_error_code=refusal)])
+    talk = Talk(_failed_over(), request, 3, client)
+    talk.respond(AddPartitionsToTxnResponse(results_by_topic_v3_and_below=[topic]))
+    (result,) = talk.got(AddPartitionsToTxnResponse).results_by_topic_v3_and_below
+    return Code(result.results_by_partition[0].partition_error_code).name
+
+
 @pytest.mark.parametrize(
-    ("software", "epoch", "errors"),
+    ("software", "epoch", "partitions", "errors"),
     [
-        ("apache-kafka-java 4.1.2", 3, [Code.CONCURRENT_TRANSACTIONS, Code.UNKNOWN_PRODUCER_ID]),
-        ("apache-kafka-java 4.1.2", 2, [Code.COORDINATOR_NOT_AVAILABLE, Code.PRODUCER_FENCED]),
-        ("kgo v1.22.4", 3, [Code.COORDINATOR_NOT_AVAILABLE, Code.UNKNOWN_PRODUCER_ID]),
+        (_JAVA, 3, (0, 0), "CONCURRENT_TRANSACTIONS UNKNOWN_PRODUCER_ID"),
+        (_JAVA, 3, (0, 1, 0, 0), "CONCURRENT_TRANSACTIONS NONE CONCURRENT_TRANSACTIONS UNKNOWN_PRODUCER_ID"),
+        (_JAVA, 2, (0,), "PRODUCER_FENCED"),
+        ("kgo v1.22.4", 3, (0,), "UNKNOWN_PRODUCER_ID"),
     ],
 )
-def test_java_repeats_the_partitions_of_a_lost_transaction_once(software, epoch, errors):
-    client, kind = Client("10.0.0.1"), AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
+def test_java_learns_of_its_lost_transaction_at_its_last_queued_request(software, epoch, partitions, errors):
+    client = Client("10.0.0.1")
     client.software = software
-    request = AddPartitionsToTxnRequest(
-        v3_and_below_transactional_id="tx", v3_and_below_producer_id=_OLD, v3_and_below_producer_epoch=epoch
-    )
-    for refusal, error in zip((Code.COORDINATOR_NOT_AVAILABLE, Code.INVALID_PRODUCER_ID_MAPPING), errors, strict=True):
-        topic = kind(results_by_partition=[kind.AddPartitionsToTxnPartitionResult(partition_error_code=refusal)])
-        talk = Talk(_failed_over(), request, 3, client)
-        talk.respond(AddPartitionsToTxnResponse(results_by_topic_v3_and_below=[topic]))
-        (result,) = talk.got(AddPartitionsToTxnResponse).results_by_topic_v3_and_below
-        assert result.results_by_partition[0].partition_error_code == error
+    assert [_add_partition(client, index, epoch) for index in partitions] == errors.split()
+
+
+def test_an_error_of_the_coordinator_does_not_replace_the_retry_of_java():
+    client = Client("10.0.0.1")
+    client.software = _JAVA
+    errors = [_add_partition(client, 0, refusal=Code.COORDINATOR_NOT_AVAILABLE) for _ in range(2)]
+    assert errors == ["CONCURRENT_TRANSACTIONS", "COORDINATOR_NOT_AVAILABLE"]
 
 
 def test_no_batch_of_a_lost_transaction_reaches_the_cluster():

@@ -52,7 +52,7 @@ class Client:
         has_gone: Whether it has closed the connection.
         has_partitions: Whether it may have partitions as a member of a KIP-848 group.
         may_be_stuck: Whether the connection is closed unless a transaction ends soon. See `transactions.add_offsets`.
-        was_deferred: Whether it has had to repeat a request of a lost transaction. See `transactions.add_partitions`.
+        expected_retry: Hash of the request of a lost transaction that it has to repeat. See `rules.transactions`.
         awaited: What the next bytes for it have to wait for. See `gateway.outbox`.
         transaction: Its transaction, if the route is synchronous, and that has begun on this connection.
     """
@@ -71,7 +71,7 @@ class Client:
         self.transactional_ids: set[str] = set()
         self.uses_acks_zero = self.lacks_idempotence = self.has_added_offsets = self.may_be_stuck = False
         self.has_gone, self.has_partitions = False, True
-        self.was_deferred = False
+        self.expected_retry: int | None = None
         self.awaited: Awaited = []
         self.transaction: Transaction | None = None
 

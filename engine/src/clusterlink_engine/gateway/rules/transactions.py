@@ -90,12 +90,21 @@ def _refuse(request: Request, response: Any, error: int) -> Exchange:
     return None
 
 
-def _defer(request: Request) -> Exchange:
-    """Let a lost producer repeat its AddPartitionsToTxn, whatever the coordinator's refusal is."""
-    busy = _ERROR.pack(Code.CONCURRENT_TRANSACTIONS)
-    rewrite = rewriter(AddPartitionsToTxnResponse, request.version, {"partition_error_code": lambda _: busy})
-    yield Send(request.frame, reply=Reply.RELAY, rewrite=rewrite)
-    return None
+def _refuse_last(request: Request, client: Client, error: int) -> Exchange:
+    """Refuse the AddPartitionsToTxn of a lost Java producer only when it comes twice in a row.
+
+    At an error, Java keeps the offsets of a queued TxnOffsetCommit, and commits them with its next transaction. A retry
+    lets that request go first. Any other AddPartitionsToTxn succeeds, because two would take turns in front of it.
+    """
+    body = hash(bytes(request.frame[request.body_at(AddPartitionsToTxnRequest) :]))
+    if client.expected_retry is None:
+        client.expected_retry, busy = body, _ERROR.pack(Code.CONCURRENT_TRANSACTIONS)
+        rewrite = rewriter(AddPartitionsToTxnResponse, request.version, {"partition_error_code": lambda _: busy})
+        yield Send(request.frame, reply=Reply.RELAY, rewrite=rewrite)
+        return None
+    if client.expected_retry != body:
+        client.expected_retry, error = None, Code.NONE
+    return (yield from _refuse(request, AddPartitionsToTxnResponse, error))
 
 
 def init_producer_id(request: Request, route: RouteView, client: Client) -> Exchange:
@@ -160,15 +169,10 @@ def _open_transaction(route: RouteView, client: Client, name: str) -> None:
 
 
 def add_partitions(request: Request, route: RouteView, client: Client) -> Exchange:
-    """Translate AddPartitionsToTxn.
-
-    At an error, Java keeps the offsets of a queued TxnOffsetCommit, and commits them with its next transaction. So a
-    lost producer first has to repeat this request, which moves it behind that one.
-    """
+    """Translate AddPartitionsToTxn."""
     if error := _lost(request, route, client, AddPartitionsToTxnRequest, "v3_and_below_"):
-        if error == Code.UNKNOWN_PRODUCER_ID and client.is_java and not client.was_deferred:
-            client.was_deferred = True
-            return (yield from _defer(request))
+        if error == Code.UNKNOWN_PRODUCER_ID and client.is_java:
+            return (yield from _refuse_last(request, client, error))
         return (yield from _refuse(request, AddPartitionsToTxnResponse, error))
     name = _translated(request, route, AddPartitionsToTxnRequest, "v3_and_below_").v3_and_below_transactional_id
     kind = _hold_of(route, name)
