@@ -4,10 +4,13 @@ import json
 import os
 import re
 import signal
+import socket
 
 import pytest
+from kafka.protocol.metadata.api_versions import ApiVersionsRequest
 
 from clusterlink_engine.devkit import kafka
+from clusterlink_engine.gateway.exchange import Request
 from clusterlink_engine.model.routes import FENCED
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_proto import rpc, v1
@@ -198,3 +201,13 @@ def test_a_route_never_leads_to_a_topic_that_was_failed_over(new_doomed):
     producer.passing = passing
     assert producer.send({0: (1, 1)}, _PRODUCE)[0][0] == Code.NONE
     assert [record.value for record in drill.log("local", topic)] == ["0:0", "0:1"]
+
+
+def test_a_killed_gateway_resets_its_new_connections(drill):
+    # After an orderly end, franz-go would give up its transactional producer.
+    with socket.create_connection(("127.0.0.1", drill.ports.start), 30) as client, client.makefile("rb") as responses:
+        client.sendall(Request.of(ApiVersionsRequest(version=0)).frame)
+        assert responses.read(int.from_bytes(responses.read(4)))
+        drill.gateways[0].kill()
+        with pytest.raises(ConnectionResetError):
+            responses.read(1)

@@ -113,6 +113,21 @@ async def test_a_limit_resets_a_client_that_waits_for_a_failover(limit):
         assert isinstance(reader.exception(), ConnectionResetError)
 
 
+@pytest.mark.parametrize(("version", "is_reset"), [(0, False), (99, True)], ids=["by-broker", "by-gateway"])
+async def test_only_a_broker_that_has_responded_can_seem_to_refuse_a_login(version, is_reset):
+    async with gateway_scene() as scene:
+        reader, writer = await scene.client(_VERSIONS[:6] + version.to_bytes(2) + _VERSIONS[8:])
+        assert await read_frame(reader) is not None
+        scene.responds.clear()
+        scene.keys.clear()
+        writer.write(frame_of(SaslHandshakeRequest(mechanism="PLAIN"), 1))
+        await soon(lambda: scene.keys)
+        for of_broker in set(scene.writers) - {writer}:
+            of_broker.close()
+        assert await read_frame(reader) is None
+        assert isinstance(reader.exception(), ConnectionResetError) == is_reset
+
+
 @runs
 async def test_a_broker_that_dies_resets_a_client_that_has_only_logged_in():
     async with gateway_scene() as scene:

@@ -117,6 +117,7 @@ class Connection:
         self._route = owner.route
         self._loop = asyncio.get_running_loop()
         self._downstream = Stream(accepted, Events(self._from_client, self._go_on, self._client_ended))
+        self._downstream.set_ending(is_reset=True)  # See `_reset_if_unused`.
         self._upstream: Stream | None = None
         self._address: Address | None = None  # Of the broker.
         self._outbox = Outbox(owner.route, client, self._to_client)
@@ -125,7 +126,7 @@ class Connection:
         self._opening: asyncio.Future[None] | None = None  # TLS handshake of the client, or the connecting.
         self._timer: asyncio.TimerHandle | None = None
         self._right_broker_until = -inf  # Time until which the broker is taken for the right one.
-        self._is_login_due = self._has_responded = self._has_served = self._is_held = False
+        self._is_login_due = self._has_broker_responded = self._has_served = self._is_held = False
         self._is_past_login = False  # Whether the client has sent a request that needs a login.
         self._is_retired = False
 
@@ -429,7 +430,9 @@ class Connection:
 
     def _to_client(self, data: Frame) -> None:
         self._owner.traffic.sent_bytes += len(data)
-        self._has_responded, self._has_served = True, self.is_logged_in
+        if self.is_logged_in and not self._has_served:
+            self._has_served = True
+            self._downstream.set_ending(is_reset=False)
         self._downstream.write(data)
 
     def _client_ended(self) -> None:
@@ -454,8 +457,8 @@ class Connection:
             self._go_on()
 
     def _broker_ended(self) -> None:
-        # In between, the broker may have refused the login, which the client must see as without a gateway.
-        self._reset_if_unused(is_idle=not self._has_responded or self.is_logged_in)
+        # After its first response, the broker may have refused the login. The client must see that as an orderly end.
+        self._reset_if_unused(is_idle=not self._has_broker_responded or self.is_logged_in)
         self.close()
 
     def _to_broker(self, data: Frame) -> None:
@@ -463,6 +466,7 @@ class Connection:
             self._upstream.write(data)
 
     def _from_broker(self, data: memoryview) -> None:
+        self._has_broker_responded = True
         was_stuck = self.client.may_be_stuck
         try:
             self._pipeline.receive(data)

@@ -21,9 +21,6 @@ _SHARED: Final = memoryview(bytearray(128 * 1024))
 # Time in which the peer of a closed stream can still read what was written.
 _LINGER_SECONDS: Final = 2.0
 
-# Value of SO_LINGER with which closing a socket resets its connection.
-_RESET: Final = struct.pack("ii", 1, 0)
-
 _CORK: Final[int | None] = getattr(socket, "TCP_CORK", None)
 
 
@@ -79,6 +76,10 @@ class Stream:
             else:
                 self._loop.remove_reader(self._descriptor)
 
+    def set_ending(self, *, is_reset: bool) -> None:
+        """Choose whether closing the socket resets the connection, also if this process dies."""
+        self._set_option(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", is_reset, 0))
+
     def write(self, data: bytes | bytearray) -> None:
         """Send bytes, which must not change afterwards. If the peer has gone, they are dropped and reading finds the end."""
         if data and self.is_open and self._linger is None:
@@ -105,8 +106,7 @@ class Stream:
         self._unwatch()
         if self._linger is not None:
             self._linger.cancel()
-        if is_reset:
-            self._set_option(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+        self.set_ending(is_reset=is_reset)
         self._socket.close()
 
     def _shake(self, result: "asyncio.Future[None]") -> None:
