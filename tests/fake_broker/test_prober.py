@@ -5,12 +5,12 @@ import struct
 from collections.abc import AsyncIterator
 
 import pytest
-from kafka.protocol.admin import DescribeConfigsRequest, DescribeConfigsResponse
+from kafka.protocol.admin import DeleteRecordsResponse, DescribeConfigsRequest, DescribeConfigsResponse
 from kafka.protocol.admin.transactions import DescribeProducersRequest, DescribeProducersResponse
 from kafka.protocol.consumer.fetch import FetchRequest
 from kafka.protocol.consumer.offsets import ListOffsetsRequest
 
-from clusterlink_engine import replication
+from clusterlink_engine import replication, retries
 from clusterlink_engine.admin.own_producer import producer_states
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import AppendError, LogState
@@ -27,7 +27,7 @@ from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, fetch_respon
 from tests.support.fetches import response
 from tests.support.waiting import until
 
-_DESCRIBE_CONFIGS, _DESCRIBE_PRODUCERS = 32, 61
+_DELETE_RECORDS, _DESCRIBE_CONFIGS, _DESCRIBE_PRODUCERS = 21, 32, 61
 
 
 async def nothing_remembered(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
@@ -106,6 +106,48 @@ async def test_one_log_that_cannot_be_read_delays_no_other(broker: FakeBroker, p
     await until(lambda: broker.count(FETCH) > seen + 1, "the damaged one to be looked at again, and again")
     assert damaged.core.log_state is LogState.PROBING
     assert damaged.probe.wanted is not None
+
+
+@pytest.fixture
+async def trimming(broker, prober, monkeypatch):
+    """Return a partition whose first DeleteRecords was sent, and gets no response."""
+    monkeypatch.setattr(retries, "STALL_SECONDS", 2.0)
+
+    async def ignore_first(_, request, writer):
+        if broker.count(_DELETE_RECORDS) > 1:
+            topic = DeleteRecordsResponse.DeleteRecordsTopicResult
+            result = topic.DeleteRecordsPartitionResult(partition_index=0, low_watermark=5)
+            deleted = DeleteRecordsResponse(topics=[topic(name=made.topic, partitions=[result])])
+            writer.write(frame(request.correlation, b"\0" + bytes(deleted.encode(version=2))))
+
+    monkeypatch.setattr(retries, "_TROUBLES", retries.WeakSet())
+    broker.offered[_DELETE_RECORDS], broker.handlers[_DELETE_RECORDS] = (2, 2), ignore_first
+    made = cursor(0)
+    made.core.fetched(response(log_start=5, end=5, last_stable=5))
+    made.trim_to = 5
+    prober.add(made)
+    await until(lambda: broker.count(_DELETE_RECORDS), "the request")
+    return made
+
+
+def _causes(made):
+    return [stall.cause for stall in retries.stalls() if stall.topic == made.topic]
+
+
+async def test_a_deletion_that_hangs_is_reported_until_one_succeeds(broker, prober, trimming):
+    await until(lambda: not prober.is_reachable, "the timeout")
+    assert _causes(trimming) == [
+        f"DeleteRecords for {trimming.core.name} fails: {broker.address} did not respond in time to DeleteRecords."
+    ]
+    trimming.trim_to = 5
+    prober.wake(trimming)
+    await until(lambda: not _causes(trimming), "the end of the trouble")
+
+
+async def test_a_deletion_that_hangs_is_no_problem_of_a_partition_that_has_left(prober, trimming):
+    prober.remove(trimming)
+    await until(lambda: not prober.is_reachable, "the timeout")
+    assert _causes(trimming) == []
 
 
 async def test_partitions_whose_logs_do_not_exist_yet_share_all_requests(broker: FakeBroker, prober: Prober) -> None:

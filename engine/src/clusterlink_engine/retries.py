@@ -96,9 +96,13 @@ class Trouble:
         self.has_failed = False
 
     def failed(self, cause: BaseException | str) -> None:
-        """Register a failure. An empty cause keeps the last one."""
+        """Register a failure. An empty cause keeps the last one.
+
+        The wait before a timeout counts, also if the cause is a sentence about the exception that is being handled.
+        """
         now, work, before = time.monotonic(), WORK.get(), self._stall
-        waited = cause.waited if isinstance(cause, ClusterTimeoutError) else 0.0
+        error = sys.exception() if isinstance(cause, str) else cause
+        waited = error.waited if isinstance(error, ClusterTimeoutError) else 0.0
         if before is None or now - waited > self._over_at:
             before, self._began = None, now - waited
         since = before.since if before else round((time.time() - waited) * 1000)

@@ -69,6 +69,19 @@ def test_the_wait_for_a_response_counts(clock):
         assert [(one.since, one.cause) for one in retries.stalls()] == [(970_000, "No response.")]
 
 
+def test_the_wait_also_counts_if_the_cause_is_a_sentence_about_the_timeout(clock):
+    def delete():
+        raise ClusterTimeoutError("No response.", side=Side.LOCAL, waited=30)
+
+    trouble = retries.Trouble(5)
+    try:
+        delete()
+    except ClusterTimeoutError as error:
+        trouble.failed(f"Cannot delete: {error}")
+    clock.now += 35
+    assert [(one.since, one.cause) for one in retries.stalls()] == [(970_000, "Cannot delete: No response.")]
+
+
 def test_a_short_timeout_is_not_enough(clock):
     backoff = Backoff()
     backoff.failed(ClusterTimeoutError("No response.", side=Side.LOCAL, waited=10))

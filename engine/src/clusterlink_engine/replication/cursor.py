@@ -658,6 +658,11 @@ class Cursor:
             self._troubles[activity] = Trouble(_TROUBLE_SECONDS, topic=self.topic, activity=activity)
         self._troubles[activity].failed(cause)
 
+    def recovered(self, activity: str) -> None:
+        """Register that an activity works again. See `troubled`."""
+        if activity in self._troubles:
+            self._troubles[activity].reset()
+
     def unreadable(self, cause: str) -> None:
         """Retry the probe later, because the mirror's log could not be read."""
         # A former leader can respond after the probe of the new leader has finished. The queue must remain then.

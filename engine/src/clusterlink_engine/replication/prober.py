@@ -32,6 +32,8 @@ _WATCH_SECONDS_EACH = 2e-3
 # missing permission.
 _TRIM_AGAIN_SECONDS = 10.0
 
+_TRIMMING = "deleting old records"
+
 
 class Prober:
     """Probe loop for one broker of the destination cluster.
@@ -292,21 +294,23 @@ class Prober:
             starts = await destruction.delete_records(self._cluster, self.node, wanted)
         except KafkaError as error:
             for cursor in cursors:
-                cursor.troubled("deleting old records", f"DeleteRecords for {cursor.core.name} fails: {error}")
+                if cursor.prober is self:  # Otherwise it has stopped, or has a new leader.
+                    cursor.troubled(_TRIMMING, f"DeleteRecords for {cursor.core.name} fails: {error}")
             raise
         finally:
             for cursor in cursors:
                 start = starts.get(cursor.key)
                 if isinstance(start, BrokerRefusedError):
                     log.warning("%s", start)
-                    cursor.troubled("deleting old records", str(start))
+                    cursor.troubled(_TRIMMING, str(start))
                 elif start is not None and not start.error and start.offset >= offsets[cursor.key]:
+                    cursor.recovered(_TRIMMING)
                     cursor.trimmed(start.offset)
                     continue
                 elif start is not None:
                     log.warning("%s-%d: the broker did not move the log start: %s", *cursor.key, name_of(start.error))
                     result = f"ends with {name_of(start.error)}" if start.error else "has no effect"
-                    cursor.troubled("deleting old records", f"DeleteRecords for {cursor.core.name} {result}.")
+                    cursor.troubled(_TRIMMING, f"DeleteRecords for {cursor.core.name} {result}.")
                 loop.call_later(_TRIM_AGAIN_SECONDS, cursor.trimmed, None)
 
     def _readable(self, cursor: Cursor, end: partitions.LogEnd) -> bool:
