@@ -7,7 +7,6 @@ zombie has another pair, so it stays fenced. `lost_transactions` has the rules a
 
 import struct
 from collections.abc import Iterable
-from functools import partial
 from typing import Any
 
 from kafka.protocol.producer.transaction import (
@@ -25,22 +24,29 @@ from kafka.protocol.producer.transaction import (
 
 from clusterlink_engine.gateway.awaited import Transaction
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Reply, Request, Send
-from clusterlink_engine.gateway.patching import head_of, patch_request, rewriter
+from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, Request, Send
+from clusterlink_engine.gateway.patching import head_of, patch_request
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.rules.acceptance import send_partitions
 from clusterlink_engine.gateway.rules.commits import NO_EPOCHS
-from clusterlink_engine.gateway.rules.lost_transactions import is_lost, is_zombie, lost_error
+from clusterlink_engine.gateway.rules.lost_transactions import (
+    drop_offsets,
+    error_if_lost,
+    is_lost,
+    is_zombie,
+    refuse,
+    refuse_last,
+)
 from clusterlink_engine.model.producer_ids import issued_id, virtual_id
 from clusterlink_engine.wire.error_codes import Code
 
-_ID, _EPOCH, _ERROR = struct.Struct(">q"), struct.Struct(">h"), struct.Struct(">h")
+_ID, _EPOCH = struct.Struct(">q"), struct.Struct(">h")
 
 # The commit of a transaction with more protected partitions waits for all of the route.
 _MAX_PARTITIONS = 1000
 
-# Older versions of these requests do not know PRODUCER_FENCED (KIP-588).
-_FENCED_SINCE, _FENCED_IN_INIT_SINCE = 2, 4
+# Older versions of InitProducerId do not know PRODUCER_FENCED (KIP-588).
+_FENCED_IN_INIT_SINCE = 4
 
 # From this version on, franz-go gets a new producer id after TRANSACTION_ABORTABLE. Java and librdkafka do not.
 _FRANZ_GO_ABORTS_SINCE = 1, 22, 4
@@ -67,44 +73,6 @@ def _translated(request: Request, route: RouteView, kind: Any, prefix: str = "")
     setattr(head, epoch_field, epoch)
     patch_request(request, kind, {id_field: _ID.pack(producer_id), epoch_field: _EPOCH.pack(epoch), **NO_EPOCHS})
     return head
-
-
-def _lost(request: Request, route: RouteView, client: Client, kind: Any, prefix: str = "") -> int:
-    """Return the error for a request of a producer from before a failover, or 0. Call it before `_translated`."""
-    if not route.desired.failover_generation:
-        return Code.NONE
-    head = head_of(request, kind)
-    producer = (getattr(head, prefix + field) for field in ("transactional_id", "producer_id", "producer_epoch"))
-    error = lost_error(route, client, *producer)
-    return Code.INVALID_PRODUCER_EPOCH if error == Code.PRODUCER_FENCED and request.version < _FENCED_SINCE else error
-
-
-def _refuse(request: Request, response: Any, error: int) -> Exchange:
-    """Let the coordinator refuse a lost producer after all its other checks, and replace that refusal."""
-
-    def replaced(code: bytes) -> bytes:
-        return _ERROR.pack(error) if _ERROR.unpack(code)[0] == Code.INVALID_PRODUCER_ID_MAPPING else code
-
-    rewrite = rewriter(response, request.version, {"error_code": replaced, "partition_error_code": replaced})
-    yield Send(request.frame, reply=Reply.RELAY, rewrite=rewrite)
-    return None
-
-
-def _refuse_last(request: Request, client: Client, error: int) -> Exchange:
-    """Refuse the AddPartitionsToTxn of a lost Java producer only when it comes twice in a row.
-
-    At an error, Java keeps the offsets of a queued TxnOffsetCommit, and commits them with its next transaction. A retry
-    lets that request go first. Any other AddPartitionsToTxn succeeds, because two would take turns in front of it.
-    """
-    body = hash(bytes(request.frame[request.body_at(AddPartitionsToTxnRequest) :]))
-    if client.expected_retry is None:
-        client.expected_retry, busy = body, _ERROR.pack(Code.CONCURRENT_TRANSACTIONS)
-        rewrite = rewriter(AddPartitionsToTxnResponse, request.version, {"partition_error_code": lambda _: busy})
-        yield Send(request.frame, reply=Reply.RELAY, rewrite=rewrite)
-        return None
-    if client.expected_retry != body:
-        client.expected_retry, error = None, Code.NONE
-    return (yield from _refuse(request, AddPartitionsToTxnResponse, error))
 
 
 def init_producer_id(request: Request, route: RouteView, client: Client) -> Exchange:
@@ -170,10 +138,10 @@ def _open_transaction(route: RouteView, client: Client, name: str) -> None:
 
 def add_partitions(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate AddPartitionsToTxn."""
-    if error := _lost(request, route, client, AddPartitionsToTxnRequest, "v3_and_below_"):
+    if error := error_if_lost(request, route, client, AddPartitionsToTxnRequest, "v3_and_below_"):
         if error == Code.UNKNOWN_PRODUCER_ID and client.is_java:
-            return (yield from _refuse_last(request, client, error))
-        return (yield from _refuse(request, AddPartitionsToTxnResponse, error))
+            return (yield from refuse_last(request, client, error))
+        return (yield from refuse(request, AddPartitionsToTxnResponse, error))
     name = _translated(request, route, AddPartitionsToTxnRequest, "v3_and_below_").v3_and_below_transactional_id
     kind = _hold_of(route, name)
     yield from route.holds.wait(kind)
@@ -190,10 +158,10 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     When librdkafka has lost all its connections, in a switchover or with a gateway, it may wait for a group coordinator
     that it has given up (its issue 5511). It looks for the new one only when a connection changes, at least a second later.
     """
-    if error := _lost(request, route, client, AddOffsetsToTxnRequest):
+    if error := error_if_lost(request, route, client, AddOffsetsToTxnRequest):
         # A session of franz-go ends at this error here. It aborts when `commit_offsets` refuses the offsets.
         is_deferred = error == Code.UNKNOWN_PRODUCER_ID and client.may_be_franz_go
-        return (yield from _refuse(request, AddOffsetsToTxnResponse, Code.NONE if is_deferred else error))
+        return (yield from refuse(request, AddOffsetsToTxnResponse, Code.NONE if is_deferred else error))
     message = _translated(request, route, AddOffsetsToTxnRequest)
     kind = _hold_of(route, message.transactional_id)
     yield from route.holds.wait(kind)
@@ -209,11 +177,11 @@ def add_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
 
 def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate TxnOffsetCommit. A coordinator accepts it without a member, so a migrating member sends it that way."""
-    if error := _lost(request, route, client, TxnOffsetCommitRequest):
+    if error := error_if_lost(request, route, client, TxnOffsetCommitRequest):
         # ILLEGAL_GENERATION lets a client abort, as after a rebalance. But Java can still have an AddPartitionsToTxn
         # to send, and never recovers if that is refused during an abort. So it gets its error there, or at EndTxn.
         is_deferred = error == Code.UNKNOWN_PRODUCER_ID and client.is_java
-        return _drop_offsets(request, Code.NONE if is_deferred else Code.ILLEGAL_GENERATION)
+        return drop_offsets(request, Code.NONE if is_deferred else Code.ILLEGAL_GENERATION)
     head = _translated(request, route, TxnOffsetCommitRequest)
     yield from route.holds.wait(Held.WRITES)
     frame: Frame = request.frame
@@ -228,25 +196,14 @@ def commit_offsets(request: Request, route: RouteView, client: Client) -> Exchan
     return frame
 
 
-def _drop_offsets(request: Request, error: int) -> Frame:
-    """Respond to the TxnOffsetCommit of a lost producer, because not every coordinator would check its transaction."""
-    kind = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
-    result = partial(kind.TxnOffsetCommitResponsePartition, error_code=error)
-    topics = [
-        kind(name=topic.name, partitions=[result(partition_index=part.partition_index) for part in topic.partitions])
-        for topic in request.decode(TxnOffsetCommitRequest).topics
-    ]
-    return request.response(TxnOffsetCommitResponse(topics=topics))
-
-
 def end_transaction(request: Request, route: RouteView, client: Client) -> Exchange:
     """Translate EndTxn."""
     client.may_be_stuck = False
-    if error := _lost(request, route, client, EndTxnRequest):
+    if error := error_if_lost(request, route, client, EndTxnRequest):
         if error == Code.UNKNOWN_PRODUCER_ID and client.is_franz_go_since(_FRANZ_GO_ABORTS_SINCE):
             error = Code.TRANSACTION_ABORTABLE  # Its session would end at the other error.
         is_commit = head_of(request, EndTxnRequest).committed
-        return (yield from _refuse(request, EndTxnResponse, error if is_commit else Code.NONE))
+        return (yield from refuse(request, EndTxnResponse, error if is_commit else Code.NONE))
     message = _translated(request, route, EndTxnRequest)
     yield from route.holds.wait(Held.WRITES)
     known = _transaction(route, client, message.transactional_id)
