@@ -17,6 +17,7 @@ from clusterlink_engine.model.links import Link, RemoteCluster, TopicConfigSync
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.sync import topic_configs
+from clusterlink_engine.sync.mirror_access import MirrorAccess, Writing
 from clusterlink_engine.sync.task import TaskError
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from tests.support.stored import parts_of
@@ -89,7 +90,7 @@ class _Mirrors:
     def __init__(self) -> None:
         self.mirrors = {mirror.name: mirror for mirror in _MIRRORS}
         self.warnings: list[str] = []
-        self.writing: dict[int, topic_configs.Writing] = {}
+        self.writing: dict[int, Writing] = {}
         self.replicas = 1
         self.ceiling = 800
 
@@ -106,7 +107,7 @@ class _Mirrors:
         return self.ceiling
 
     def task(self, source: _Admin, destination: _Admin) -> topic_configs.TopicConfigSync:
-        access = topic_configs.MirrorAccess(
+        access = MirrorAccess(
             lambda: list(self.mirrors.values()),
             self.mirrors.get,
             self.store,
@@ -263,7 +264,7 @@ async def test_a_batch_above_the_ceiling_is_an_error(mirrors: _Mirrors, theirs: 
     mirrors.ceiling = 2000
     task = mirrors.task(theirs, ours)
     assert await _round(task) == []
-    mirrors.writing = {0: topic_configs.Writing(5, 9, Code.MESSAGE_TOO_LARGE)}
+    mirrors.writing = {0: Writing(5, 9, Code.MESSAGE_TOO_LARGE)}
     (message,) = await _round(task)
     assert "allows at most max.message.bytes=2000" in message
 
@@ -440,14 +441,14 @@ async def test_records_without_keys_are_let_in_before_the_mirror_is_compacted(
 ) -> None:
     theirs.topics["a"]["cleanup.policy"] = "compact"
     task = mirrors.task(theirs, ours)
-    mirrors.writing = {0: topic_configs.Writing(5, 9, Code.INVALID_RECORD), 1: topic_configs.Writing(3, 3, 0)}
+    mirrors.writing = {0: Writing(5, 9, Code.INVALID_RECORD), 1: Writing(3, 3, 0)}
     await _round(task)
     assert ours.topics["a"]["cleanup.policy"] == "delete"
     assert mirrors.mirrors["a"].desired["cleanup.policy"] == "compact"
-    mirrors.writing[0] = topic_configs.Writing(8, 20, 0)
+    mirrors.writing[0] = Writing(8, 20, 0)
     await _round(task)
     assert ours.topics["a"]["cleanup.policy"] == "delete"
-    mirrors.writing[0] = topic_configs.Writing(9, 20, 0)
+    mirrors.writing[0] = Writing(9, 20, 0)
     await _round(task)
     assert ours.topics["a"]["cleanup.policy"] == "compact"
     assert not mirrors.warnings
@@ -543,7 +544,7 @@ async def test_only_a_mirror_topic_for_which_something_changed_is_looked_at(
     assert await is_compared(), "another client changed it"
     assert ours.topics["a"]["segment.ms"] == "8"
     assert [await is_compared() for _ in range(2)] == [True, False]
-    mirrors.writing = {0: topic_configs.Writing(5, 9, Code.INVALID_RECORD)}
+    mirrors.writing = {0: Writing(5, 9, Code.INVALID_RECORD)}
     assert await is_compared(), "a refused batch may need other settings"
 
 

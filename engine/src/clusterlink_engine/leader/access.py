@@ -13,7 +13,7 @@ from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.group_offsets import LogRange
-from clusterlink_engine.sync.topic_configs import Writing
+from clusterlink_engine.sync.mirror_access import Writing
 
 
 class LeaderAccess:

@@ -38,9 +38,10 @@ from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.acls import AclSync
 from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync
 from clusterlink_engine.sync.discovery import AutoCreateMirror, AutoCreateOutbound
+from clusterlink_engine.sync.mirror_access import MirrorAccess
 from clusterlink_engine.sync.offset_writer import Mirrors
 from clusterlink_engine.sync.task import SyncTask
-from clusterlink_engine.sync.topic_configs import MirrorAccess, TopicConfigSync
+from clusterlink_engine.sync.topic_configs import TopicConfigSync
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.records.splitting import Splitter
 

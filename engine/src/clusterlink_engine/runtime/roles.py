@@ -11,7 +11,7 @@ from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.sync.group_offsets import LogRange
-from clusterlink_engine.sync.topic_configs import Writing
+from clusterlink_engine.sync.mirror_access import Writing
 from clusterlink_engine.wire.metadata import Metadata
 
 
