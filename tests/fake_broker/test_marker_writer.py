@@ -19,6 +19,7 @@ from clusterlink_engine.core.events import LogState, ProbeResult
 from clusterlink_engine.replication import broker_writer, gap_writers
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter, TransactionWriter
+from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.lease import now
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.prober import Prober
@@ -109,7 +110,7 @@ class Running:
         data = transactional_batch(0, size)
         response = FetchedPartition(TOPIC, made.index, 0, 1000, 1000, 0, memoryview(data), [(ABORTING, 0)])
         whole = Frame(Budget(1 << 20), memoryview(data))
-        await made.fetched(made.cut(response), whole, response, Turns())
+        await process_response(made, response, len(data), whole, Turns())
         whole.finish()
 
 

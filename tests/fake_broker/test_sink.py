@@ -9,6 +9,7 @@ from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
 from clusterlink_engine.replication import merging
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.sink import Sink
 from clusterlink_engine.wire.cluster import Cluster
@@ -52,7 +53,7 @@ class Running:
         data = bytearray(b"".join(batch(offset) for offset in offsets))
         whole = Frame(self.budget, memoryview(data))
         response = FetchedPartition(TOPIC, 0, 0, 1000, 1000, 0, memoryview(data))
-        await self.cursor.fetched(self.cursor.cut(response), whole, response, Turns())
+        await process_response(self.cursor, response, len(data), whole, Turns())
         whole.finish()
 
 

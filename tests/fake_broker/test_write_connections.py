@@ -10,6 +10,7 @@ from clusterlink_engine.core.events import LogState
 from clusterlink_engine.replication import broker_writer, gap_writers, sink
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter
+from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.sink import Sink
 from clusterlink_engine.wire.cluster import Cluster
@@ -104,7 +105,7 @@ async def fetch(partition: Cursor, *sizes: int) -> None:
         offset += size or 1
     response = FetchedPartition(TOPIC, partition.index, 0, offset, offset, 0, memoryview(data), [(ABORTING, 0)])
     whole = Frame(Budget(1 << 20), response.records)
-    await partition.process_response(response, len(data), whole, Turns())
+    await process_response(partition, response, len(data), whole, Turns())
     whole.finish()
 
 

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.batch_header import CONTROL_BIT, TRANSACTIONAL_BIT
 from clusterlink_engine.core.copy_plan import Copy, Recode, read
+from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.records import portions
@@ -97,7 +98,7 @@ async def test_very_many_tiny_batches_do_not_keep_the_event_loop_busy(attributes
     copying = cursor(0, merges=True)
     frame = Frame(Budget(1 << 30), entry.records)
     with longest_step() as longest:
-        await copying.process_response(entry, len(data), frame, Turns())
+        await process_response(copying, entry, len(data), frame, Turns())
     assert copying.core.fetch_offset == 20_000
     assert longest.seconds < _MAX_SECONDS
 
@@ -120,6 +121,6 @@ async def test_chosen_producer_ids_do_not_keep_the_event_loop_busy() -> None:
     copying = cursor(0)
     frame = Frame(Budget(1 << 30), entry.records)
     with longest_step() as longest:
-        await asyncio.create_task(copying.process_response(entry, len(data), frame, Turns()))
+        await asyncio.create_task(process_response(copying, entry, len(data), frame, Turns()))
     assert copying.may_fill
     assert longest.seconds < _MAX_SECONDS

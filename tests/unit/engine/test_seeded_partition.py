@@ -13,6 +13,7 @@ from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
@@ -29,7 +30,7 @@ async def _fetch(mirrored: Cursor, *batches: bytearray, log_start: int = 0) -> N
     """Have the source respond with these batches, and its log start."""
     records = memoryview(bytearray(b"".join(batches)))
     fetched = FetchedPartition(mirrored.source_topic, 0, 0, _END, _END, log_start, records, [], None)
-    await mirrored.process_response(fetched, 1 << 20, Frame(Budget(1 << 20), memoryview(bytearray(1))), Turns())
+    await process_response(mirrored, fetched, 1 << 20, Frame(Budget(1 << 20), memoryview(bytearray(1))), Turns())
 
 
 def _write(mirrored: Cursor) -> int:

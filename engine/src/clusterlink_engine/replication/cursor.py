@@ -4,7 +4,7 @@ It carries out the decisions of the core, and holds the records that were fetche
 
 Each loop calls the cursor for its part of the work:
 
-* The source calls `process_response` with fetched records. They are split, planned and queued.
+* The source calls `fetched` through `intake`, which splits its responses. The batches are planned and queued.
 * The sink calls `next` for each batch that it sends, and `acknowledged` for each response.
 * The gap writer calls `next_gap`, and `filled` with the log end that proves it.
 * After any doubt, the prober reads the mirror's log and calls `probed`. Then everything starts again
@@ -15,7 +15,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Sequence
-from time import monotonic, time_ns
+from time import monotonic
 
 from clusterlink_engine.aio import Turns, wait_for
 from clusterlink_engine.core.batch_header import FailureReason
@@ -38,21 +38,15 @@ from clusterlink_engine.replication.write_queue import Waiting, WriteQueue
 from clusterlink_engine.replication.write_refusal import WriteRefusal
 from clusterlink_engine.retries import Backoff, Trouble
 from clusterlink_engine.wire.error_codes import Code, append_error, is_moved, name_of
-from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement, ProducePartition
-from clusterlink_engine.wire.records.batch import TornBatchError, patch, without_owner
-from clusterlink_engine.wire.records.portions import Portions
-from clusterlink_engine.wire.records.splitting import Cut, Splitter
+from clusterlink_engine.wire.records.batch import Batch, TornBatchError, patch
+from clusterlink_engine.wire.records.splitting import Splitter
 
 log = logging.getLogger(__name__)
 
 # A partition is fetched only while fewer batches and gaps wait in its queue. Gaps need almost no memory, but
 # each one costs a round trip.
 _MAX_QUEUED_PIECES = 4096
-
-# Maximum number of waiting batches and gaps from one response. Each takes some hundred bytes of memory in
-# addition to the frame.
-_MAX_OF_AN_RESPONSE = 32_768
 
 # Longest time between two checks or deletions of a mirror's log, as long as there are not very many logs.
 _TROUBLE_SECONDS = 10.0
@@ -61,8 +55,8 @@ _TROUBLE_SECONDS = 10.0
 class Cursor:
     """Mirrored partition. All times are on the event loop's clock.
 
-    The arguments that name the partition, `core`, `producer_id` and `grant` are attributes, too. So are the
-    classes of `cursor_parts`.
+    The arguments that name the partition, `core`, `producer_id`, `grant` and `splitter` are attributes, too. So
+    are the classes of `cursor_parts`.
 
     Attributes:
         source: Loop that fetches the partition. Set by the loop itself. None if there is no leader.
@@ -81,6 +75,7 @@ class Cursor:
             the replicator.
         recent: Last batches of the source's producers, if a route may fail over to this mirror. Set by the worker.
         on_end: Called when the mirror's log end may have changed, if its route is synchronous. Set by the worker.
+        merging: Decides when tiny batches are merged.
         is_awaited: Whether clients wait for the mirror. Set by the replicator.
     """
 
@@ -139,9 +134,9 @@ class Cursor:
         self.recent: RecentBatches | None = None
         self.on_end: Callable[[Cursor], None] | None = None
         self.is_awaited = False
+        self.splitter = splitter
+        self.merging = Merging(is_wanted=merges)
         self._watcher = watcher
-        self._splitter = splitter
-        self._merging = Merging(is_wanted=merges)
         self._stopping = self._retains = False
         self._drained = asyncio.Event()
         self._queue = WriteQueue()
@@ -166,6 +161,11 @@ class Cursor:
     def is_waiting(self) -> bool:
         """Whether batches or gaps wait to be written."""
         return bool(self._queue)
+
+    @property
+    def queued(self) -> int:
+        """Number of batches and gaps that wait to be written."""
+        return len(self._queue)
 
     def has_read_ahead(self, size: int) -> bool:
         """Return whether several responses wait to be written or acknowledged, and take at least `size` bytes."""
@@ -255,85 +255,15 @@ class Cursor:
         """Return whether the partition is still with a fetch loop. That can change during each `await`."""
         return self.source is source
 
-    async def process_response(self, response: FetchedPartition, most: int, frame: Frame, turns: Turns) -> None:
-        """Process the response to a fetch at the core's fetch offset, in portions.
-
-        Args:
-            response: Response for this partition.
-            most: Maximum bytes of its records to use.
-            frame: Frame that contains the response.
-            turns: Share of the event loop, which is checked between portions.
-
-        Raises:
-            TornBatchError: The records are damaged. Earlier portions may have been processed.
-        """
-        source, offset, portions = self.source, self.core.fetch_offset, Portions(response, most)
-        while portions.prepare():
-            await turns.share()
-            if not self.is_fetched_by(source) or self.core.fetch_offset != offset:
-                return
-        while True:
-            portion = portions.next()
-            cut = self.cut(portion)
-            has_more = portions.advance(cut.batches)
-            await self.fetched(cut, frame, portion, turns)
-            if not has_more:
-                return
-            await turns.share()
-            if not self.is_fetched_by(source) or not self._may_continue(cut):
-                return
-
-    def _may_continue(self, cut: Cut) -> bool:
-        """Return whether to process the next portion of the response. Otherwise it is fetched again later."""
-        is_next = bool(cut.batches) and self.core.fetch_offset == cut.batches[-1].header.last_offset + 1
-        return is_next and self.may_fetch(monotonic()) and len(self._queue) < _MAX_OF_AN_RESPONSE
-
-    def cut(self, response: FetchedPartition) -> Cut:
-        """Split fetched records into batches. Pass the result to `fetched` immediately.
-
-        Tiny batches are merged. Merged batches are processed like all others.
-
-        Raises:
-            TornBatchError: The records are damaged.
-        """
-        aborting = {producer_id for producer_id, _ in response.aborted}
-        merges = self._merging.may_merge(self.core.fetch_offset, monotonic())
-        if self.recent is not None:
-            self.recent.note(response.records, time_ns() // 1_000_000)
-        cut = self._splitter(response.records, aborting, merges=merges)
-        if cut.batches and cut.batches[-1].header.magic != 2:
-            # The next fetch begins with this message of an old format, and the fetch loop converts it.
-            return Cut(cut.batches[:-1], cut.found - 1)
-        return cut
-
-    async def fetched(self, cut: Cut, frame: Frame, response: FetchedPartition, turns: Turns) -> None:
-        """Process batches from a fetch at the core's fetch offset. The next fetch starts after this returns."""
+    async def fetched(self, event: Fetched, batches: list[Batch], frame: Frame, turns: Turns) -> None:
+        """Plan and queue batches from a fetch at the core's fetch offset. The next fetch starts after this returns."""
         self.retry.reset()
         core = self.core
         part = frame.part(self._usage, self.sink.usage if self.sink is not None else None)
-        now = time_ns() // 1_000_000
-        self.lag.seen(now, response.high_watermark)
-        batches = cut.batches
-        if len(batches) < cut.found:
-            self._merging.merged(batches[-1].header.last_offset + 1)
-        elif core.log_state is LogState.COPYING:  # If a merged batch was refused, its records were fetched again.
-            self._merging.responded(monotonic())
-        headers = (
-            [without_owner(batch) for batch in batches] if response.aborted else [batch.header for batch in batches]
-        )
-        step = core.fetched(
-            Fetched(
-                headers,
-                list(response.aborted),
-                response.log_start_offset,
-                response.high_watermark,
-                response.last_stable_offset,
-                response.diverging,
-                now,
-            )
-        )
+        self.lag.seen(event.now, event.high_watermark)
+        step = core.fetched(event)
         if core.trim_due_at != self._trim_due_at:
-            self._ask_when_trim_is_due(now)
+            self._ask_when_trim_is_due(event.now)
         plan: Sequence[PlanStep] = ()
         if step is not None:
             plan = step.plan
@@ -435,8 +365,8 @@ class Cursor:
         """
         meaning = append_error(code)
         now = monotonic()
-        was_on = self._merging.is_on(now)
-        if meaning is AppendError.REFUSED and self._merging.pause_if_merged(self.core.log_end, now):
+        was_on = self.merging.is_on(now)
+        if meaning is AppendError.REFUSED and self.merging.pause_if_merged(self.core.log_end, now):
             if was_on:
                 log.info("%s-%d: merging of batches is paused, because the broker refused a merged batch", *self.key)
             self.refusal.code = 0
@@ -550,7 +480,7 @@ class Cursor:
         self.core.write_limit = offset
         postponed = self._queue.postponed_end
         if postponed is not None and not self.core.must_wait(postponed):
-            self._merging.keep_separate(postponed)
+            self.merging.keep_separate(postponed)
             self._carry_out(self.core.refetch(later=False))
         self._notify_source()
         self.offer()

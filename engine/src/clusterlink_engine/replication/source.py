@@ -18,6 +18,7 @@ from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, ProtocolV
 from clusterlink_engine.replication.continuity import Continuity
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits, FetchSizes
+from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.lag import Contact
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.throttle import Throttle
@@ -466,7 +467,7 @@ class Source:
             # The requested size limits the records. Only the first batch can be larger.
             first = batch.peek(entry.records) if len(entry.records) > asked.max_bytes else None
             most = max(asked.max_bytes, first.size if first is not None else 0)
-            await cursor.process_response(entry, most, frame, self._cluster.turns)
+            await process_response(cursor, entry, most, frame, self._cluster.turns)
         except batch.TornBatchError as error:
             log.error("%s-%d: the source sent damaged records: %s", cursor.source_topic, cursor.index, error)
             cursor.fetch_failed(Code.CORRUPT_MESSAGE)
@@ -476,7 +477,7 @@ class Source:
         frame = Frame(self._budget, entry.records)
         frame.lend()
         try:
-            await cursor.process_response(entry, len(entry.records), frame, self._cluster.turns)
+            await process_response(cursor, entry, len(entry.records), frame, self._cluster.turns)
         finally:
             frame.finish()
 
