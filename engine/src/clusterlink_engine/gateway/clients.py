@@ -52,7 +52,7 @@ class Client:
         has_gone: Whether it has closed the connection.
         has_partitions: Whether it may have partitions as a member of a KIP-848 group.
         may_be_stuck: Whether the connection is closed unless a transaction ends soon. See `transactions.add_offsets`.
-        expected_retry: Hash of the request of a lost transaction that it has to repeat. See `rules.transactions`.
+        expected_retry: Hash of the request of a lost transaction that it has to repeat. See `rules.lost_transactions`.
         awaited: What the next bytes for it have to wait for. See `gateway.outbox`.
         transaction: Its transaction, if the route is synchronous, and that has begun on this connection.
     """

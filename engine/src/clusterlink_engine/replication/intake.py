@@ -36,7 +36,7 @@ async def process_response(cursor: Cursor, response: FetchedPartition, most: int
             return
     while True:
         portion = portions.next()
-        cut = _cut(cursor, portion)
+        cut = _cut(cursor, portion)  # Await nothing before `fetched`, because a refusal would end the merging.
         has_more = portions.advance(cut.batches)
         _note_merging(cursor, cut)
         await cursor.fetched(_event(cut, portion), cut.batches, frame, turns)

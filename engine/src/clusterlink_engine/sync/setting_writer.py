@@ -114,7 +114,7 @@ class SettingWriter:
         source: Mapping[str, str],
         present: Mapping[str, str],
     ) -> int:
-        """Apply the wanted settings that are due, and return how many of them another client had changed."""
+        """Apply the wanted settings that are due. Return the number of restored ones, which another client had changed."""
         now = asyncio.get_running_loop().time()
         changes = differing(wanted, present)
         drifted = sorted(name for name, value in changes.items() if self.applied.get(name) == value)
