@@ -87,7 +87,9 @@ def test_an_overtaken_mirror_is_not_active_before_its_deletion_is_on_disk_althou
     assert topics.log_starts(mirror, topic_name) == start
 
 
-@pytest.mark.parametrize("holes", [200_000, pytest.param(20_000_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "holes", [200_000, pytest.param(20_000_000, marks=[pytest.mark.slow, pytest.mark.whole_machine])]
+)
 def test_a_compacted_topic_with_many_holes(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
