@@ -74,7 +74,9 @@ def test_a_backlog_is_measured_beside_the_limits() -> None:
 
 @pytest.mark.slow
 @pytest.mark.kafka
-@pytest.mark.parametrize("case", _ROWS)
+@pytest.mark.parametrize(
+    "case", [pytest.param(case, marks=pytest.mark.whole_machine) if case == "headline" else case for case in _ROWS]
+)
 def test_a_case_measures_all_copiers(case: str) -> None:
     result = CASES[case](Options(**{**_TINY.__dict__, "mirror_maker": True}))
     assert list(result.runs) == _ROWS[case]
