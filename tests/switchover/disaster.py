@@ -70,11 +70,11 @@ def fail_over(drill, *options):
     return switchover
 
 
-def fail_back(drill, timeout=200):
+def fail_back(drill):
     """Start or resume the remote cluster, and run `clusterlink failback`."""
     began = revive(drill.clusters["remote"])
     with drill.measuring():
-        result = cutover.as_json(drill.engine, "failback", LINK, "--yes", "--timeout", str(timeout))
+        result = cutover.as_json(drill.engine, "failback", LINK, "--yes", "--timeout", "200")
     route = cutover.as_json(drill.engine, "route", "describe", ROUTE)
     assert (result["is_done"], route["active"], route["phase"]) == (True, "REMOTE", "READY"), route
     assert not route["switchover"]["warnings"], route

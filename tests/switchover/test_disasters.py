@@ -23,12 +23,10 @@ from tests.switchover.drill import ROUTE
 from tests.switchover.line import Line
 from tests.switchover.word_count import WordCount
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.whole_machine, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.whole_machine, pytest.mark.timeout(1500)]
 
 _SERIES = 10
 _ROUND_TRIP_SECONDS, _REACTION_SECONDS = 0.02, 2
-# A restore needs two round trips for each transaction since the start, so a slow failback also prolongs the next.
-_FAILBACK_SECONDS = 600
 _KINDS = ("killed", "frozen", "cut off")
 
 # Six brokers and four programs share two cores.
@@ -110,7 +108,7 @@ def test_applications_survive_disasters(drill, line, series, is_synchronous):
             line.repair()
             if has_gateway_died:
                 drill.gateways[0].start()
-            disaster.fail_back(drill, _FAILBACK_SECONDS)
+            disaster.fail_back(drill)
             words.wait_for_progress()
         drill.stop_writers()
     lost = disaster.finish(drill, "remote")
