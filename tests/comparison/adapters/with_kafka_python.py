@@ -168,6 +168,9 @@ def _subscribed(member, **more):
     task = member.task
     consumer = kafka.KafkaConsumer(group_id=task["group"], auto_offset_reset="earliest", **_settings(member), **more)
     consumer.subscribe([task["topic"]], listener=Listener())
+    if not _IS_OLD:
+        # Late metadata causes a second join, which hangs for good if a poll ends during it, also without a gateway.
+        consumer.partitions_for_topic(task["topic"])
     return consumer
 
 
