@@ -4,7 +4,7 @@ import asyncio
 import struct
 from contextlib import asynccontextmanager, suppress
 
-from kafka.protocol.consumer import fetch
+from kafka.protocol.consumer import fetch, group
 from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kafka.protocol.metadata.metadata import MetadataResponse
 from kafka.protocol.sasl import SaslHandshakeResponse
@@ -16,7 +16,12 @@ from clusterlink_engine.gateway.settings import GatewaySettings
 from tests.support.gateway import batch, frame_of, orders, produce, produced
 
 WRITE = bytes(frame_of(produce(batch(5)), 9))
-_RESPONSES = {0: lambda: produced({0: 0}), SaslHandshakeResponse.API_KEY: SaslHandshakeResponse}
+_RESPONSES = {
+    0: lambda: produced({0: 0}),
+    SaslHandshakeResponse.API_KEY: SaslHandshakeResponse,
+    ApiVersionsResponse.API_KEY: ApiVersionsResponse,
+    group.HeartbeatResponse.API_KEY: group.HeartbeatResponse,
+}
 _PROBE = bytes(Request.of(ApiVersionsRequest(version=0)).frame[4:])
 
 

@@ -4,7 +4,7 @@ import asyncio
 import logging
 
 import pytest
-from kafka.protocol.consumer import fetch
+from kafka.protocol.consumer import fetch, group
 from kafka.protocol.metadata.api_versions import ApiVersionsRequest
 from kafka.protocol.sasl import (
     SaslAuthenticateRequest,
@@ -26,12 +26,12 @@ from tests.support.gateway_scene import WRITE, gateway_scene, read_frame, runs, 
 _VERSIONS = bytes(Request.of(ApiVersionsRequest(version=0)).frame)
 
 
-def _reading(scene, names):
+def _reading(scene, names, version=12):
     """Return a Fetch request that the broker accepts."""
     topic = fetch.FetchResponse.FetchableTopicResponse
     found = [topic(topic=name, partitions=[topic.PartitionData(records=b"")]) for name in names]
-    scene.fetched = frame_of(fetch.FetchResponse(responses=found), 12)
-    return frame_of(fetch.FetchRequest(topics=[fetch.FetchRequest.FetchTopic(topic=name) for name in names]), 12)
+    scene.fetched = frame_of(fetch.FetchResponse(responses=found), version)
+    return frame_of(fetch.FetchRequest(topics=[fetch.FetchRequest.FetchTopic(topic=name) for name in names]), version)
 
 
 @runs
@@ -92,21 +92,37 @@ async def test_a_switchover_lets_a_login_end_but_passes_no_other_request(phase, 
 
 
 @pytest.mark.parametrize("phase", ["SETTLING", "FENCING"])
-async def test_a_switch_closes_the_connections_that_fetch_first(phase):
+@pytest.mark.parametrize(
+    ("sent", "is_reset"),
+    [
+        ("fetch", True),
+        ("heartbeat", True),
+        ("older-heartbeat", False),
+        ("newer-heartbeat", False),
+        ("write", False),
+        ("write fetch", False),
+        ("name fetch", False),
+        ("first-versions fetch", False),
+    ],
+)
+async def test_a_switch_resets_only_what_may_be_a_kafkajs_consumer(phase, sent, is_reset):
     async with gateway_scene() as scene:
-        reading, ended = _reading(scene, ["orders"]), []
-
-        async def note_end(reader, request):
-            assert await read_frame(reader) is None
-            ended.append("fetch" if request is reading else "other")
-
-        clients = [(await scene.client(request), request) for request in [WRITE, reading] * 8]
-        assert all([await read_frame(reader) for (reader, _), _ in clients])
-        ends = asyncio.gather(*(note_end(reader, request) for (reader, _), request in clients))
-        await asyncio.sleep(0.1)  # All must be reading before the first is closed.
+        requests = {
+            "fetch": _reading(scene, ["orders"], version=11),
+            "older-heartbeat": frame_of(group.HeartbeatRequest(group_id="g", member_id="m"), 1),
+            "newer-heartbeat": frame_of(group.HeartbeatRequest(group_id="g", member_id="m"), 4),
+            "heartbeat": frame_of(group.HeartbeatRequest(group_id="g", member_id="m"), 3),
+            "write": WRITE,
+            "name": frame_of(ApiVersionsRequest(client_software_name="a", client_software_version="1"), 3),
+            "first-versions": _VERSIONS,
+        }
+        reader, writer = await scene.client()
+        for name in sent.split():
+            writer.write(requests[name])
+            assert await read_frame(reader) is not None
         await scene.follow(phase, generation=3)
-        await ends
-        assert ended == ["fetch"] * 8 + ["other"] * 8
+        assert await read_frame(reader) is None
+        assert isinstance(reader.exception(), ConnectionResetError) == is_reset
 
 
 @runs

@@ -8,6 +8,8 @@ from collections.abc import Callable, Collection, Iterable
 from time import monotonic
 from typing import NamedTuple
 
+from kafka.protocol.consumer.fetch import FetchRequest
+from kafka.protocol.consumer.group import HeartbeatRequest
 from kafka.protocol.metadata.api_versions import ApiVersionsRequest
 
 from clusterlink_engine.gateway.awaited import Awaited, Transaction
@@ -35,6 +37,8 @@ _JAVA, _FRANZ_GO, _SARAMA = "apache-kafka-java ", "kgo ", "sarama "
 
 _FIRST_API_VERSIONS = ApiVersionsRequest.API_KEY * VERSIONS_PER_KEY
 _KAFKAJS_PRODUCE_VERSION = 7
+_KAFKAJS_FETCH = FetchRequest.API_KEY * VERSIONS_PER_KEY + 11
+_KAFKAJS_HEARTBEAT = HeartbeatRequest.API_KEY * VERSIONS_PER_KEY + 3
 
 
 class Client:
@@ -108,6 +112,13 @@ class Client:
         Older versions name their software only on their first connection to a broker, so their version is often unknown.
         """
         return not self.software or self.software.startswith(_FRANZ_GO)
+
+    @property
+    def may_be_kafkajs_consumer(self) -> bool:
+        """Whether the connection has no name and no accepted records, and fetches or heartbeats as kafkajs does."""
+        if self.software or self.written_topics or _FIRST_API_VERSIONS in self.request_versions:
+            return False
+        return _KAFKAJS_FETCH in self.request_versions or _KAFKAJS_HEARTBEAT in self.request_versions
 
     def may_pipeline(self, produce_version: int) -> bool:
         """Return whether the client can have several batches of a partition in flight, unlike sarama and kafkajs.

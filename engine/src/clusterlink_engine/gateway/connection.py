@@ -158,6 +158,10 @@ class Connection:
     def interrupt(self) -> None:
         """Close the connection so that the client tries again."""
         self._reset_if_unused(is_idle=True)
+        # At an orderly end, a kafkajs consumer drops the broker and its other connection to it, and restarts or stops.
+        # A reset can drop responses, so other connections end in order.
+        if self.client.may_be_kafkajs_consumer:
+            self._downstream.abort(is_reset=True)
         self.close()
 
     def retire(self) -> None:

@@ -92,9 +92,7 @@ class Gateway:
         waiting = []
         if self.route.is_switched_by(desired) or desired.phase in FENCED_PHASES:
             # Each client logs in at the new cluster by itself, and sends its held requests again.
-            # Fetching connections go first. When one ends, kafkajs closes its other connection to that broker, and
-            # stops for good if that one is already logging in again.
-            for connection in sorted(self._pool.open, key=lambda each: not each.client.read_topics):
+            for connection in list(self._pool.open):
                 if connection.state in _WITHOUT_BROKER:
                     waiting.append(connection)
                 elif desired.phase in FENCED_PHASES:  # A login at a lost cluster would not end.
