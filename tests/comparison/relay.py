@@ -1,6 +1,7 @@
 """Relays between the applications and their brokers or gateway. They lose responses, and cut connections."""
 
 import asyncio
+import socket
 import struct
 from contextlib import suppress
 from enum import Enum, auto
@@ -9,6 +10,7 @@ from clusterlink_engine.devkit import ports
 from tests.support.proxy import PRODUCE, Proxy, read_frame
 
 _HEADER = struct.Struct(">4xh2x4sh")  # Key, correlation id, and length of the client id.
+_RESET = struct.pack("ii", 1, 0)
 
 
 class Loss(Enum):
@@ -60,6 +62,10 @@ class Relay(Proxy):
         try:
             done, _ = await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
             with suppress(OSError, asyncio.IncompleteReadError):
+                # franz-go and kafkajs tell a reset from an orderly end, so the relay must not change it into one.
+                if isinstance(server_reader.exception(), ConnectionResetError):
+                    writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+                    writer.transport.abort()
                 done.pop().result()
         finally:
             self._clients.discard(writer)
