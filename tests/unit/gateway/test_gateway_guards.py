@@ -125,6 +125,24 @@ async def test_a_switch_resets_only_what_may_be_a_kafkajs_consumer(phase, sent, 
         assert isinstance(reader.exception(), ConnectionResetError) == is_reset
 
 
+@pytest.mark.parametrize("phase", ["SETTLING", "FENCING"])
+async def test_a_switch_closes_the_connections_that_fetch_first(phase):
+    async with gateway_scene() as scene:
+        reading, ended = _reading(scene, ["orders"]), []
+
+        async def note_end(reader, request):
+            assert await read_frame(reader) is None
+            ended.append("fetch" if request is reading else "other")
+
+        clients = [(await scene.client(request), request) for request in [WRITE, reading] * 8]
+        assert all([await read_frame(reader) for (reader, _), _ in clients])
+        ends = asyncio.gather(*(note_end(reader, request) for (reader, _), request in clients))
+        await asyncio.sleep(0.1)  # All must be reading before the first is closed.
+        await scene.follow(phase, generation=3)
+        await ends
+        assert ended == ["fetch"] * 8 + ["other"] * 8
+
+
 @runs
 async def test_a_login_at_a_silent_broker_ends():
     async with gateway_scene(login_timeout_ms=100) as scene:

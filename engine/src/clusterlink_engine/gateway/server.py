@@ -92,7 +92,9 @@ class Gateway:
         waiting = []
         if self.route.is_switched_by(desired) or desired.phase in FENCED_PHASES:
             # Each client logs in at the new cluster by itself, and sends its held requests again.
-            for connection in list(self._pool.open):
+            # Fetching connections go first. If a proxy turns their reset into an orderly end, kafkajs closes its other
+            # connection to that broker, and stops for good if that one is already logging in again.
+            for connection in sorted(self._pool.open, key=lambda each: not each.client.read_topics):
                 if connection.state in _WITHOUT_BROKER:
                     waiting.append(connection)
                 elif desired.phase in FENCED_PHASES:  # A login at a lost cluster would not end.
