@@ -97,6 +97,8 @@ async def test_a_switchover_lets_a_login_end_but_passes_no_other_request(phase, 
     [
         ("fetch", True),
         ("heartbeat", True),
+        ("older-fetch", False),
+        ("newer-fetch", False),
         ("older-heartbeat", False),
         ("newer-heartbeat", False),
         ("write", False),
@@ -107,8 +109,8 @@ async def test_a_switchover_lets_a_login_end_but_passes_no_other_request(phase, 
 )
 async def test_a_switch_resets_only_what_may_be_a_kafkajs_consumer(phase, sent, is_reset):
     async with gateway_scene() as scene:
+        fetches = {"older-fetch": 10, "fetch": 11, "newer-fetch": 12}
         requests = {
-            "fetch": _reading(scene, ["orders"], version=11),
             "older-heartbeat": frame_of(group.HeartbeatRequest(group_id="g", member_id="m"), 1),
             "newer-heartbeat": frame_of(group.HeartbeatRequest(group_id="g", member_id="m"), 4),
             "heartbeat": frame_of(group.HeartbeatRequest(group_id="g", member_id="m"), 3),
@@ -118,7 +120,7 @@ async def test_a_switch_resets_only_what_may_be_a_kafkajs_consumer(phase, sent, 
         }
         reader, writer = await scene.client()
         for name in sent.split():
-            writer.write(requests[name])
+            writer.write(_reading(scene, ["orders"], fetches[name]) if name in fetches else requests[name])
             assert await read_frame(reader) is not None
         await scene.follow(phase, generation=3)
         assert await read_frame(reader) is None

@@ -159,7 +159,7 @@ class Connection:
         """Close the connection so that the client tries again."""
         self._reset_if_unused(is_idle=True)
         # At an orderly end, a kafkajs consumer drops the broker and its other connection to it, and restarts or stops.
-        # A reset can drop responses, so other connections end in order.
+        # A reset can drop responses, so only connections that look like those of kafkajs get one.
         if self.client.may_be_kafkajs_consumer:
             self._downstream.abort(is_reset=True)
         self.close()
