@@ -28,6 +28,7 @@ def _use(process: psutil.Process) -> float:
 
 
 @pytest.mark.slow
+@pytest.mark.whole_machine  # The changing load of other tests distorts the three measurements.
 def test_a_thousand_mirror_topics(
     source_cluster: KafkaCluster, start_engine: Callable[..., EngineProcess], topic_name: str, browser: Browser
 ) -> None:
